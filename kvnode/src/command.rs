@@ -76,7 +76,9 @@ fn setting_variables() -> SettingVariables {
 
 /// Reads the file, the environment and the flags, each overriding the one before.
 fn collect_settings(flags: RunFlags) -> (RawSettings, Vec<ConfigError>) {
-    let (mut settings, mut errors, variables) = (RawSettings::default(), Vec::new(), setting_variables());
+    let mut settings = RawSettings::default();
+    let mut errors = Vec::new();
+    let variables = setting_variables();
     let (path, place) = match &flags.config {
         Some(path) => (Some(path.clone()), SettingLocation::Flag("config".to_owned())),
         None => (variables.config_file(), SettingLocation::Variable(CONFIG_VARIABLE.to_owned())),

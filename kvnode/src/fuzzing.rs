@@ -61,7 +61,8 @@ pub fn peer_wire(data: &[u8]) -> bool {
 
 /// The frames before the first malformed one, when the bytes arrive in reads of this size.
 fn decode_frames(data: &[u8], read_bytes: usize) -> Vec<codec::Frame> {
-    let (mut buffer, mut frames) = (BytesMut::new(), Vec::new());
+    let mut buffer = BytesMut::new();
+    let mut frames = Vec::new();
     for read in data.chunks(read_bytes) {
         buffer.extend_from_slice(read);
         while let Some(frame) = codec::take_frame(&mut buffer).transpose() {

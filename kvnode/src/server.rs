@@ -246,7 +246,8 @@ async fn run_with_store(
         announce_if_standalone(config, &loaded.files, quarantined.as_ref(), announce);
         Ok(())
     };
-    let (api_tls, reload) = (Arc::clone(&api_tls), Arc::new(Notify::new()));
+    let api_tls = Arc::clone(&api_tls);
+    let reload = Arc::new(Notify::new());
     let users = CredentialUsers { access, peer_tls, api_tls, trust, gossip: gossip.clone(), node: node.clone() };
     running.core.spawn("credentials", CredentialReloader::new(config, &loaded, users).run(Arc::clone(&reload)));
     let outcome = tokio::select! {

@@ -52,7 +52,8 @@ fn range_to_cidrs(range: &RangeInclusive<IpAddr>) -> Vec<IpNet> {
 /// Formats a box as, for example, `tcp 203.0.113.0/24 -> 10.0.1.16-10.0.1.18 port 7946`.
 impl fmt::Display for PacketBox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (low, high) = (*self.protocols.start(), *self.protocols.end());
+        let low = *self.protocols.start();
+        let high = *self.protocols.end();
         match (low, high) {
             (TCP, TCP) => f.write_str("tcp")?,
             (UDP, UDP) => f.write_str("udp")?,

@@ -125,7 +125,8 @@ impl Diagram {
         let mut imported_ids: Vec<DecisionNodeId> = vec![NONE, ALL];
         imported_ids.reserve(nodes.len());
         for node in nodes.iter().skip(TERMINALS.len()) {
-            let (zero, one) = (imported_ids[node.zero as usize], imported_ids[node.one as usize]);
+            let zero = imported_ids[node.zero as usize];
+            let one = imported_ids[node.one as usize];
             imported_ids.push(self.node(node.variable, zero, one));
         }
         imported_ids[root as usize]
@@ -175,7 +176,8 @@ impl Diagram {
         if let Some(result) = self.caches[operation as usize].get((0, left, right)) {
             return result;
         }
-        let (this, that) = (self.nodes[left as usize], self.nodes[right as usize]);
+        let this = self.nodes[left as usize];
+        let that = self.nodes[right as usize];
         let variable = this.variable.min(that.variable);
         let (left_zero, left_one) = if this.variable == variable { (this.zero, this.one) } else { (left, left) };
         let (right_zero, right_one) = if that.variable == variable { (that.zero, that.one) } else { (right, right) };
@@ -232,7 +234,8 @@ impl Diagram {
         one: DecisionNodeId,
         cache: &mut OperationCache,
     ) -> DecisionNodeId {
-        let (if_zero, if_one) = (self.nodes[zero as usize], self.nodes[one as usize]);
+        let if_zero = self.nodes[zero as usize];
+        let if_one = self.nodes[one as usize];
         let first = if_zero.variable.min(if_one.variable);
         if variable < first || zero == one {
             return self.node(variable, zero, one);

@@ -95,7 +95,8 @@ pub(super) fn restrict_to_range(
     range: &RangeInclusive<u128>,
     then: DecisionNodeId,
 ) -> DecisionNodeId {
-    let (low, high) = (*range.start(), *range.end());
+    let low = *range.start();
+    let high = *range.end();
     if low > high {
         return NONE;
     }

@@ -70,11 +70,13 @@ impl fmt::Display for Packet {
             IpAddr::V4(address) => format!("{address}:{port}"),
             IpAddr::V6(address) => format!("[{address}]:{port}"),
         };
-        let (source, destination) = (self.source, self.destination);
+        let source = self.source;
+        let destination = self.destination;
         match self.protocol {
             TCP | UDP => {
                 let name = if self.protocol == TCP { "tcp" } else { "udp" };
-                let (from, to) = (side(source, self.source_port), side(destination, self.destination_port));
+                let from = side(source, self.source_port);
+                let to = side(destination, self.destination_port);
                 write!(f, "{name} {from} -> {to}")
             }
             ICMP | ICMP_V6 => {

@@ -390,7 +390,8 @@ impl<'p> ApplyMachine<'p> {
     fn fail(&mut self, step: StepId, now: Duration, reason: StepFailureReason) {
         self.active.remove(&step);
         let found = &self.plan.steps[step];
-        let (key, name) = (found.key.clone(), found.name.clone());
+        let key = found.key.clone();
+        let name = found.name.clone();
         self.emit(step, now, ApplyEventKind::Failed { reason: reason.clone() });
         self.outcome.failed.push(StepFailure { step, key, name, reason });
         self.stop(now);
@@ -422,7 +423,9 @@ impl<'p> ApplyMachine<'p> {
         if std::mem::replace(&mut self.summary_emitted, true) {
             return;
         }
-        let (done, failed, left) = (self.outcome.done.len(), self.outcome.failed.len(), self.outcome.left.len());
+        let done = self.outcome.done.len();
+        let failed = self.outcome.failed.len();
+        let left = self.outcome.left.len();
         let news = ApplyEventKind::Summary {
             done,
             failed,

@@ -244,7 +244,8 @@ impl StepProgress {
     ) -> StepTransition {
         let tries = self.tries.entry(failure.class).or_insert(FailureCount { count: 0, since: context.now });
         tries.count = tries.count.saturating_add(1);
-        let (attempt, waited) = (tries.count, context.now.saturating_sub(tries.since));
+        let attempt = tries.count;
+        let waited = context.now.saturating_sub(tries.since);
         let tried = RetryHistory { attempt, waited, jitter: context.jitter };
 
         let limits = context.limits.for_kind(context.step.kind());
@@ -477,7 +478,8 @@ impl StepProgress {
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
         let (first, last) = self.deleted.unwrap_or((self.since, self.since));
-        let (waited, since_last_delete) = (context.now.saturating_sub(first), context.now.saturating_sub(last));
+        let waited = context.now.saturating_sub(first);
+        let since_last_delete = context.now.saturating_sub(last);
         match decision::decide_deletion(context.step.kind(), condition, waited, since_last_delete, context.limits) {
             DeleteDecision::Done => self.on_deleted(context),
             DeleteDecision::Again { after, what } => self.wait(context, after, what, events),

@@ -27,7 +27,8 @@ pub(super) fn diff_graphs(
         left.entry(&node.key).or_default().push(node);
     }
 
-    let (mut differences, mut same) = (Vec::new(), 0);
+    let mut differences = Vec::new();
+    let mut same = 0;
     for node in &first.nodes {
         let Some(alike) = left.get_mut(&node.key).and_then(|all| take_closest_match(node, all, (one, other))) else {
             differences.push(resource_difference(DifferenceKind::OnlyFirst, node));
@@ -120,7 +121,8 @@ fn diff_fields(node: &ResourceNode, twin: &ResourceNode) -> Vec<FieldMismatch> {
 
 /// Compares the AWS names, falling back to the display names. A wrong `Name` tag is reported as a tag instead.
 fn diff_name(node: &ResourceNode, twin: &ResourceNode) -> Option<FieldMismatch> {
-    let (expected, seen) = (node.own_name.as_ref().unwrap_or(&node.name), twin.own_name.as_ref().unwrap_or(&twin.name));
+    let expected = node.own_name.as_ref().unwrap_or(&node.name);
+    let seen = twin.own_name.as_ref().unwrap_or(&twin.name);
     let is_reported = twin.own_name.is_none() && twin.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
     (expected != seen && !is_reported).then(|| ("name".to_owned(), (expected.clone(), seen.clone()), false))
 }
@@ -131,7 +133,8 @@ fn diff_tags(node: &ResourceNode, twin: &ResourceNode, side: ComparisonSide) -> 
     let keys: BTreeSet<&String> = node.tags.keys().chain(twin.tags.keys()).collect();
     let text = |node: &ResourceNode, key: &str| node.tags.get(key).cloned().unwrap_or_else(|| NONE.to_owned());
     let both = keys.into_iter().filter(|key| ![USER_DATA_TAG, FORMAT_TAG].contains(&key.as_str())).map(|key| {
-        let (expected, seen) = (text(node, key), text(twin, key));
+        let expected = text(node, key);
+        let seen = text(twin, key);
         let expected =
             if key == MANAGED_BY { side.manager().map_or_else(|| seen.clone(), str::to_owned) } else { expected };
         (format!("tag {key}"), (expected, seen), false)

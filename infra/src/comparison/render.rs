@@ -77,7 +77,8 @@ fn format_difference(comparison: &EngineComparison, difference: &EngineDifferenc
             format!("only in {other}  {what}{name}{address}{why}")
         }
         DifferenceKind::Differs => {
-            let (one, other) = (label(one, first), label(other, second));
+            let one = label(one, first);
+            let other = label(other, second);
             let field = field.as_deref().unwrap_or_default();
             format!("differs  {what}{address}  {field}: {one}, {other}")
         }

@@ -28,7 +28,8 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
 }
 
 fn add_flow_logs(list: &mut ResourceList<'_>) {
-    let (network, inputs) = (list.network, list.inputs);
+    let network = list.network;
+    let inputs = list.inputs;
     let group = network.name("lg-flow-logs");
     let spec = Spec::LogGroup(LogGroup { retention_days: Some(network.draft().flow_log_days) });
     let log_group = list.add("flow-logs", group, spec, Vec::new());
@@ -94,7 +95,8 @@ pub fn nodes_role(network: &Network, inputs: &DesiredInputs) -> Role {
 }
 
 fn add_artifacts(list: &mut ResourceList<'_>) {
-    let (network, inputs) = (list.network, list.inputs);
+    let network = list.network;
+    let inputs = list.inputs;
     let spec = Spec::Bucket(Bucket { versioned: true, encrypted: true, private: true, backup_days: None });
     list.add("artifacts", network.bucket(&inputs.account), spec, Vec::new());
     list.push(artifact_object("kvnode", &inputs.artifact_sha256));

@@ -45,7 +45,8 @@ impl Hosts {
         known: &Self,
         others: impl IntoIterator<Item = &'a Host>,
     ) -> Result<Self, Vec<ValidationError>> {
-        let (mut both, mut setup) = (self.draft.clone(), self.setup.clone());
+        let mut both = self.draft.clone();
+        let mut setup = self.setup.clone();
         for host in others {
             let ssh_jump = known.jump(host).map(|jump| jump.to_string());
             // `NO_JUMP` keeps a host that was reached directly from getting the new file's jump host.

@@ -102,7 +102,8 @@ fn build(
     let cluster: ClusterName =
         format!("{}-{}", draft.project, draft.environment).parse().map_err(|error| name("project", &error))?;
 
-    let (mut zones, mut nodes) = (Vec::new(), Vec::new());
+    let mut zones = Vec::new();
+    let mut nodes = Vec::new();
     for (zone_spec, (private, public)) in draft.zones.iter().zip(pairs) {
         let zone: topology::ZoneName = zone_spec.name.parse().map_err(|error| name("zones", &error))?;
         for (node, ordinal) in zone_spec.node_names(&draft.region).zip(1_u8..) {
@@ -311,7 +312,8 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
 }
 
 fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
-    let (kind, image) = (&draft.instance_type, &draft.image);
+    let kind = &draft.instance_type;
+    let image = &draft.image;
     let word = |text: &str| {
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
     };

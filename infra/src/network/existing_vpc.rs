@@ -83,10 +83,12 @@ pub(super) fn parse_subnets(
 ) -> Option<SubnetPairs> {
     let before = errors.len();
     let needs_public = draft.zones.len() > 1 && draft.load_balancer.as_deref() != Some("internal");
-    let (none, mut pairs) = (ExistingZone::default(), SubnetPairs::new());
+    let none = ExistingZone::default();
+    let mut pairs = SubnetPairs::new();
 
     for (number, zone) in (0_u8..).zip(&draft.zones) {
-        let (known, path) = (existing.zones.get(&zone.name).unwrap_or(&none), format!("zones[{number}]"));
+        let known = existing.zones.get(&zone.name).unwrap_or(&none);
+        let path = format!("zones[{number}]");
         let keys = [
             (
                 "private_subnet",
@@ -112,7 +114,8 @@ pub(super) fn parse_subnets(
 
         let mut read =
             |text: &Option<String>, key: &str| parse_cidr(text.as_deref()?, &format!("{path}.{key}"), errors);
-        let (private, public) = (read(&zone.private_cidr, "private_cidr"), read(&zone.public_cidr, "public_cidr"));
+        let private = read(&zone.private_cidr, "private_cidr");
+        let public = read(&zone.public_cidr, "public_cidr");
         check_addresses(&known.addresses, private, &path, errors);
 
         // A block from the reserved range stands in until `placement` has filled in the real one.

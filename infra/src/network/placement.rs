@@ -93,7 +93,8 @@ impl VpcLayout {
     /// # Errors
     /// A subnet is in another VPC or zone or is full, or a node's address is in use.
     pub fn place(&self, network: &Network) -> Result<Network, Vec<ValidationError>> {
-        let (mut draft, mut existing) = (network.draft.clone(), network.existing.clone());
+        let mut draft = network.draft.clone();
+        let mut existing = network.existing.clone();
         draft.vpc_cidr = self.cidr.to_string();
         let mut errors = Vec::new();
         for (index, zone) in draft.zones.iter_mut().enumerate() {
@@ -223,8 +224,8 @@ impl VpcLayout {
                     "choose the zones with --zones",
                 )]
             };
-            let (private, public) =
-                (best(&zone.name, false).ok_or_else(missing)?, best(&zone.name, true).filter(|_| is_public));
+            let private = best(&zone.name, false).ok_or_else(missing)?;
+            let public = best(&zone.name, true).filter(|_| is_public);
             let known = ExistingZone {
                 private_subnet: Some(private.id.clone()),
                 public_subnet: public.map(|one| one.id.clone()),

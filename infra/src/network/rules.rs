@@ -317,7 +317,8 @@ fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) ->
 }
 
 fn parse_packets(spec: &RuleSpec, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<ProtocolPorts> {
-    let (text, icmp) = (spec.ports.as_str(), spec.protocol == "icmp");
+    let text = spec.ports.as_str();
+    let icmp = spec.protocol == "icmp";
     let range = if icmp { parse_icmp(text) } else { parse_ports(text) };
     if range.is_none() {
         let (what, fix) = match icmp {
@@ -359,7 +360,8 @@ pub(super) fn parse_peer(text: &str) -> Option<RulePeer> {
 /// Parses a port or a `from-to` range within 1 to 65535.
 pub(super) fn parse_ports(text: &str) -> Option<PortRange> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
-    let (from, to): (u16, u16) = (from.trim().parse().ok()?, to.trim().parse().ok()?);
+    let from: u16 = from.trim().parse().ok()?;
+    let to: u16 = to.trim().parse().ok()?;
     (from > 0 && from <= to).then_some(PortRange { from: from.into(), to: to.into() })
 }
 

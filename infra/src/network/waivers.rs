@@ -37,7 +37,9 @@ impl Day {
         };
         let dashes = text.get(4..5)? == "-" && text.get(7..8)? == "-";
         let ends = text.get(10..).is_some_and(|rest| rest.is_empty() || rest.starts_with(['T', 't', ' ']));
-        let (year, month, day) = (digits(0..4)?, u8::try_from(digits(5..7)?).ok()?, u8::try_from(digits(8..10)?).ok()?);
+        let year = digits(0..4)?;
+        let month = u8::try_from(digits(5..7)?).ok()?;
+        let day = u8::try_from(digits(8..10)?).ok()?;
         let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
         let last = match month {
             1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
@@ -98,7 +100,8 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
         refuse("check", format!("{:?} is not the id of a check", spec.check), "for example KV-SG-004");
     }
 
-    let (resource, reason) = (spec.resource.trim(), spec.reason.trim());
+    let resource = spec.resource.trim();
+    let reason = spec.reason.trim();
     if resource.is_empty() || resource.chars().count() > MAX_RESOURCE_LENGTH {
         let fix = "parts of the fingerprint such as instance/a1, a name, or \"*\"";
         refuse("resource", format!("a resource must have 1 to {MAX_RESOURCE_LENGTH} characters"), fix);
@@ -122,7 +125,8 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
         refuse("until", format!("{:?} is not a date", spec.until), "for example 2026-12-31");
     }
 
-    let (resource, reason) = ((resource != "*").then(|| resource.to_owned()), reason.to_owned());
+    let resource = (resource != "*").then(|| resource.to_owned());
+    let reason = reason.to_owned();
     let waiver = Waiver { check: spec.check.clone(), resource, reason, until: until? };
     (errors.len() == before).then_some(waiver)
 }

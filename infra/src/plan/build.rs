@@ -172,7 +172,8 @@ fn build_steps(decisions: &PlanDecisions<'_>, graph: &StepGraph<'_, '_>, order: 
 fn desired_step(decisions: &PlanDecisions<'_>, at: usize, after: BTreeSet<StepId>) -> PlanStep {
     let resource = decisions.desired[at].clone();
     let id = || decisions.matching.kept[at].map(|found| decisions.survey.found[found].id.clone()).unwrap_or_default();
-    let (key, name) = (resource.key.clone(), resource.name.clone());
+    let key = resource.key.clone();
+    let name = resource.name.clone();
     let (action, because, risk) = match &decisions.actions[at] {
         PlannedAction::Update(changes) => {
             let because = changes.iter().map(super::compare::describe_difference).collect::<Vec<_>>().join("; ");
@@ -262,7 +263,8 @@ fn name_conflicts(
                 None => format!("it has no tag {CLUSTER_TAG}"),
                 Some(other) => format!("its tag {CLUSTER_TAG} is {other}, not {cluster}"),
             };
-            let (name, id) = (resource.name.clone(), found.id.clone());
+            let name = resource.name.clone();
+            let id = found.id.clone();
             Some(Blocker::Foreign { key: resource.key.clone(), name, id, why })
         })
         .collect()
@@ -308,7 +310,8 @@ fn immutable_setting_blockers(
         _ => None,
     };
     let kept = desired.iter().zip(&matching.kept).filter_map(|(resource, kept)| {
-        let (desired, formed) = (reported(&resource.spec)?, reported(&survey.found[(*kept)?].spec)?);
+        let desired = reported(&resource.spec)?;
+        let formed = reported(&survey.found[(*kept)?].spec)?;
         Some([
             ("replicas", u32::from(formed.replicas), u32::from(desired.replicas)),
             ("partitions", formed.partitions, desired.partitions),

@@ -81,8 +81,8 @@ impl<'a> ResourceComparison<'a> {
                     comparison.seconds.push(DuplicateResource { found, kept: survey.found[*kept] });
                 }
                 MatchStatus::Extra => {
-                    let (spec, follows) =
-                        (matching.spec_with_keys(&survey, desired, at), has_undesired_parent(&survey, &matching, at));
+                    let spec = matching.spec_with_keys(&survey, desired, at);
+                    let follows = has_undesired_parent(&survey, &matching, at);
                     comparison.extras.push(ExtraResource { found, spec, follows });
                 }
             }

@@ -108,7 +108,8 @@ impl<'a> PlanDecisions<'a> {
     }
 
     fn compare(&mut self, at: DesiredIndex, found_at: ObservedIndex) -> PlannedAction {
-        let (resource, found) = (&self.desired[at], self.survey.found[found_at]);
+        let resource = &self.desired[at];
+        let found = self.survey.found[found_at];
         let all = differences(resource, found, &self.specs[found_at]);
 
         // A volume may hold data, and a default security group lives as long as its VPC.

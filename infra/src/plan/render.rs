@@ -46,8 +46,9 @@ impl Plan {
         let replaced = self.replaced();
         let rows: Vec<StepRow> = self.steps.iter().map(|step| row(step, &replaced)).collect();
         let width = |of: fn(&StepRow) -> &str| rows.iter().map(|row| of(row).chars().count()).max().unwrap_or(0);
-        let (verb, noun, name) =
-            (width(|row| row.verb), width(|row| row.noun), width(|row| &row.name).min(MAX_NAME_COLUMN));
+        let verb = width(|row| row.verb);
+        let noun = width(|row| row.noun);
+        let name = width(|row| &row.name).min(MAX_NAME_COLUMN);
         for row in &rows {
             let line = format!("  {:<verb$}  {:<noun$}  {:<name$}  {}", row.verb, row.noun, row.name, row.detail);
             text.push_str(line.trim_end());

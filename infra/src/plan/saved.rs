@@ -77,7 +77,8 @@ impl Plan {
     /// The plan is for another cluster, or the resources have changed since planning.
     pub fn check(&self, observed: &ObservedCluster) -> Result<(), StalePlan> {
         if self.cluster != observed.cluster {
-            let (planned, observed) = (self.cluster.clone(), observed.cluster.clone());
+            let planned = self.cluster.clone();
+            let observed = observed.cluster.clone();
             return Err(StalePlan::OtherCluster { planned, observed });
         }
         if self.basis != observed.fingerprint() {

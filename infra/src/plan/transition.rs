@@ -102,7 +102,8 @@ impl NodeTransition {
             }
         }
 
-        let (mut absent, mut outdated) = (Vec::new(), Vec::new());
+        let mut absent = Vec::new();
+        let mut outdated = Vec::new();
         for node in desired.nodes() {
             let own = live_instances(observed).filter(|(found, _)| found.role() == Some(node.name.as_str()));
             // If a node has several instances, the one with the volume counts.
@@ -246,6 +247,7 @@ fn observed_zone_of(node: &str, network: &Network, observed: &ObservedCluster) -
             _ => None,
         })
     };
-    let (private_cidr, public_cidr) = (Some(block("private")?), block("public"));
+    let private_cidr = Some(block("private")?);
+    let public_cidr = block("public");
     Some(AwsZoneSpec { name, nodes: ordinal.parse().ok()?, private_cidr, public_cidr })
 }

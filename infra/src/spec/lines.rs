@@ -52,7 +52,8 @@ impl Collection {
 
 impl LineIndex {
     pub(super) fn of(text: &str) -> Self {
-        let (mut numbers, mut written) = (BTreeMap::new(), BTreeMap::new());
+        let mut numbers = BTreeMap::new();
+        let mut written = BTreeMap::new();
         let mut open: Vec<Collection> = Vec::new();
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
             if matches!(event, Event::MappingEnd | Event::SequenceEnd) {

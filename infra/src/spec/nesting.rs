@@ -47,7 +47,9 @@ struct ScannerDepths {
 /// Only a full parser knows whether a quote starts a string, in which `]` closes nothing. This follows both readings
 /// and keeps the deeper one, so it never underestimates.
 fn first_too_deep_line(text: &str) -> Option<usize> {
-    let (mut depths, mut line, mut previous) = (ScannerDepths::default(), 1, ' ');
+    let mut depths = ScannerDepths::default();
+    let mut line = 1;
+    let mut previous = ' ';
     for one in text.chars() {
         let ScannerDepths { plain, single_quoted, double_quoted, escaped, comment, tag } = depths;
         // Anywhere else the character is part of a scalar, or a syntax error that ends the parse.

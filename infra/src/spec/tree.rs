@@ -217,7 +217,8 @@ impl YamlReader {
         match section.map.get(key)? {
             Value::String(text) => Some(text.clone()),
             Value::Number(number) => {
-                let (path, read) = (join_path(&section.path, key), number.to_string());
+                let path = join_path(&section.path, key);
+                let read = number.to_string();
                 if let Some(written) = self.lines.source_text(&path).filter(|written| **written != read).cloned() {
                     let fix = format!("write \"{written}\" in quotes");
                     self.add_problem(&path, format!("YAML reads {written} as the number {read}"), fix);

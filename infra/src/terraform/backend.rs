@@ -28,7 +28,8 @@ impl StateBackend {
     /// Returns the backend for a network in an account.
     #[must_use]
     pub fn of(network: &Network, account: &str) -> Self {
-        let (draft, region) = (network.draft(), network.region());
+        let draft = network.draft();
+        let region = network.region();
         Self {
             bucket: network.state_bucket(account),
             key: format!("{}/terraform.tfstate", network.cluster()),

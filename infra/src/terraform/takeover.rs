@@ -134,7 +134,8 @@ impl Takeover {
 
     fn add_change(&mut self, change: &Value, manager: &str) {
         let text = |name: &str| change.get(name).and_then(Value::as_str).unwrap_or_default();
-        let (address, kind) = (text("address"), text("type"));
+        let address = text("address");
+        let kind = text("type");
         if text("mode") == "data" {
             return;
         }

@@ -109,7 +109,8 @@ impl Baseline {
 #[must_use]
 pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison {
     let mut compared = BaselineComparison { report, known: 0, stale: Vec::new() };
-    let (grants, mut found) = (BaselineGrants::of(&baseline.fingerprints, &baseline.packets), BTreeSet::new());
+    let grants = BaselineGrants::of(&baseline.fingerprints, &baseline.packets);
+    let mut found = BTreeSet::new();
 
     for finding in compared.report.findings.iter_mut().filter(|one| one.status == FindingStatus::Fail) {
         let listed = baseline.fingerprints.get(&finding.fingerprint);

@@ -156,7 +156,11 @@ pub struct Check {
 impl Check {
     /// Returns the defaults for the rows of a table. Each row must set its id and texts, which a test enforces.
     pub(super) const fn base(topic: Topic, kinds: &'static [Kind], run: CheckFn) -> Self {
-        let (id, title, rationale, fix, example) = ("", "", "", "", "");
+        let id = "";
+        let title = "";
+        let rationale = "";
+        let fix = "";
+        let example = "";
         Self { id, topic, severity: Severity::Medium, title, rationale, fix, example, kinds, queries: &[], run }
     }
 

@@ -99,7 +99,8 @@ pub fn verify(
         let should_run =
             (!absent && checks::vpc_owner::is_check_applicable(check, network)) || checks::is_always_run(check);
         let (outcome, found) = if should_run { run(check, &context) } else { (CheckOutcome::Skipped, Vec::new()) };
-        let (id, title) = (check.id.to_owned(), check.title.to_owned());
+        let id = check.id.to_owned();
+        let title = check.title.to_owned();
         checked.push(CheckResult { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }

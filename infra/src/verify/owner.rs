@@ -79,7 +79,8 @@ fn from_high_ports(block: &PacketBlock) -> [PacketBlock; 3] {
 /// Every obstacle to the traffic that a cluster in an existing VPC needs.
 #[must_use]
 pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) -> Vec<TrafficObstacle> {
-    let (vpc, ports) = (OwnerVpc(owners), network.ports());
+    let vpc = OwnerVpc(owners);
+    let ports = network.ports();
     let zones: Vec<_> = network
         .zones()
         .iter()
@@ -177,7 +178,8 @@ impl OwnerVpc<'_> {
             }),
             _ => None,
         });
-        let (id, entries) = (acl.to_string(), entries.collect::<Vec<_>>());
+        let id = acl.to_string();
+        let entries = entries.collect::<Vec<_>>();
         let list = AccessList::of_entries(&id, &entries);
 
         let blocked = to_packet_set(block).difference(&list.admitted(direction));
@@ -280,7 +282,8 @@ impl OwnerVpc<'_> {
     }
 
     fn check_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
-        let (is_it, (table, resolved)) = (|name: &str| name.ends_with(&format!(".{service}")), self.routes(subnet));
+        let is_it = |name: &str| name.ends_with(&format!(".{service}"));
+        let (table, resolved) = self.routes(subnet);
 
         // An endpoint takes precedence over the default route, through its own routes or through private DNS.
         for found in self.0 {

@@ -116,7 +116,8 @@ impl UndoLog {
                 // Run the steps sequentially, because only the repair's own order is known to work.
                 let after = steps.len().checked_sub(1).into_iter().collect::<BTreeSet<_>>();
                 let risk = if matches!(action, StepAction::Delete { .. }) { Risk::Disruptive } else { Risk::Safe };
-                let (key, name) = (record.key.clone(), record.name.clone());
+                let key = record.key.clone();
+                let name = record.name.clone();
                 steps.push(PlanStep { key, name, action, because: "a fix is being undone".to_owned(), risk, after });
             }
         }
@@ -163,7 +164,9 @@ fn reverse_action(
 }
 
 fn to_desired_resource(key: &ResourceKey, found: &ObservedResource) -> DesiredResource {
-    let (name, tags, spec) = (found.name.clone(), found.tags.clone(), found.spec.clone());
+    let name = found.name.clone();
+    let tags = found.tags.clone();
+    let spec = found.spec.clone();
     DesiredResource { key: key.clone(), name, tags, spec, needs: Vec::new() }
 }
 

@@ -64,7 +64,8 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
     let (valid, expired): (Vec<&Waiver>, Vec<&Waiver>) = waivers.iter().partition(|waiver| day <= waiver.until);
     let mut waived = WaivedReport { report, waived: 0, expired: Vec::new(), unused: Vec::new() };
     for waiver in valid {
-        let (grants, mut is_used) = (WaiverGrants::of(waiver), false);
+        let grants = WaiverGrants::of(waiver);
+        let mut is_used = false;
         for finding in &mut waived.report.findings {
             let mut accepts = covers_finding(waiver, finding);
             is_used |= accepts;
@@ -74,7 +75,8 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
                 is_used |= effect.is_used;
             }
             if accepts && finding.accepted.is_none() {
-                let (reason, until) = (waiver.reason.clone(), Some(waiver.until.to_string()));
+                let reason = waiver.reason.clone();
+                let until = Some(waiver.until.to_string());
                 finding.accepted = Some(FindingAcceptance { by: "waiver".to_owned(), reason, until });
                 waived.waived += 1;
             }
@@ -127,7 +129,8 @@ fn report_expired(report: &mut VerifyReport, expired: &[&Waiver]) {
 }
 
 fn expired_waiver_finding(waiver: &Waiver) -> Finding {
-    let (check, resource) = (&waiver.check, waiver.resource.as_deref().unwrap_or("*"));
+    let check = &waiver.check;
+    let resource = waiver.resource.as_deref().unwrap_or("*");
     let subject = FindingSubject { kind: None, id: check.clone(), name: resource.to_owned() };
     EXPIRED.finding(subject, &[format!("{check}/{resource}")], &ResourceDefect::WaiverEnded { waiver, resource })
 }

@@ -53,7 +53,8 @@ impl BackupHeader {
     /// The header of a backup that starts at `micros`.
     #[must_use]
     pub fn new(cluster: &str, id: Option<String>, prefix: &[u8], micros: u64) -> Self {
-        let (cluster, prefix) = (cluster.to_owned(), key_text::encode(prefix));
+        let cluster = cluster.to_owned();
+        let prefix = key_text::encode(prefix);
         Self { version: VERSION, cluster, prefix, at: format_timestamp(micros), id, without_quorum: false, undo: false }
     }
 
@@ -295,7 +296,8 @@ impl<'a> BackupReader<'a> {
         if start != HEADER_PREFIX {
             return Err(Error::NotBackup);
         }
-        let (mut lines, mut checker) = (BoundedLines::new(BufReader::new(source)), BackupVerifier::default());
+        let mut lines = BoundedLines::new(BufReader::new(source));
+        let mut checker = BackupVerifier::default();
         if let Some((_, line)) = lines.next()? {
             checker.check_line(line).map_err(|why| Error::Damaged(format!("line 1: {why}")))?;
         }

@@ -35,7 +35,9 @@ fn read(data: &[u8]) -> Option<(BackupHeader, Vec<Line>)> {
 
 fn to_list_item(line: &Line) -> ListItem {
     let Line { key, value, content_type, content_encoding, expires_at } = line.clone();
-    let (text, etag, size) = (None, String::new(), None);
+    let text = None;
+    let etag = String::new();
+    let size = None;
     ListItem { key, text, etag, value: Some(value), content_type, content_encoding, size, expires_at }
 }
 

@@ -101,7 +101,8 @@ fn is_id(text: &str) -> bool {
 pub fn for_new_backup(head: &BackupHeader, compressed: bool, encrypted: bool) -> String {
     let BackupSeries { cluster, id, prefix } = BackupSeries::of(head);
     let tags: String = id.into_iter().chain(prefix).flat_map(|tag| ["_".to_owned(), tag]).collect();
-    let (zst, age) = (if compressed { ".zst" } else { "" }, if encrypted { ".age" } else { "" });
+    let zst = if compressed { ".zst" } else { "" };
+    let age = if encrypted { ".age" } else { "" };
     format!("{cluster}-{}{tags}{BASE_EXTENSION}{zst}{age}", head.at.replace(['-', ':'], ""))
 }
 
@@ -153,7 +154,8 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
     let (cluster, time) = start.rsplit_once('-')?;
 
     let part = |from, to| time.get(from..to);
-    let (date, clock) = ([part(0, 4)?, part(4, 6)?, part(6, 11)?], [part(11, 13)?, time.get(13..)?]);
+    let date = [part(0, 4)?, part(4, 6)?, part(6, 11)?];
+    let clock = [part(11, 13)?, time.get(13..)?];
     let micros = times::parse_moment(&format!("{}:{}Z", date.join("-"), clock.join(":")))?;
 
     // Only release 0.2.0 wrote whole seconds, and its names have no tags.

@@ -69,7 +69,8 @@ pub fn plan<'a: 'new, 'new>(
     plan.drops.extend(found.into_iter().rev().take(MAX_DROPS));
 
     // A backup that is excluded, or whose amount of data is unknown, may stay but does not count toward `keep`.
-    let (mut good, mut surplus) = (vec![new], Vec::new());
+    let mut good = vec![new];
+    let mut surplus = Vec::new();
     for entry in older {
         if good.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry)) {
             good.extend((exclusion_reason(entry).is_none() && drops::is_comparable(entry)).then_some(entry));

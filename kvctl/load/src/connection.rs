@@ -253,7 +253,8 @@ impl Connection {
 
     /// Whether another request can be sent. The server may have closed the connection after its last response.
     pub async fn is_open(&mut self) -> bool {
-        let (sender, driver) = (&mut self.sender, &mut self.driver);
+        let sender = &mut self.sender;
+        let driver = &mut self.driver;
         self.closed = self.closed
             || tokio::select! {
                 biased;
@@ -299,7 +300,8 @@ impl Connection {
             return Err(LoadFailure::Broken);
         }
 
-        let (driver, closed) = (&mut self.driver, &mut self.closed);
+        let driver = &mut self.driver;
+        let closed = &mut self.closed;
         let driven = async {
             let mut exchange = pin!(exchange);
             tokio::select! {

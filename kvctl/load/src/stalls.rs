@@ -143,13 +143,15 @@ struct StallRun<'a> {
 
 impl<'a> StallRun<'a> {
     async fn send_requests(&self, number: usize) -> CounterClient<'a> {
-        let (first_lane, group) = (number % LANES, number / LANES);
+        let first_lane = number % LANES;
+        let group = number / LANES;
         let mut client = CounterClient::new(&self.load.targets[(first_lane + group) % self.load.targets.len()]);
         for lane in (first_lane..LANES).step_by(self.load.clients).cycle() {
             if (self.load.is_stopped)() {
                 break;
             }
-            let (kind, is_hot) = (RequestKind::ALL[lane / 2], lane % 2 == 0);
+            let kind = RequestKind::ALL[lane / 2];
+            let is_hot = lane % 2 == 0;
             if self.perform(&mut client, kind, is_hot, self.path(kind, is_hot, group)).await.is_err() {
                 clock::sleep(REOPEN_PAUSE).await;
             }
@@ -204,7 +206,8 @@ impl<'a> StallRun<'a> {
     ) -> Result<T, LoadFailure> {
         let begun = clock::monotonic_now();
         let result = request.await;
-        let (took, failure) = (clock::monotonic_now() - begun, result.as_ref().err().copied());
+        let took = clock::monotonic_now() - begun;
+        let failure = result.as_ref().err().copied();
         (self.load.record)(TimedRequest { kind, is_hot, took, failure });
         result
     }
@@ -215,7 +218,8 @@ async fn verify_and_delete_counters(
     mut client: CounterClient<'_>,
     keys: impl Iterator<Item = (&String, &WriteTally)>,
 ) -> usize {
-    let (mut wrong, mut last_success) = (0, clock::monotonic_now());
+    let mut wrong = 0;
+    let mut last_success = clock::monotonic_now();
     for (path, tally) in keys {
         let mut is_right = false;
         while clock::monotonic_now() < last_success + READ_BACK_TIMEOUT {

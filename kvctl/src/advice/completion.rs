@@ -25,7 +25,9 @@ pub enum CompletionKind {
 pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Option<(CompletionKind, Option<String>)> {
     let (last, before) = args.split_last()?;
 
-    let (mut node, mut path, mut context) = (grammar, Vec::new(), None);
+    let mut node = grammar;
+    let mut path = Vec::new();
+    let mut context = None;
     let mut positionals: Vec<&Arg> = Vec::new();
     let mut before = before.iter();
     while let Some(word) = before.next() {

@@ -106,7 +106,8 @@ impl HintCompleter {
             return text.to_owned();
         }
         let contexts = Contexts::load(&self.state_dir).unwrap_or_default();
-        let (mut output, mut from) = (String::with_capacity(text.len() + 64), 0);
+        let mut output = String::with_capacity(text.len() + 64);
+        let mut from = 0;
         for found in find_commands((self.grammar)(), text) {
             output.push_str(&text[from..found.place.start]);
             self.append_command(&mut output, text, &found, &contexts, cluster);

@@ -150,7 +150,8 @@ fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), C
 
 fn pause_table(PauseReport { bound_millis, kinds, counters }: &PauseReport) -> String {
     let rows = kinds.each_ref().map(|summary| {
-        let (failed, wait) = (summary.failed.values().sum::<usize>(), summary.longest_wait_millis);
+        let failed = summary.failed.values().sum::<usize>();
+        let wait = summary.longest_wait_millis;
         [summary.kind.to_owned(), summary.requests.to_string(), failed.to_string(), format!("{wait:.0}")]
     });
     format!(

@@ -52,7 +52,8 @@ fn list_checks(session: &Session, known: &[Explanation]) -> Result<(), CommandEr
         OutputMode::Jsonl => known.iter().try_for_each(|one| session.ui.json_line(one)),
         OutputMode::Table => {
             let row = |one: &Explanation| {
-                let (severity, topic) = (severity_name(one.severity).to_owned(), one.topic.to_string());
+                let severity = severity_name(one.severity).to_owned();
+                let topic = one.topic.to_string();
                 [one.id.to_owned(), severity, topic, one.title.to_owned()]
             };
             let rows: Vec<[String; 4]> = known.iter().map(row).collect();

@@ -32,7 +32,8 @@ pub struct InventoryArgs {
 /// This machine knows no such cluster or host.
 pub(crate) fn run_on(session: &Session, target: &Target, command: &InventoryArgs) -> Result<Exit, CommandError> {
     let found = ClusterHandle::recorded(session, target)?;
-    let (cluster, inventory) = (found.dir().cluster(), found.inventory());
+    let cluster = found.dir().cluster();
+    let inventory = found.inventory();
     if command.script {
         session.ui.bytes(render_inventory_script(session, found.label())?.as_bytes())?;
         return Ok(Exit::Ok);

@@ -153,7 +153,8 @@ struct TokenRow {
 impl From<&Entry> for TokenRow {
     fn from(entry: &Entry) -> Self {
         let prefix = entry.prefix().map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        let (expires_at, rate) = (entry.terms().expiry_text(), entry.terms().rate);
+        let expires_at = entry.terms().expiry_text();
+        let rate = entry.terms().rate;
         let pacing = entry.terms().is_unpaced.then_some("off");
         Self { name: entry.owner().to_owned(), role: entry.role.to_string(), prefix, expires_at, rate, pacing }
     }
@@ -207,7 +208,9 @@ fn show(session: &Session, name: &str, role: Role, token: &Token) -> Result<(), 
 fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
     // A token that was rotated has its replacement already.
     for entry in entries.iter().filter(|entry| !entry.owner().ends_with(".previous")) {
-        let (name, terms, now) = (entry.owner(), entry.terms(), now_seconds());
+        let name = entry.owner();
+        let terms = entry.terms();
+        let now = now_seconds();
         if let Some(at) = terms.expiry_text().filter(|_| terms.is_expired(now) || terms.expires_soon(now)) {
             let verb = if terms.is_expired(now) { "expired" } else { "expires" };
             session.ui.note(format!("the token of {name} {verb} at {at}: kvctl token rotate {name} --expires 90d"));

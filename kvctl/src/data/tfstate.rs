@@ -81,7 +81,8 @@ impl LockHolder {
 impl StateDetails {
     fn parse(value: &[u8]) -> Option<Self> {
         let (header, compressed) = terraform::split_value(value)?;
-        let (bytes, compressed_bytes) = (terraform::state_length(value)?, compressed?.len());
+        let bytes = terraform::state_length(value)?;
+        let compressed_bytes = compressed?.len();
         let limit = header.written.as_ref().map_or(MAX_VALUE_BYTES - HEADER_BYTES, |written| written.limit_bytes);
         Some(Self {
             serial: terraform::serial_of(&decompress(value, SERIAL_WITHIN).ok()?),
@@ -153,7 +154,8 @@ pub(crate) async fn list(client: &Client, prefix: &[u8]) -> Result<Vec<StateSumm
     };
     let summaries = stream::iter(keys).map(|(key, saved)| async move {
         let value = get(client, &key).await?.unwrap_or_default();
-        let (current, lock) = (StateDetails::parse(&value), LockHolder::parse(&value));
+        let current = StateDetails::parse(&value);
+        let lock = LockHolder::parse(&value);
         Ok::<_, Error>(StateSummary { name: name_from_key(&key), current, saved_versions: saved.len(), lock })
     });
     let mut states: Vec<_> = summaries.buffered(CONCURRENT_READS).try_collect().await?;
@@ -197,7 +199,8 @@ pub(crate) async fn list_versions(client: &Client, key: &[u8]) -> Result<Vec<Sta
 
 /// A version of a state, or the current one, as Terraform wrote it.
 pub(crate) async fn read(client: &Client, key: &[u8], version: Option<u64>) -> Result<Vec<u8>, CommandError> {
-    let (name, (saved, current)) = (name_from_key(key), numbered_versions(client, key).await?);
+    let name = name_from_key(key);
+    let (saved, current) = numbered_versions(client, key).await?;
     let value = match (version, current) {
         (_, None) if saved.is_empty() => return Err(no_such_state(key)),
         (Some(number), _) if saved.contains(&number) => {

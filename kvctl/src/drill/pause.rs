@@ -26,7 +26,8 @@ impl PauseReport {
 
     /// Returns the verdict and its reasons, most severe first.
     pub(crate) fn evaluate(&self, is_in_sync: bool) -> (DrillVerdict, Vec<String>) {
-        let (mut found, CounterCheck { checked, wrong }) = (Vec::new(), self.counters);
+        let mut found = Vec::new();
+        let CounterCheck { checked, wrong } = self.counters;
         if wrong > 0 {
             found.push((DrillVerdict::Lost, format!("{wrong} of {checked} counters are wrong or unreadable")));
         }

@@ -87,7 +87,8 @@ impl DrillPhases {
 fn compute_phase_stats(samples: &[RequestSample], from: Duration, to: Duration) -> PhaseStats {
     let mut phase = PhaseStats { requests: samples.len(), ..PhaseStats::default() };
     let mut took = Vec::new();
-    let (mut last, mut silence) = (from, Duration::ZERO);
+    let mut last = from;
+    let mut silence = Duration::ZERO;
     for sample in samples {
         match &sample.failure {
             Some(kind) => {

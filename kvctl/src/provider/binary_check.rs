@@ -55,7 +55,8 @@ fn incompatibility(binary: BinaryRequirements, machine: &MachinePlatform, name: 
     if let Some(has) = machine.processor.filter(|has| *has != processor) {
         return Some(format!("{name}: the program is for {processor}, the machine is {has}"));
     }
-    let (needs, has) = (glibc?, machine.glibc?);
+    let needs = glibc?;
+    let has = machine.glibc?;
     (needs > has).then(|| format!("{name}: the program needs glibc {needs}, the machine has {has}"))
 }
 

@@ -20,7 +20,8 @@ const READ_BLOCK: usize = 1024 * 1024;
 pub fn sha256(path: &Path) -> Result<String, Error> {
     let failed = |source| Error::Io { action: "read", path: path.to_owned(), source };
     let mut file = File::open(path).map_err(failed)?;
-    let (mut hash, mut block) = (Sha256::new(), vec![0; READ_BLOCK]);
+    let mut hash = Sha256::new();
+    let mut block = vec![0; READ_BLOCK];
     loop {
         match file.read(&mut block).map_err(failed)? {
             0 => break,

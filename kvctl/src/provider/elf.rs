@@ -154,7 +154,8 @@ fn required_glibc(bytes: &[u8], segments: &[ProgramHeader64<LE>]) -> Result<Opti
 
 /// Walks the `Verneed` list, for which `object` has an iterator only if the file has sections.
 fn newest_glibc(versions: &[u8], names: &[u8]) -> Result<Option<Glibc>, ()> {
-    let (mut newest, mut library_offset) = (None, 0);
+    let mut newest = None;
+    let mut library_offset = 0;
     // The loop terminates, because each step advances the offset.
     loop {
         let library: &Verneed<LE> = versions.read_at(library_offset)?;

@@ -152,7 +152,8 @@ fn pending_handoff(
     observation: &ClusterObservation,
 ) -> Option<String> {
     for (other, peer_report) in observation.answering().filter(|(other, _)| **other != batch_node.node) {
-        let (to, from) = (peer_report.hints.get(&batch_node.node), report.hints.get(other));
+        let to = peer_report.hints.get(&batch_node.node);
+        let from = report.hints.get(other);
         if let Some(writes) = to.filter(|writes| **writes > 0) {
             return Some(format!("{other} has {writes} writes for it"));
         }

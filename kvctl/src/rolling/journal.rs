@@ -90,7 +90,9 @@ impl RollJournal {
     /// Creates the journal of a roll that has not begun.
     #[must_use]
     pub fn new(id: String, begun: String, change: RollChange, options: JournalOptions, nodes: Vec<NodeName>) -> Self {
-        let (batch, done, before) = (None, Vec::new(), None);
+        let batch = None;
+        let done = Vec::new();
+        let before = None;
         Self { version: VERSION, id, begun, change, options, left: nodes, batch, done, before }
     }
 

@@ -86,9 +86,11 @@ impl RequestCounterSnapshot {
 #[expect(clippy::cast_precision_loss, reason = "exact far beyond the requests of a few seconds")]
 fn quantile(buckets: &BTreeMap<u64, u64>, fraction: f64) -> f64 {
     let rank = buckets.values().sum::<u64>() as f64 * fraction;
-    let (mut below, mut lower) = (0.0, 0.0);
+    let mut below = 0.0;
+    let mut lower = 0.0;
     for (bound, count) in buckets {
-        let (upper, count) = (f64::from_bits(*bound), *count as f64);
+        let upper = f64::from_bits(*bound);
+        let count = *count as f64;
         if count > 0.0 && below + count >= rank {
             return if upper.is_finite() { lower + (upper - lower) * ((rank - below) / count) } else { lower };
         }

@@ -93,7 +93,8 @@ pub fn preview(
     let mut health = NodeHealthSets::of(observation);
     let mut left = journal.left.clone();
 
-    let (mut batches, mut reasons) = (Vec::new(), Vec::new());
+    let mut batches = Vec::new();
+    let mut reasons = Vec::new();
     while !left.is_empty() {
         let first = batches.is_empty();
         let batch = next_batch(&left, observation, &health, budget, first && journal.needs_canary(), limits);

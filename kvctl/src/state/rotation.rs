@@ -104,7 +104,8 @@ pub(crate) fn has_spare_gossip_keys(dir: &ClusterDir) -> bool {
 /// All nodes must have the current keyring. None then uses any but its first key, so the others are dropped. An
 /// interrupted rotation thus simply starts over.
 pub(crate) fn plan_keyrings(dir: &ClusterDir) -> Result<[String; 3], Error> {
-    let (current, new) = (read_required(&dir.keyring_file())?, secrets::new_gossip_key()?);
+    let current = read_required(&dir.keyring_file())?;
+    let new = secrets::new_gossip_key()?;
     let old = current.split_ascii_whitespace().next().ok_or_else(|| Error::Lost { path: dir.keyring_file() })?;
     Ok([format!("{old}\n{new}"), format!("{new}{old}\n"), new])
 }

@@ -127,7 +127,8 @@ pub(crate) fn ensure_planned(dir: &ClusterDir, plan: &CertificatePlan<'_>, forme
 }
 
 pub(super) fn ensure_ca(dir: &ClusterDir, formed: bool) -> Result<CertificateAuthority, Error> {
-    let (certificate, key) = (ca_file(dir), ca_key_file(dir));
+    let certificate = ca_file(dir);
+    let key = ca_key_file(dir);
     check_private(&key, 0o600)?;
     match (read_text(&certificate)?, read_text(&key)?) {
         (Some(certificate_pem), Some(key_pem)) => CertificateAuthority::from_pem(&certificate_pem, &key_pem)
@@ -228,7 +229,8 @@ pub fn ensure_balancer_certificate(dir: &ClusterDir, network: &Network, formed: 
     check_private(&files.key, 0o600)?;
     let same = read_text(&balancer_domain_file(dir))? == Some(network.domain());
     // The file of a load balancer that had another certificate during a CA rotation is from the old CA.
-    let (trusted, key) = (read_text(&ca_file(dir))?.unwrap_or_default(), read_text(&files.key)?.unwrap_or_default());
+    let trusted = read_text(&ca_file(dir))?.unwrap_or_default();
+    let key = read_text(&files.key)?.unwrap_or_default();
     let is_valid = read_certificate(&files.certificate).is_some_and(|facts| {
         let is_trusted = CertificateFacts::all(&trusted).any(|ca| facts.names_issuer(&ca));
         facts.not_after >= until && is_trusted && facts.matches_key(&key) != Some(false)
@@ -242,8 +244,8 @@ fn issue_node_certificate(
     PlannedCertificate { node, host, zone }: &PlannedCertificate<'_>,
     lifetime: Duration,
 ) -> Result<(), Error> {
-    let (files, validity) =
-        (node_files(dir, node), staggered_validity(lifetime, *zone, ca.facts().not_after, now_seconds()));
+    let files = node_files(dir, node);
+    let validity = staggered_validity(lifetime, *zone, ca.facts().not_after, now_seconds());
     let name = node.as_str().parse().map_err(|_| Error::Name { name: node.to_string() })?;
     let issued = ca
         .issue(&NodeCertificateRequest { name, hosts: vec![host.clone()], validity })
@@ -273,7 +275,8 @@ pub(crate) fn check_admin_token(dir: &ClusterDir) -> Result<(), Error> {
 }
 
 fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
-    let (hashes, secret) = (dir.tokens_file(), dir.admin_token_file());
+    let hashes = dir.tokens_file();
+    let secret = dir.admin_token_file();
     check_private(&secret, 0o600)?;
     match (hashes.exists() && secret.exists(), formed) {
         (true, _) => Ok(()),

@@ -149,8 +149,9 @@ fn summary(health: &HealthDocument) -> String {
     if health.verdict != Verdict::Healthy {
         return reasons(health).join("; ");
     }
-    let (nodes, epoch, replicas) =
-        (health.nodes.iter().filter(|node| node.in_ring).count(), health.epoch, health.replicas);
+    let nodes = health.nodes.iter().filter(|node| node.in_ring).count();
+    let epoch = health.epoch;
+    let replicas = health.replicas;
     format!("{nodes} of {nodes} nodes, epoch {epoch}, every partition has {replicas} of {replicas} replicas")
 }
 

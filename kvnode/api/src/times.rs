@@ -16,7 +16,9 @@ const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_0
 /// Parses a duration: integers with the units d, h, m, s or ms, each unit at most once and larger units first.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut units, mut millis) = (text, UNITS.as_slice(), 0u64);
+    let mut rest = text;
+    let mut units = UNITS.as_slice();
+    let mut millis = 0u64;
     while !rest.is_empty() {
         let (number, after) = rest.split_at(rest.find(|one: char| !one.is_ascii_digit())?);
         let (unit, next) = after.split_at(after.find(|one: char| one.is_ascii_digit()).unwrap_or(after.len()));

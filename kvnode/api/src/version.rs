@@ -22,7 +22,8 @@ pub fn of_etag(etag: &str) -> Option<String> {
 fn digits_from_etag(etag: &str) -> Option<[u8; VERSION_DIGITS]> {
     let mut parts = etag.strip_prefix('"')?.strip_suffix('"')?.as_bytes().split(|byte| *byte == b'-');
     let all = [parts.next()?, parts.next()?, parts.next()?, parts.next().unwrap_or(b"0")];
-    let (mut digits, mut end) = ([b'0'; VERSION_DIGITS], 0);
+    let mut digits = [b'0'; VERSION_DIGITS];
+    let mut end = 0;
     for (part, width) in all.into_iter().zip(ETAG_PART_WIDTHS) {
         if !(1..=width).contains(&part.len()) {
             return None;

@@ -161,7 +161,8 @@ fn next_line(source: &mut impl BufRead, line: usize) -> Result<Option<String>, R
 }
 
 fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
-    let (expected, found) = (line.expected.map(ValueId), line.found.map(ValueId));
+    let expected = line.expected.map(ValueId);
+    let found = line.found.map(ValueId);
     let is_swap = matches!(line.op, Op::Swap);
     if (expected.is_some() && !is_swap) || (line.ends.is_some() && !matches!(line.op, Op::Put)) {
         return Err("only a swap can have an expected value, and only a put can expire");

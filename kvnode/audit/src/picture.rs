@@ -57,7 +57,8 @@ fn render_bar(row: &TimelineRow<'_>, width: usize) -> String {
 #[must_use]
 pub fn render_svg(violation: &Violation) -> String {
     let (rows, width) = lay_out_rows(violation, SVG_WIDTH);
-    let (total, height) = (SVG_LABEL_WIDTH + width + 20, (rows.len() + 2) * SVG_ROW_HEIGHT);
+    let total = SVG_LABEL_WIDTH + width + 20;
+    let height = (rows.len() + 2) * SVG_ROW_HEIGHT;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{total}\" height=\"{height}\" font-family=\"monospace\" font-size=\"12\">\n"
     );

@@ -278,11 +278,14 @@ pub fn check_client(ca_pem: &[u8], chain_pem: &[u8]) -> Result<(), Error> {
     let read =
         |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(|_| Error::NoCertificate);
     let refused = |error: webpki::Error| Error::NoClient { reason: error.to_string() };
-    let (ca_certificates, chain) = (read(ca_pem)?, read(chain_pem)?);
+    let ca_certificates = read(ca_pem)?;
+    let chain = read(chain_pem)?;
     let anchors: Result<Vec<_>, _> = ca_certificates.iter().map(webpki::anchor_from_trusted_cert).collect();
     let (leaf, intermediates) = chain.split_first().ok_or(Error::NoCertificate)?;
-    let (anchors, leaf) = (anchors.map_err(refused)?, webpki::EndEntityCert::try_from(leaf).map_err(refused)?);
-    let (algorithms, usage) = (webpki::ALL_VERIFICATION_ALGS, webpki::KeyUsage::client_auth());
+    let anchors = anchors.map_err(refused)?;
+    let leaf = webpki::EndEntityCert::try_from(leaf).map_err(refused)?;
+    let algorithms = webpki::ALL_VERIFICATION_ALGS;
+    let usage = webpki::KeyUsage::client_auth();
     leaf.verify_for_usage(algorithms, &anchors, intermediates, UnixTime::now(), usage, None, None).map_err(refused)?;
     Ok(())
 }

@@ -85,7 +85,8 @@ impl Client {
     }
 
     async fn probe_endpoint(&self, endpoint: &Endpoint) {
-        let (started, call) = (clock::monotonic_now(), ApiCall::read("/readyz"));
+        let started = clock::monotonic_now();
+        let call = ApiCall::read("/readyz");
         let head = self.attempt(endpoint, &call.path_and_query, &call, started + self.timeout).await;
         if head.is_ok_and(|response| response.status().is_success()) {
             self.table().record_response(endpoint, clock::monotonic_now() - started, 0);

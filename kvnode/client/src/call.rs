@@ -31,7 +31,9 @@ pub(super) struct ApiCall {
 impl ApiCall {
     pub(super) fn read(path_and_query: impl Into<String>) -> Self {
         let path_and_query = path_and_query.into();
-        let (body, content_type, headers) = (None, None, Vec::new());
+        let body = None;
+        let content_type = None;
+        let headers = Vec::new();
         Self { method: Method::GET, path_and_query, body, content_type, headers, is_read: true }
     }
 
@@ -46,7 +48,8 @@ impl ApiCall {
 
     /// Whether a healthy node may take long: a listing, a view of the cluster, a large batch or a large value.
     pub(super) fn is_bulk(&self) -> bool {
-        let (target, bytes) = (&self.path_and_query, self.body.as_ref().map_or(0, Bytes::len));
+        let target = &self.path_and_query;
+        let bytes = self.body.as_ref().map_or(0, Bytes::len);
         if target.starts_with("/v1/batch") {
             return bytes > MAX_SMALL_BATCH_BYTES;
         }
@@ -97,8 +100,10 @@ impl BufferedResponse {
         call: &ApiCall,
         deadline: Instant,
     ) -> Result<Self, AttemptError> {
-        let (mut response, mut body) = (head?, bytes::BytesMut::new());
-        let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+        let mut response = head?;
+        let mut body = bytes::BytesMut::new();
+        let status = response.status();
+        let headers = std::mem::take(response.headers_mut());
         loop {
             match clock::until(deadline, response.chunk()).await.ok_or_else(AttemptError::timed_out)? {
                 Ok(Some(chunk)) if body.len() + chunk.len() > MAX_RESPONSE_BYTES => return Err(AttemptError::TooLong),
@@ -107,7 +112,8 @@ impl BufferedResponse {
                 Err(error) => return Err(AttemptError::Lost(root_cause(&error))),
             }
         }
-        let (endpoint, outcome_if_bad) = (endpoint.to_owned(), call.outcome_if_lost());
+        let endpoint = endpoint.to_owned();
+        let outcome_if_bad = call.outcome_if_lost();
         Ok(Self { endpoint, status, headers, body: body.freeze(), outcome_if_bad })
     }
 }

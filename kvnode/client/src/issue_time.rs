@@ -118,9 +118,11 @@ impl Client {
     /// Gets a response from any node, which reports the time and puts silent endpoints last.
     pub(super) async fn find_node(&self, deadline: Instant) -> Result<(), Error> {
         // The copy has no issue time, so that these requests do not count as attempts of the caller's write.
-        let (client, mut attempts) = (Self { issue_time: None, ..self.clone() }, Vec::new());
+        let client = Self { issue_time: None, ..self.clone() };
+        let mut attempts = Vec::new();
         for target in TIME_TARGETS {
-            let (call, mut has_gateway) = (ApiCall::read(target), false);
+            let call = ApiCall::read(target);
+            let mut has_gateway = false;
             let mut round = Round::new(&client, target, &call, deadline);
             attempts.clear();
             while let Some((endpoint, head)) = round.next_result().await {

@@ -57,7 +57,8 @@ impl Client {
         ttl: Duration,
         deadline: Instant,
     ) -> Result<Option<Lock>, Error> {
-        let (value, ttl) = (Bytes::copy_from_slice(holder), ttl.max(Duration::from_secs(1)));
+        let value = Bytes::copy_from_slice(holder);
+        let ttl = ttl.max(Duration::from_secs(1));
         loop {
             let write = self.named_write(name, &Precondition::Absent, Some(value.clone()), &options_with_ttl(ttl))?;
             let sent = clock::monotonic_now();
@@ -115,7 +116,9 @@ impl Client {
     /// The part of [`Client::lock`] that follows [`Client::try_lock_in_turn`].
     #[doc(hidden)]
     pub async fn queue_for_lock(&self, name: &[u8], holder: &[u8], ttl: Duration) -> Result<Lock, Error> {
-        let (mut ticket, mut watch, mut has_moved) = (Ticket::new(self, name), KeyWatch::new(self, name), false);
+        let mut ticket = Ticket::new(self, name);
+        let mut watch = KeyWatch::new(self, name);
+        let mut has_moved = false;
         loop {
             let ahead = ticket.find_ahead(has_moved).await;
             if ahead.is_none() {
@@ -264,7 +267,8 @@ impl Lock {
 
         while !self.remaining().is_zero() {
             if self.renewal.is_none() {
-                let (precondition, put) = (Precondition::Is(self.etag.clone()), options_with_ttl(self.ttl));
+                let precondition = Precondition::Is(self.etag.clone());
+                let put = options_with_ttl(self.ttl);
                 let mut write = self
                     .client
                     .named_write(&self.name, &precondition, Some(self.value.clone()), &put)
@@ -330,12 +334,10 @@ impl Lock {
     /// Learns the outcome of the pending renewal. Returns when it was first sent, if there is one and it succeeded.
     async fn settle_renewal(&mut self, deadline: Instant) -> Result<Option<Instant>, Error> {
         let Some((write, sent)) = &self.renewal else { return Ok(None) };
-        let (outcome, sent) = (
-            parse_conditional_result(
-                self.client.retry_until_decided(write, attempt_timeout_for_ttl(self.ttl), deadline).await?,
-            )?,
-            *sent,
-        );
+        let outcome = parse_conditional_result(
+            self.client.retry_until_decided(write, attempt_timeout_for_ttl(self.ttl), deadline).await?,
+        )?;
+        let sent = *sent;
         (self.renewal, self.renewal_error) = (None, None);
         let Changed::Done(receipt) = outcome else { return Ok(None) };
         self.etag = receipt.etag;

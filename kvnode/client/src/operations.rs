@@ -360,14 +360,18 @@ pub(super) fn put_call(key: &[u8], value: Bytes, put: &PutOptions) -> Result<Api
     if let Some(ttl) = put.ttl {
         query.push(("ttl", format!("{}ms", ttl.as_millis())));
     }
-    let (path_and_query, content_type) = (build_key_path(key, &query)?, put.content_type.clone());
-    let (body, headers) = (Some(value), Vec::new());
+    let path_and_query = build_key_path(key, &query)?;
+    let content_type = put.content_type.clone();
+    let body = Some(value);
+    let headers = Vec::new();
     Ok(ApiCall { method: Method::PUT, path_and_query, body, content_type, headers, is_read: false })
 }
 
 pub(super) fn delete_call(key: &[u8], options: Options) -> Result<ApiCall, Error> {
     let path_and_query = build_key_path(key, &option_parameters(options))?;
-    let (body, content_type, headers) = (None, None, Vec::new());
+    let body = None;
+    let content_type = None;
+    let headers = Vec::new();
     Ok(ApiCall { method: Method::DELETE, path_and_query, body, content_type, headers, is_read: false })
 }
 

@@ -43,7 +43,8 @@ pub(super) struct Ticket {
 impl Ticket {
     pub(super) fn new(client: &Client, name: &[u8]) -> Self {
         let client = Client { timeout: client.timeout.min(REQUEST_TIMEOUT), ..client.for_locks() };
-        let (counter, renew_at) = ([name, COUNTER_SUFFIX].concat(), clock::monotonic_now());
+        let counter = [name, COUNTER_SUFFIX].concat();
+        let renew_at = clock::monotonic_now();
         Self {
             client,
             name: name.to_vec(),
@@ -100,7 +101,9 @@ impl Ticket {
     /// Leaves the queue in the background.
     pub(super) fn leave(&mut self) -> Option<JoinHandle<()>> {
         let number = Some(std::mem::take(&mut self.number)).filter(|number| *number > 0)?;
-        let (client, key, counter) = (self.client.clone(), self.key(number), self.counter.clone());
+        let client = self.client.clone();
+        let key = self.key(number);
+        let counter = self.counter.clone();
         // The ETag matches only if no waiter has joined since, and the queue is then empty.
         let if_last = self.counter_etag.take().filter(|_| self.is_first).map(Precondition::Is);
         self.client.spawn_cleanup(async move {

@@ -91,7 +91,8 @@ impl<'a> Round<'a> {
             }
         };
 
-        let ((endpoint, started), now) = (self.pending.remove(&number)?, clock::monotonic_now());
+        let (endpoint, started) = self.pending.remove(&number)?;
+        let now = clock::monotonic_now();
         match &head {
             Ok(response) if !matches!(response.status().as_u16(), 502..=504) => {
                 let epoch = response.headers().get(KV_EPOCH).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -160,7 +161,10 @@ impl<'a> Round<'a> {
     }
 
     fn launch(&mut self, endpoint: Endpoint) {
-        let (client, call, deadline, now) = (self.client, self.call, self.deadline, clock::monotonic_now());
+        let client = self.client;
+        let call = self.call;
+        let deadline = self.deadline;
+        let now = clock::monotonic_now();
         let number = self.pending.keys().next_back().map_or(0, |last| last + 1);
         let target = self.target;
         let destination = endpoint.clone();

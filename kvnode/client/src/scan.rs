@@ -50,7 +50,8 @@ impl Client {
 
     /// Counts the keys that a query selects. Its `limit`, `values` and `form` are ignored.
     pub async fn count(&self, query: &ListQuery) -> Result<u64, Error> {
-        let (mut query, mut total) = (ListQuery { limit: None, values: false, form: None, ..query.clone() }, 0);
+        let mut query = ListQuery { limit: None, values: false, form: None, ..query.clone() };
+        let mut total = 0;
         loop {
             let part: CountDocument = self.send(&list_call(&query, ("count", "true".to_owned()))).await?.json()?;
             (total, query.cursor) = (total + part.count, part.next);

@@ -78,7 +78,8 @@ impl Client {
     }
 
     async fn send_to(&self, target: &str, call: &ApiCall, deadline: Instant) -> Result<BufferedResponse, Error> {
-        let (mut failures, mut backoff) = (CallFailures::default(), Backoff::until(deadline));
+        let mut failures = CallFailures::default();
+        let mut backoff = Backoff::until(deadline);
         loop {
             if let Some(result) = self.try_each_endpoint(target, call, deadline, &mut failures).await {
                 // Rate limits are per node. Wait for this node, since failing over would multiply the token's rate.
@@ -107,7 +108,8 @@ impl Client {
         deadline: Instant,
         failures: &mut CallFailures,
     ) -> Option<Result<BufferedResponse, Error>> {
-        let (mut round, mut refusal) = (Round::new(self, target, call, deadline), None);
+        let mut round = Round::new(self, target, call, deadline);
+        let mut refusal = None;
         failures.is_worth_another_round = false;
 
         while let Some((endpoint, head)) = round.next_result().await {
@@ -147,7 +149,8 @@ impl Client {
                     )
                 }
                 Err(error @ AttemptError::TooLong) => {
-                    let (reason, outcome) = (error.to_string(), call.outcome_if_lost());
+                    let reason = error.to_string();
+                    let outcome = call.outcome_if_lost();
                     return Some(Err(Error::BadAnswer { endpoint: endpoint.url, reason, outcome }));
                 }
             };

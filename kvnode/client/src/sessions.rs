@@ -34,7 +34,8 @@ impl SessionPool {
     }
 
     pub(super) fn reserve(self: &Arc<Self>, key: &[u8]) -> SessionGuard {
-        let (mut state, mut slot) = (self.state(), (Bytes::copy_from_slice(key), 0));
+        let mut state = self.state();
+        let mut slot = (Bytes::copy_from_slice(key), 0);
         while state.busy.contains(&slot) {
             slot.1 += 1;
         }

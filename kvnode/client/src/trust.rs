@@ -65,7 +65,8 @@ impl Trust {
 }
 
 fn system_roots_pem() -> String {
-    let (mut pem, mut usable) = (String::new(), rustls::RootCertStore::empty());
+    let mut pem = String::new();
+    let mut usable = rustls::RootCertStore::empty();
     for certificate in rustls_native_certs::load_native_certs().certs {
         let text = STANDARD.encode(&certificate);
         // System stores often contain old certificates that rustls cannot parse.

@@ -95,8 +95,8 @@ impl Client {
         value: Option<Bytes>,
         put: &PutOptions,
     ) -> Result<Changed, WriteError> {
-        let (write, deadline) =
-            (self.named_write(key, precondition, value, put)?, clock::monotonic_now() + self.timeout);
+        let write = self.named_write(key, precondition, value, put)?;
+        let deadline = clock::monotonic_now() + self.timeout;
         Ok(parse_conditional_result(
             self.retry_until_decided(&write, attempt_timeout_for(put.options), deadline).await?,
         )?)
@@ -110,7 +110,8 @@ impl Client {
         key: &[u8],
         mut change: impl FnMut(Option<&[u8]>) -> Option<Vec<u8>>,
     ) -> Result<Option<Bytes>, WriteError> {
-        let (deadline, mut pause) = (clock::monotonic_now() + self.timeout, Duration::from_millis(2));
+        let deadline = clock::monotonic_now() + self.timeout;
+        let mut pause = Duration::from_millis(2);
         while clock::monotonic_now() < deadline {
             let found = self.get(key, Options::default()).await.map_err(WriteError::NotApplied)?;
             let value = change(found.as_ref().map(|found| &found.value[..])).map(Bytes::from);
@@ -163,7 +164,8 @@ impl Client {
         attempt_timeout: Duration,
         deadline: Instant,
     ) -> Result<BufferedResponse, Error> {
-        let (mut backoff, mut unknown) = (Backoff::until(deadline), None);
+        let mut backoff = Backoff::until(deadline);
+        let mut unknown = None;
         loop {
             // Where hedging tries the other nodes, ending an attempt early would only add to the load of a slow cluster.
             let has_choice = self.endpoints.len() > 1 || self.table().has_several_addresses();

@@ -57,7 +57,10 @@ impl Client {
     /// Watches the keys under a prefix. With `with_present`, their current values are reported before any change.
     #[must_use]
     pub fn watch(&self, prefix: &[u8], with_present: bool) -> Watching {
-        let (prefix, cursor, stream, buffer) = (prefix.to_vec(), None, None, BytesMut::new());
+        let prefix = prefix.to_vec();
+        let cursor = None;
+        let stream = None;
+        let buffer = BytesMut::new();
         let last_data = clock::monotonic_now();
         Watching { client: self.clone(), prefix, exact_key: None, with_present, cursor, stream, last_data, buffer }
     }
@@ -123,7 +126,8 @@ impl Watching {
         };
 
         let read = clock::until(clock::monotonic_now() + CHECK_INTERVAL, stream.chunk()).await;
-        let (now, mut table) = (clock::monotonic_now(), self.client.table());
+        let now = clock::monotonic_now();
+        let mut table = self.client.table();
         // A failure that another call recorded ends the stream early, if no data has arrived since and another
         // endpoint is now preferred.
         let has_failed = table.failed_at(endpoint).is_some_and(|at| self.last_data < at && at + CHECK_INTERVAL < now)
@@ -175,7 +179,9 @@ impl Watching {
         deadline: Instant,
         is_worth_another_round: &mut bool,
     ) -> Result<(Endpoint, reqwest::Response), Error> {
-        let (client, mut attempts, mut refused) = (&self.client, Vec::new(), None);
+        let client = &self.client;
+        let mut attempts = Vec::new();
+        let mut refused = None;
         let mut pairs = vec![("watch", "true".to_owned()), (parameter, key_text::encode(&self.prefix))];
         pairs.extend((!self.with_present).then(|| ("present", "false".to_owned())));
         pairs.extend(self.cursor.clone().map(|cursor| ("cursor", cursor)));

@@ -49,7 +49,8 @@ impl StandardError {
 
     fn of(file: File, log: Option<PathBuf>, max_bytes: u64, redirect: fn(&File) -> io::Result<()>) -> Self {
         let rotation = log.and_then(|path| {
-            let (own, named) = (file.metadata().ok()?, fs::metadata(&path).ok()?);
+            let own = file.metadata().ok()?;
+            let named = fs::metadata(&path).ok()?;
             let same = named.is_file() && (own.dev(), own.ino()) == (named.dev(), named.ino());
             same.then_some(LogRotation { path, length: own.len(), max_bytes, redirect })
         });

@@ -92,7 +92,8 @@ impl ConnectionTable {
             state.remove_unclaimed(victim, number)?.notify_one();
         }
         (state.open, state.issued) = (state.open + 1, state.issued + 1);
-        let (number, eviction) = (state.issued, Arc::new(Notify::new()));
+        let number = state.issued;
+        let eviction = Arc::new(Notify::new());
         state.unclaimed.entry(address).or_default().insert(number, (now, Arc::clone(&eviction)));
         Some(ConnectionEntry { table: Arc::clone(self), address, number, eviction, owner: OnceLock::new() })
     }

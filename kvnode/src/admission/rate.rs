@@ -19,7 +19,8 @@ pub(super) struct RateLimiter {
 impl RateLimiter {
     /// Charges one request, or returns how long the caller must wait.
     pub(super) fn take(&self, per_second: NonZeroU32, now: Duration) -> Result<(), Duration> {
-        let (now, cost) = (u64::try_from(now.as_nanos()).unwrap_or(u64::MAX), nanos_per_operation(per_second));
+        let now = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+        let cost = nanos_per_operation(per_second);
         let early = |paid_at: u64| (paid_at.max(now) + cost).saturating_sub(now + BURST_NANOS);
         let next = |paid_at: u64| (early(paid_at) == 0).then_some(paid_at.max(now) + cost);
         let updated = self.paid_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);

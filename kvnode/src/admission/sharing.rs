@@ -21,7 +21,8 @@ pub(super) struct SharingDetector {
 impl SharingDetector {
     /// Records a request, and returns whether another account is present.
     pub(super) fn record(&self, account: u64, now: Duration) -> bool {
-        let (now, last_present_until) = (now.as_secs(), self.last_present_until.load(Ordering::Relaxed));
+        let now = now.as_secs();
+        let last_present_until = self.last_present_until.load(Ordering::Relaxed);
         if self.last_account.load(Ordering::Relaxed) != account {
             self.last_account.store(account, Ordering::Relaxed);
             self.other_present_until.store(last_present_until, Ordering::Relaxed);

@@ -84,7 +84,8 @@ impl AdmissionTicket {
             self.hold(bytes);
             return true;
         }
-        let (memory, own) = (&self.account.capacity.memory, &self.account.state.bytes);
+        let memory = &self.account.capacity.memory;
+        let own = &self.account.state.bytes;
         let is_taken = memory.try_take(own, bytes - self.bytes, self.alpha());
         if is_taken {
             self.bytes = bytes;
@@ -98,7 +99,8 @@ impl AdmissionTicket {
 
     /// Resizes the reservation to `bytes` regardless of the limit, for data that is already in memory.
     pub fn hold(&mut self, bytes: usize) {
-        let (capacity, own) = (&self.account.capacity, &self.account.state.bytes);
+        let capacity = &self.account.capacity;
+        let own = &self.account.state.bytes;
         if bytes > self.bytes {
             capacity.memory.force_take(own, bytes - self.bytes);
         } else if bytes < self.bytes {
@@ -135,7 +137,9 @@ impl AdmissionTicket {
 
     async fn wait_for_memory(&mut self, account: &TokenAccount, bytes: usize) {
         let _first = account.state.memory_queues[usize::from(self.is_watch)].lock().await;
-        let (capacity, own, amount) = (&*account.capacity, &account.state.bytes, bytes - self.bytes);
+        let capacity = &*account.capacity;
+        let own = &account.state.bytes;
+        let amount = bytes - self.bytes;
         // Only a token that holds little has a claim. Greedy tokens even out by the pool's rule.
         let waiting = MemoryWaitGuard::begin(capacity, if own.load(Ordering::SeqCst) < amount { amount } else { 0 });
         loop {
@@ -183,7 +187,8 @@ impl AdmissionTicket {
 
     /// Moves `bytes` of the reservation to a new ticket, for data that may outlive the request.
     pub fn split_off(&mut self, bytes: usize) -> Self {
-        let (mut other, bytes) = (Self::new(Arc::clone(&self.account)), bytes.min(self.bytes));
+        let mut other = Self::new(Arc::clone(&self.account));
+        let bytes = bytes.min(self.bytes);
         (self.bytes, other.bytes) = (self.bytes - bytes, bytes);
         other
     }

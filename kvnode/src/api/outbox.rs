@@ -80,7 +80,8 @@ impl AsRef<[u8]> for UnsentBody {
 impl Outbox {
     /// Creates the outbox of a new connection. `all` is the node-wide total.
     pub(super) fn new(all: &Gate) -> Self {
-        let (own, free) = (Gate::new(MAX_UNSENT_BYTES), Gate::new(CONNECTION_ALLOWANCE_BYTES));
+        let own = Gate::new(MAX_UNSENT_BYTES);
+        let free = Gate::new(CONNECTION_ALLOWANCE_BYTES);
         Self { all: all.clone(), own, free, sent: Arc::default(), read_at: Mutex::new(None) }
     }
 
@@ -133,7 +134,8 @@ impl Outbox {
         response: Response<Full<Bytes>>,
         account: &Arc<TokenAccount>,
     ) -> (Response<Full<Bytes>>, bool) {
-        let (length, mut ticket) = (response_length(&response), AdmissionTicket::new(Arc::clone(account)));
+        let length = response_length(&response);
+        let mut ticket = AdmissionTicket::new(Arc::clone(account));
         let is_free = self.free.count() + length.max(MIN_RESPONSE_CHARGE_BYTES) <= CONNECTION_ALLOWANCE_BYTES;
         let fits = is_free || self.unsent() == 0 || ticket.try_hold(length + MIN_RESPONSE_CHARGE_BYTES);
         (self.track_reserved(response, ticket), fits)
@@ -145,14 +147,16 @@ impl Outbox {
     }
 
     fn track_bytes(&self, bytes: Bytes, _payer: MemoryCharge) -> Bytes {
-        let (_all, _own) = (self.all.enter_anyway(bytes.len()), self.own.enter_anyway(bytes.len()));
+        let _all = self.all.enter_anyway(bytes.len());
+        let _own = self.own.enter_anyway(bytes.len());
         Bytes::from_owner(UnsentBody { bytes, _all, _own, _payer, _sent: NotifyOnDrop(Arc::clone(&self.sent)) })
     }
 
     /// Waits until this connection has room for `length` bytes. Returns false on a timeout.
     pub(super) async fn wait_for_room(&self, length: usize, deadline: Instant) -> bool {
         loop {
-            let (sent, unsent) = (self.sent.notified(), self.unsent());
+            let sent = self.sent.notified();
+            let unsent = self.unsent();
             if unsent.saturating_add(length) <= self.own.limit() {
                 return true;
             }

@@ -167,7 +167,8 @@ impl ApiError {
     /// Converts a failed operation. A failed read always has the outcome `not_applied`.
     pub(super) fn from_failed(failed: &FailedOperation, is_read: bool) -> Self {
         let unknown = failed.failure.may_be_applied && !is_read;
-        let (required, received) = (usize::from(failed.failure.required), usize::from(failed.failure.received));
+        let required = usize::from(failed.failure.required);
+        let received = usize::from(failed.failure.received);
         let kind = api_error_kind(failed.failure.kind, unknown);
         let mut refused = Self::new(kind, failure_detail(failed, required, received)).with_epoch(failed.epoch.0);
         refused.0.outcome = if unknown { Outcome::Unknown } else { Outcome::NotApplied };
@@ -193,7 +194,9 @@ impl ApiError {
     }
 
     pub(super) fn into_response(mut self, instance: String) -> Response<Full<Bytes>> {
-        let (status, header, epoch) = (self.0.kind.status, self.0.header.take(), self.0.epoch);
+        let status = self.0.kind.status;
+        let header = self.0.header.take();
+        let epoch = self.0.epoch;
         let body = serde_json::to_vec(&self.into_problem(Some(instance))).expect("invariant: a problem serializes");
         let mut response = Response::new(Full::new(Bytes::from(body)));
         *response.status_mut() = status;

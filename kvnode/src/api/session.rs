@@ -27,7 +27,8 @@ pub(super) struct ConnectionSession {
 
 impl ConnectionSession {
     pub(super) fn new(peer: IpAddr, connection: ConnectionEntry, outbox: Outbox, anonymous: Arc<TokenAccount>) -> Self {
-        let (watches, is_ending) = (Gate::new(MAX_CONNECTION_WATCHES), AtomicBool::new(false));
+        let watches = Gate::new(MAX_CONNECTION_WATCHES);
+        let is_ending = AtomicBool::new(false);
         Self { peer, connection, outbox, watches, anonymous, is_ending }
     }
 

@@ -26,7 +26,8 @@ pub(super) fn add_token_while_locked(path: &Path, entry: &Entry) -> Result<(), E
     let unreadable = |source| Error::Read { what: FILE_DESCRIPTION, path: path.to_owned(), source };
     let refused = |problem| Error::Token { path: path.to_owned(), problem };
     let path = &fs::canonicalize(path).map_err(unreadable)?;
-    let (text, before) = (read_public(FILE_DESCRIPTION, path)?, fs::metadata(path).map_err(unreadable)?);
+    let text = read_public(FILE_DESCRIPTION, path)?;
+    let before = fs::metadata(path).map_err(unreadable)?;
     let known = Tokens::parse(&text).map_err(|error| refused(error.to_string()))?;
     if known.entries().iter().any(|other| other.owner() == entry.owner()) {
         return Err(refused(format!(

@@ -59,7 +59,8 @@ pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
         return Err(DecodeError::TooLong);
     }
     let mut reader = versioned_reader(bytes, VERSION)?;
-    let (sender, body) = (Arc::new(get_member(&mut reader)?), get_body(&mut reader)?);
+    let sender = Arc::new(get_member(&mut reader)?);
+    let body = get_body(&mut reader)?;
     let count = reader.u8("count")?;
     let updates = (0..count).map(|_| get_update(&mut reader)).collect::<Result<_, _>>()?;
     reader.finish()?;

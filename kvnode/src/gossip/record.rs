@@ -72,11 +72,15 @@ fn get_facts(reader: &mut Reader<'_>) -> Result<MemberFacts, DecodeError> {
 }
 
 pub(super) fn get_member(reader: &mut Reader<'_>) -> Result<Member, DecodeError> {
-    let (id, incarnation) = (get_node(reader)?, get_incarnation(reader)?);
-    let (name, zone, release) = (reader.short_text("name")?, reader.short_text("zone")?, reader.short_text("release")?);
+    let id = get_node(reader)?;
+    let incarnation = get_incarnation(reader)?;
+    let name = reader.short_text("name")?;
+    let zone = reader.short_text("zone")?;
+    let release = reader.short_text("release")?;
     let addresses =
         MemberAddresses { api: get_address(reader)?, peer: get_address(reader)?, gossip: get_address(reader)? };
-    let (facts, load) = (get_facts(reader)?, reader.u8("load")?);
+    let facts = get_facts(reader)?;
+    let load = reader.u8("load")?;
     Ok(Member { id, name, zone, addresses, incarnation, release, facts, load })
 }
 

@@ -141,7 +141,8 @@ impl Collector for RequestCounters {
             }
         }
 
-        let (name, help) = ("http_request_duration_seconds", "Time from the request headers to the response.");
+        let name = "http_request_duration_seconds";
+        let help = "Time from the request headers to the response.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for operation in Operation::ALL {
             let took = self.latency_buckets[operation as usize].each_ref().map(|count| count.load(Ordering::Relaxed));

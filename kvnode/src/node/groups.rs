@@ -55,7 +55,9 @@ impl Groups {
     }
 
     fn new(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Self {
-        let (name, zone, local) = (parts.name.clone(), parts.zone.clone(), Arc::clone(&parts.local));
+        let name = parts.name.clone();
+        let zone = parts.zone.clone();
+        let local = Arc::clone(&parts.local);
         let members = Arc::new(Members::new(parts.id, name, zone, parts.peers.clone(), local, parts.gossip.clone()));
         let replica = Arc::new(Replica::new(&parts, &members, saved_feed::take(&parts.storage)));
         let coordinator = Arc::new(Coordinator::new(&parts, &members, &replica));

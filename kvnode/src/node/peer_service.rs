@@ -117,7 +117,8 @@ impl Node {
         filter: Option<(NodeId, KeyFilter)>,
         respond: Responder,
     ) {
-        let (members, replica) = (Arc::clone(&self.groups.members), Arc::clone(&self.groups.replica));
+        let members = Arc::clone(&self.groups.members);
+        let replica = Arc::clone(&self.groups.replica);
         let until = clock::monotonic_now() + Duration::from_millis(u64::from(wait_millis)).min(MAX_POLL_WAIT);
         self.groups.parts.tasks.spawn("changes", async move {
             let is_stopping = || members.is_draining();
@@ -135,7 +136,8 @@ impl Node {
         if let Some(reply) = pages::try_read_inline(replica, kind, &request) {
             return respond(reply);
         }
-        let (replica, capacity) = (Arc::clone(replica), Arc::clone(&self.groups.capacity));
+        let replica = Arc::clone(replica);
+        let capacity = Arc::clone(&self.groups.capacity);
         let coordinator = Arc::clone(&self.groups.coordinator);
         // Only listings and watches limit the bytes of a page. It may exceed that limit by one value.
         let transfer = if request.max_bytes() == usize::MAX { TransferKind::Source } else { TransferKind::Listing };

@@ -119,7 +119,8 @@ impl NodeIdClaim {
 
     /// Evaluates a peer's report of other processes with this node's id.
     pub(super) fn evaluate_report(&self, by: &PeerIdentity, others: &[OtherProcess]) {
-        let (serving, within_timeout) = (self.is_serving(), self.began.elapsed() < LIVENESS_PROOF_TIMEOUT);
+        let serving = self.is_serving();
+        let within_timeout = self.began.elapsed() < LIVENESS_PROOF_TIMEOUT;
         let evaluated = others.iter().map(|other| (self.lineage.judge(other, serving, within_timeout), other));
         let worst = evaluated.max_by_key(|(verdict, _)| *verdict);
         let (verdict, other) = worst.map_or((IdClaimVerdict::Clear, None), |(verdict, other)| (verdict, Some(other)));
@@ -160,7 +161,8 @@ impl ProcessRegistration {
         id: NodeId,
         process: Option<ProcessIdentity>,
     ) -> Option<(Self, Vec<OtherProcess>)> {
-        let (claim, process) = (local.claim()?, process?);
+        let claim = local.claim()?;
+        let process = process?;
         let others = claim.registry.lock().greeted(claim.now(), id, process);
         Some((Self { local: Arc::clone(local), id, writer: process.writer, pinged: false }, others))
     }

@@ -79,7 +79,8 @@ pub(super) fn missing_bytes(buffer: &[u8]) -> usize {
 }
 
 fn parse(mut frame: Bytes) -> Result<Frame, Malformed> {
-    let (kind, id) = (frame.get_u8(), frame.get_u64());
+    let kind = frame.get_u8();
+    let id = frame.get_u64();
     match kind {
         REQUEST if frame.len() >= REQUEST_HEADER_BYTES => {
             let remaining = Duration::from_millis(frame.get_u32().into());

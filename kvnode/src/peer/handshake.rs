@@ -150,7 +150,8 @@ impl LocalIdentity {
         session: &TlsSession,
         side: HandshakeSide,
     ) -> Option<HelloRefusal> {
-        let (mine, other) = (&self.identity, &theirs.identity);
+        let mine = &self.identity;
+        let other = &theirs.identity;
         if !is_valid_for_name(&session.chain[0], &other.name) {
             return Some(HelloRefusal::Name);
         }
@@ -161,7 +162,8 @@ impl LocalIdentity {
             return Some(HelloRefusal::Version { versions: wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION });
         }
 
-        let (nonce, now) = (side.nonce(&session.binding), clock::monotonic_now());
+        let nonce = side.nonce(&session.binding);
+        let now = clock::monotonic_now();
         if let Some(Err(refusal)) = self.trust().map(|trust| trust.admit(other.id, proofs, nonce, now)) {
             return Some(refusal);
         }
@@ -303,7 +305,8 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
 
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
     let (presence, others) = ProcessRegistration::register(local, theirs.identity.id, theirs.process).unzip();
-    let (version, others) = (version.unwrap_or(wire::WIRE_VERSION), others.unwrap_or_default());
+    let version = version.unwrap_or(wire::WIRE_VERSION);
+    let others = others.unwrap_or_default();
     let welcome = Welcome::Accepted { version, hello: own, others };
     send(stream, |out| encode(out, &welcome)).await?;
     Ok(AcceptedPeer { identity: theirs.identity, purpose: theirs.purpose, presence })

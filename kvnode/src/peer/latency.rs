@@ -85,7 +85,8 @@ fn bucket_index(micros: u32) -> usize {
 
 fn upper_bound(bucket: usize) -> u64 {
     let bucket = u64::try_from(bucket).unwrap_or(u64::MAX) + 1;
-    let (exponent, below) = (bucket >> SUB_BITS, bucket & ((1 << SUB_BITS) - 1));
+    let exponent = bucket >> SUB_BITS;
+    let below = bucket & ((1 << SUB_BITS) - 1);
     ((1 << SUB_BITS | below) << exponent) >> SUB_BITS
 }
 

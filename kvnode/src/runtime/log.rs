@@ -111,7 +111,8 @@ fn count_lines(lines: &[u8]) -> u64 {
 }
 
 fn run_writer(shared: &LogShared, mut target: impl Write, on_dropped: &impl Fn(u64)) {
-    let (mut lines, mut torn) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut torn = false;
     loop {
         lines.clear();
         let mut state = shared.state.lock();

@@ -35,7 +35,8 @@ impl PeerService for RelayReceiver {
         let (PeerRequest::Relay(message), Some(api)) = (&request, self.api.get()) else {
             return self.node.handle(from, request, deadline, respond);
         };
-        let (message, api) = (message.clone(), api.clone());
+        let message = message.clone();
+        let api = api.clone();
         self.tasks.spawn("relayed", async move {
             respond(match clock::until(deadline, api.respond_to_relayed(&message)).await {
                 Some(Some(response)) => PeerReply::Relay(response),

@@ -90,7 +90,9 @@ impl CredentialReloader {
 
     /// Follows the files until it is dropped. `requested` is notified for SIGHUP.
     pub(super) async fn run(mut self, requested: Arc<Notify>) {
-        let (mut previous, mut is_applied, mut renewed_at) = (None, false, clock::wall_micros());
+        let mut previous = None;
+        let mut is_applied = false;
+        let mut renewed_at = clock::wall_micros();
         let mut changed_at = clock::monotonic_now();
 
         loop {
@@ -122,7 +124,9 @@ impl CredentialReloader {
 
     /// Reads on a thread of its own, so that a hanging file system delays neither requests nor the shutdown.
     async fn read_files(&self, renews: bool) -> Option<CredentialSnapshot> {
-        let (config, paths, (done, snapshot)) = (self.config.clone(), self.paths.clone(), oneshot::channel());
+        let config = self.config.clone();
+        let paths = self.paths.clone();
+        let (done, snapshot) = oneshot::channel();
         let read = move || {
             if renews {
                 renewal::renew_generated(&config);
@@ -211,7 +215,8 @@ impl CredentialReloader {
             return Ok(());
         }
 
-        let (pem, path) = (to_pem(&files), &self.paths.credentials.cert_file);
+        let pem = to_pem(&files);
+        let path = &self.paths.credentials.cert_file;
         let api_tls =
             build_api_tls(&files, self.api.as_ref().map(|(_, api)| api)).map_err(|why| unusable(path, &why))?;
         let refuse = |error: &dyn std::error::Error| unusable(path, &describe_with_source(error));
@@ -261,7 +266,8 @@ impl CredentialReloader {
     }
 
     fn load_keyring(&mut self, file: FileGroup<1>, may_grow: bool) -> Result<(), String> {
-        let ([text], path) = (file?, &self.paths.credentials.gossip_key_file);
+        let [text] = file?;
+        let path = &self.paths.credentials.gossip_key_file;
         if text == self.keyring {
             return Ok(());
         }
@@ -290,7 +296,8 @@ impl CredentialReloader {
     }
 
     fn load_tokens(&mut self, file: FileGroup<1>, is_requested: bool, may_grow: bool) -> Result<(), String> {
-        let ([text], path) = (file?, &self.paths.tokens);
+        let [text] = file?;
+        let path = &self.paths.tokens;
         let new = Tokens::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
         if new != self.tokens {
             if !is_requested && (new.entries().is_empty() || is_cut_mid_line(&text, &self.token_text)) {

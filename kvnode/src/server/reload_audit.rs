@@ -32,7 +32,8 @@ pub(super) fn log_certificate(action: &str, pem: &str) {
 
 pub(super) fn log_tokens(old: &[Entry], new: &[Entry]) {
     let [old, new] = [old, new].map(|list| list.iter().map(|entry| (entry.owner(), entry)).collect::<BTreeMap<_, _>>());
-    let (mut added, mut changed) = (Vec::new(), Vec::new());
+    let mut added = Vec::new();
+    let mut changed = Vec::new();
     for (name, entry) in &new {
         match old.get(name) {
             None => added.push(format!("{name} ({})", entry.role)),

@@ -36,7 +36,8 @@ enum ScrubFinding {
 
 /// Scrubs for ever, or until the store fails.
 pub(super) async fn run(node: Node, storage: Storage, tasks: Tasks) {
-    let (mut before, mut backoff) = (ScrubFinding::Intact, CORRUPTION_CHECK_INTERVAL);
+    let mut before = ScrubFinding::Intact;
+    let mut backoff = CORRUPTION_CHECK_INTERVAL;
     while storage.failure().is_none() {
         let corrupt_reads = storage.statistics().damaged_reads;
         let finding =

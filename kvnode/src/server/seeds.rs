@@ -33,7 +33,9 @@ const MAX_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Resolves `name` and contacts its addresses, until the task is cancelled.
 pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerPool, warnings: Arc<SeedWarnings>) {
-    let (mut resolved, mut tried, mut pause) = (BTreeSet::new(), 0, MIN_PAUSE);
+    let mut resolved = BTreeSet::new();
+    let mut tried = 0;
+    let mut pause = MIN_PAUSE;
     loop {
         let mut failures = Vec::new();
         // After a failure, the last answer is still the best guess.

@@ -56,7 +56,9 @@ impl Listeners {
     pub(super) fn bind(config: &Config) -> Result<Self, Error> {
         let addresses = &config.addresses;
         let listen = |purpose, flag, address| move |source| Error::Listen { purpose, flag, address, source };
-        let (api, peer, gossip) = (addresses.listen_api, addresses.listen_peer, addresses.listen_gossip);
+        let api = addresses.listen_api;
+        let peer = addresses.listen_peer;
+        let gossip = addresses.listen_gossip;
         Ok(Self {
             api: listener::reserve(api).map_err(listen("the API", "api", api))?,
             peer: listener::bind(peer).map_err(listen("peers", "peer", peer))?,
@@ -138,11 +140,13 @@ pub(super) struct NodeStart<'a> {
 /// Starts gossip and then the node.
 pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> {
     let tasks = start.tasks.clone();
-    let (limits, listening) = (client::PoolLimits::default(), Some(start.config.addresses.listen_peer.ip()));
+    let limits = client::PoolLimits::default();
+    let listening = Some(start.config.addresses.listen_peer.ip());
     let peers = PeerPool::with_source(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), limits, listening);
     let gossip = start_gossip(&start, &peers)?;
 
-    let (reported, replaced) = (gossip.clone(), Mutex::new(HashMap::new()));
+    let reported = gossip.clone();
+    let replaced = Mutex::new(HashMap::new());
     peers.on_state_change(Arc::new(move |event| on_peer_event(&reported, &replaced, event)));
 
     // The task only holds the subscription, so that it is dropped when the node's tasks shut down.
@@ -259,7 +263,9 @@ fn gossip_state_saver(storage: Storage) -> gossip::PersistGossipState {
 fn gossip_exchange_via_pool(peers: PeerPool, warnings: Arc<SeedWarnings>) -> gossip::ExchangeWith {
     let next_warning = Arc::new(Mutex::new(clock::monotonic_now()));
     Box::new(move |contact, bytes| {
-        let (peers, next_warning, warnings) = (peers.clone(), Arc::clone(&next_warning), Arc::clone(&warnings));
+        let peers = peers.clone();
+        let next_warning = Arc::clone(&next_warning);
+        let warnings = Arc::clone(&warnings);
         Box::pin(async move {
             let deadline = clock::monotonic_now() + EXCHANGE_DEADLINE;
             let request = PeerRequest::GossipExchange(bytes);

@@ -167,7 +167,8 @@ impl Storage {
         key: &Key,
         done: impl FnOnce(Result<Option<Record>, ReadError>) + Send + 'static,
     ) {
-        let (row, generation) = (keyspace::record_row(partition, key), self.shared().generation());
+        let row = keyspace::record_row(partition, key);
+        let generation = self.shared().generation();
         self.shared().read_row_after_votes(row, SharedStore::visible_record, move |shared, row, found| match found {
             Ok(found) => shared.when_durable(row, version_of(found.as_ref()).stamp, generation, found, done),
             Err(error) => done(Err(error)),
@@ -181,7 +182,8 @@ impl Storage {
         key: &Key,
         done: impl FnOnce(Result<Version, ReadError>) + Send + 'static,
     ) {
-        let (row, generation) = (keyspace::record_row(partition, key), self.shared().generation());
+        let row = keyspace::record_row(partition, key);
+        let generation = self.shared().generation();
         self.shared().read_row_after_votes(row, SharedStore::visible_version, move |shared, row, found| match found {
             Ok(found) => shared.when_durable(row, found.stamp, generation, found, done),
             Err(error) => done(Err(error)),
@@ -409,7 +411,8 @@ impl Drop for Inner {
 }
 
 fn split_into_operations(writes: Vec<EncodedRecord>) -> Vec<Vec<EncodedRecord>> {
-    let (mut operations, mut bytes) = (vec![Vec::new()], 0);
+    let mut operations = vec![Vec::new()];
+    let mut bytes = 0;
     for write in writes {
         let size = write.size();
         if bytes > 0 && bytes + size > MAX_OPERATION_BYTES {

@@ -18,7 +18,8 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
 }
 
 fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
-    let (draft, zones) = (scope.network.draft(), &scope.network.existing().zones);
+    let draft = scope.network.draft();
+    let zones = &scope.network.existing().zones;
 
     let subnets = zones.values().filter_map(|zone| zone.private_subnet.as_ref());
     // Terraform cannot tag an instance's interface. The launch still needs the cluster's subnet and security groups.

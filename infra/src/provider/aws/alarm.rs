@@ -65,7 +65,8 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
     let text = |text: Option<&str>| text.unwrap_or_default().to_owned();
     let count = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
 
-    let (mut watched, mut dimensions) = (None, BTreeSet::new());
+    let mut watched = None;
+    let mut dimensions = BTreeSet::new();
     for (name, value) in alarm.dimensions().iter().filter_map(|one| one.name().zip(one.value())) {
         match RESOURCE_DIMENSIONS.into_iter().find(|(_, known)| *known == name) {
             Some((kind, _)) => watched = Some((kind, Reference::Id(watched_id(alarm, kind, value)))),

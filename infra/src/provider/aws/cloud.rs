@@ -116,8 +116,8 @@ impl Aws {
         let imported = desired.iter().find(|one| one.key.kind == Kind::Certificate && one.key.role == "lb");
         let Some(resource) = imported else { return Ok(()) };
         let [field, from, to] = ["ends soon", "true", "false"].map(str::to_owned);
-        let (changes, ids) =
-            ([FieldDifference { field, from, to, on_change: OnChange::Configure }], ResourceIds::new());
+        let changes = [FieldDifference { field, from, to, on_change: OnChange::Configure }];
+        let ids = ResourceIds::new();
         for arn in self.find(resource, &ids).await? {
             self.configure(&arn, resource, Some(&changes), &ids).await?;
         }

@@ -29,7 +29,8 @@ pub(super) struct ObservationScope<'a> {
 
 impl<'a> ObservationScope<'a> {
     pub(super) fn new(cluster: &'a str, desired: &'a [DesiredResource]) -> Self {
-        let (vpcs, subnets) = (OnceCell::const_new(), OnceCell::const_new());
+        let vpcs = OnceCell::const_new();
+        let subnets = OnceCell::const_new();
         Self { cluster, desired, optional: multi_zone_names(cluster).into(), vpcs, subnets }
     }
 

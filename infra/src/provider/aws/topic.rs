@@ -89,7 +89,8 @@ pub(super) async fn configure(
     spec: &Topic,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let (clients, sns) = (cx.clients, &cx.clients.sns);
+    let clients = cx.clients;
+    let sns = &cx.clients.sns;
     if needs_setting(changes, "email") {
         let call = sns.subscribe().topic_arn(id).protocol("email").set_endpoint(spec.email.clone());
         clients.call("sns:Subscribe", CallEffect::Idempotent, call.send()).await?;

@@ -318,7 +318,8 @@ impl FakeCloudState {
             guards::check_configure(world, &action, id, &spec)?;
             let until = world.now + world.rng.up_to(world.faults.stale);
             if let Some(stored) = world.resources.get_mut(id) {
-                let (spec, mut tags) = (defaults::updated_spec(&stored.spec, spec), stored.tags.clone());
+                let spec = defaults::updated_spec(&stored.spec, spec);
+                let mut tags = stored.tags.clone();
                 if stored.kind().takes_tags() {
                     tags.extend(resource.tags.clone());
                 }

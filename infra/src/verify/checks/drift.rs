@@ -223,7 +223,8 @@ fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> S
 }
 
 fn extra_finding(check: &Check, extra: &ExtraResource<'_>) -> Finding {
-    let (found, place) = (extra.found, stable_label(extra));
+    let found = extra.found;
+    let place = stable_label(extra);
     let key = ResourceKey::new(found.kind(), place.clone());
     let (severity, defect) = match found.kind() {
         kind @ (Kind::Volume | Kind::Parameter) => {

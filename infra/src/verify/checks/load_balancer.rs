@@ -40,8 +40,8 @@ const UNUSED_STATE: &str = "unused";
 fn check_target_health(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let Some(health) = &context.snapshot.surroundings.target_health else { return Vec::new() };
     let wrong = |kinds: &[Kind]| has_drift(context, kinds);
-    let (forwarding_drifted, target_group_drifted) =
-        (wrong(&[Kind::LoadBalancer, Kind::Listener, Kind::ListenerRule]), wrong(&[Kind::TargetGroup]));
+    let forwarding_drifted = wrong(&[Kind::LoadBalancer, Kind::Listener, Kind::ListenerRule]);
+    let target_group_drifted = wrong(&[Kind::TargetGroup]);
     let mut all = Vec::new();
     for kept in context.compared.kept.values() {
         let Spec::TargetRegistration(desired) = &kept.resource.spec else { continue };

@@ -190,7 +190,8 @@ fn blocked_finding(
     packet: Packet,
     what: &str,
 ) -> Finding {
-    let (side, entry) = (acl.side, acl.observed.first_match(direction, &packet).map(|line| line.number));
+    let side = acl.side;
+    let entry = acl.observed.first_match(direction, &packet).map(|line| line.number);
     let defect = AclDefect::Blocks {
         acl: &acl.found.id,
         side,
@@ -309,7 +310,8 @@ fn check_shadowed_entries(check: &Check, context: &CheckContext<'_>) -> Vec<Find
 /// Reports nearly full ACLs, but only if they are longer than desired. Validation already checked the desired length.
 fn check_entry_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |_, acl, direction| {
-        let (lines, desired) = (acl.observed.entries(direction), acl.desired.entries(direction));
+        let lines = acl.observed.entries(direction);
+        let desired = acl.desired.entries(direction);
         let count = lines.len();
         let unwanted = lines.iter().filter(|line| desired.iter().all(|desired| desired.number != line.number));
         let because = unwanted.map(|line| line.id.clone()).collect();

@@ -224,7 +224,8 @@ fn check_vpc_attributes(
     resource: &DesiredResource,
     found: &ObservedResource,
 ) -> Vec<Finding> {
-    let (lookup, key) = (ResourceIndex::of(context), &resource.key);
+    let lookup = ResourceIndex::of(context);
+    let key = &resource.key;
     let Some(step) = lookup.repair_step(key) else { return Vec::new() };
     let because = vec![found.id.clone()];
     let (about, defect) = match (&step.action, &found.spec) {
@@ -416,7 +417,8 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         return Vec::new();
     };
     let because = vec![found.id.clone()];
-    let (name, id) = (&resource.name, &found.id);
+    let name = &resource.name;
+    let id = &found.id;
     if actual.service != expected.service {
         let defect = NetworkDefect::EndpointService { name, id, service: &actual.service, desired: &expected.service };
         return vec![Finding {

@@ -114,7 +114,9 @@ fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
         owners::duplicate_resource_owner(second.found.kind()) == DriftOwner::Check(check.id)
     };
     let reported = |second: &DuplicateResource<'_>| {
-        let (kind, found, kept) = (second.found.kind(), second.found, second.kept);
+        let kind = second.found.kind();
+        let found = second.found;
+        let kept = second.kept;
         let key = keys.get(&(kind, kept.id.as_str()))?;
         let defect = ResourceDefect::Duplicate { found, kept };
         let subject = FindingSubject::named(found, &kept.name);

@@ -99,7 +99,8 @@ fn truncate(text: &str) -> String {
 }
 
 fn describe_missing(desired: &DesiredResource, instead: Option<&Spec>) -> String {
-    let (noun, name) = (desired.key.kind.noun(), &desired.name);
+    let noun = desired.key.kind.noun();
+    let name = &desired.name;
     let (field, found, desired) = match (instead, &desired.spec) {
         (Some(Spec::Listener(found)), Spec::Listener(desired)) => ("port", found.port.into(), desired.port.into()),
         (Some(Spec::TargetRegistration(found)), Spec::TargetRegistration(desired)) => {

@@ -131,7 +131,8 @@ pub(super) struct ArrivalTracer<'a> {
 
 impl<'a> ArrivalTracer<'a> {
     pub(super) fn of(index: &'a InventoryIndex<'a>) -> Self {
-        let (mut tables, mut acls) = (BTreeMap::new(), BTreeMap::new());
+        let mut tables = BTreeMap::new();
+        let mut acls = BTreeMap::new();
         for subnet in index.inventory.subnets.values() {
             if let Some((id, routes)) = &subnet.routes {
                 tables.entry(id.as_str()).or_insert_with(|| RoutedSenders::of(id, routes));
@@ -279,7 +280,8 @@ impl<'a> ArrivalTracer<'a> {
 
     /// Returns the packets that get furthest towards a member, and where they end.
     fn follow(&self, member: &'a GroupMember, mut set: PacketSet, is_v4: bool) -> (PacketSet, Arrival<'a>) {
-        let (at, subnet) = (member.place.as_str(), self.subnet(member));
+        let at = member.place.as_str();
+        let subnet = self.subnet(member);
         let is_public = if is_v4 { member.has_public_ipv4 } else { member.has_public_ipv6 };
         if is_public == Some(false) {
             return (set, Arrival::NoPublicAddress { at });

@@ -30,7 +30,8 @@ type GroupVersion<'a> = (&'a InventoryIndex<'a>, Option<&'a InventoryGroup>);
 pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
     let empty = Inventory::default();
     let prior = inventory.prior.as_deref().unwrap_or(&empty);
-    let (before, after) = (InventoryIndex::of(prior), InventoryIndex::of(inventory));
+    let before = InventoryIndex::of(prior);
+    let after = InventoryIndex::of(inventory);
 
     let planned = inventory.groups.iter().map(|group| (group, before.counterpart(group), Some(group)));
     let deleted = prior.groups.iter().filter(|group| after.counterpart(group).is_none());

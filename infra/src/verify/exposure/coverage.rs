@@ -49,7 +49,8 @@ impl Grant<'_> {
     /// Removes the granted packets from a finding, and lowers its severity to that of the remaining packets.
     pub(in crate::verify) fn apply(&self, finding: &mut Finding) -> GrantEffect {
         let Some(traffic) = &mut finding.traffic else { return GrantEffect::default() };
-        let (mut is_touched, mut is_used) = (false, false);
+        let mut is_touched = false;
+        let mut is_used = false;
         for part in &mut traffic.parts {
             if self.applies_to(&finding.id, part)
                 && let Some(granted) = self.packets_for(part, &traffic.sources)

@@ -185,7 +185,8 @@ fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: 
 
 /// Whether a member of the group has an address in the blocks, or is in a subnet that overlaps them.
 fn has_member_in_cidrs(index: &InventoryIndex<'_>, group: &str, blocks: &[IpNet]) -> Option<bool> {
-    let (inventory, members) = (index.inventory, index.members(group).iter());
+    let inventory = index.inventory;
+    let members = index.members(group).iter();
     let inside = members.map(|member| {
         let subnet = member.subnet.as_ref().and_then(|id| inventory.subnets.get(id)?.block);
         let own: Vec<IpNet> = member.addresses.iter().copied().map(IpNet::from).collect();

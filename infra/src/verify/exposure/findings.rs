@@ -212,6 +212,7 @@ impl<'a> GroupReview<'a> {
 }
 
 fn own_address_part(rule: &ParsedRule<'_>) -> TrafficPart {
-    let (peer, packets) = (rule.peer.name().to_owned(), to_set([&rule.form]));
+    let peer = rule.peer.name().to_owned();
+    let packets = to_set([&rule.form]);
     TrafficPart { check: LIMITED_SOURCES.id, severity: Severity::Info, peer, packets }
 }

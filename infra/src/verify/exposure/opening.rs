@@ -120,7 +120,9 @@ pub(super) fn find_openings<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>)
             for (check, ports) in PORT_CLASSES.iter() {
                 let packets = packets.intersection(ports);
                 if !packets.is_empty() {
-                    let (range, places, packets) = (range.clone(), places.clone(), vec![(check.severity, packets)]);
+                    let range = range.clone();
+                    let places = places.clone();
+                    let packets = vec![(check.severity, packets)];
                     found.push(Opening { check: *check, range, is_v4, places, packets });
                 }
             }
@@ -149,8 +151,10 @@ fn limited_openings<'a>(rules: &[PublicRule<'a>], open: &[RuleTraffic], is_v4: b
     let [provider, site] = [PROVIDER_BLOCK, SITE_BLOCK].map(|size| to_set(&open_ranges(rules, is_v4, size)));
     let high = provider.intersection(&SERVICE_PORTS);
     let raised = provider.intersection(&PORT_CLASSES[2].1).union(&site.intersection(&SERVICE_PORTS));
-    let (medium, info) = (raised.difference(&high), PacketSet::all().difference(&raised));
-    let (levels, open) = ([(Severity::High, high), (Severity::Medium, medium), (Severity::Info, info)], to_set(open));
+    let medium = raised.difference(&high);
+    let info = PacketSet::all().difference(&raised);
+    let levels = [(Severity::High, high), (Severity::Medium, medium), (Severity::Info, info)];
+    let open = to_set(open);
     let opening = |same: Vec<&PublicRule<'a>>| {
         let range = with_sources(&same.first()?.1, family(is_v4));
         let (places, packets) = public_packets(same.into_iter());

@@ -40,7 +40,8 @@ pub(super) fn clip(form: &RuleTraffic, range: &RuleTraffic) -> RuleTraffic {
     fn overlap<T: Ord + Copy>(one: &RangeInclusive<T>, other: &RangeInclusive<T>) -> RangeInclusive<T> {
         *one.start().max(other.start())..=*one.end().min(other.end())
     }
-    let (protocols, ports) = (overlap(&form.protocols, &range.protocols), overlap(&form.ports, &range.ports));
+    let protocols = overlap(&form.protocols, &range.protocols);
+    let ports = overlap(&form.ports, &range.ports);
     RuleTraffic { protocols, ports, remotes: form.remotes.clone() }
 }
 
@@ -82,7 +83,8 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
             let covering = blocks.iter().filter(|block| block.destination_ports.contains(ports.start()));
             let sources = from_sources(covering.flat_map(|block| block.sources.iter().copied()).collect());
             // Repeating the unrestricted sources can fill holes, as 10.0.0.0/8 does in 0.0.0.0/0.
-            let (exact, filled) = (sources_of(&sources), sources_of(&sources.union(&unrestricted)));
+            let exact = sources_of(&sources);
+            let filled = sources_of(&sources.union(&unrestricted));
             let remotes = if filled.len() < exact.len() { filled } else { exact };
             if !remotes.is_empty() {
                 push_merged(&mut rows, RuleTraffic { protocols: first..=last, ports, remotes });

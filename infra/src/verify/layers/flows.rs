@@ -172,7 +172,8 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize, extra: bool)
             let chosen = if between_nodes { ports.clone() } else { ephemeral_ports_of(&from) };
             let first = packet_block(protocol, &from, chosen, &to, &ports);
 
-            let (reason, only) = (rule.description.clone(), extra.then_some(rule.direction));
+            let reason = rule.description.clone();
+            let only = extra.then_some(rule.direction);
             flows.push(IntendedFlow {
                 reason,
                 rule: Some(number),
@@ -203,10 +204,8 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
         for endpoint in
             member_endpoints(network, ClusterGroup::LoadBalancer).into_iter().filter(|_| network.is_offline())
         {
-            let (first, to) = (
-                packet_block(TCP, &node, ephemeral_ports_of(&node), &endpoint, &(443..=443)),
-                FlowEndpoint { group: None, ..endpoint },
-            );
+            let first = packet_block(TCP, &node, ephemeral_ports_of(&node), &endpoint, &(443..=443));
+            let to = FlowEndpoint { group: None, ..endpoint };
             flows.push(IntendedFlow {
                 reason: "nodes call the VPC endpoints".to_owned(),
                 rule: None,

@@ -105,7 +105,8 @@ impl AttachedGroups<'_> {
 /// Embeds an IPv4 address in the IPv6 documentation prefix, for a member that has no IPv6 address.
 fn documentation_ipv6(address: Ipv4Addr) -> IpAddr {
     let [a, b, c, d] = address.octets();
-    let (high, low) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+    let high = u16::from_be_bytes([a, b]);
+    let low = u16::from_be_bytes([c, d]);
     IpAddr::V6(Ipv6Addr::new(0x2001, 0x0db8, 0, 0, 0, 0, high, low))
 }
 

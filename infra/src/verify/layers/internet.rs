@@ -24,7 +24,8 @@ pub(crate) fn is_internet(blocks: &[IpNet], except: &[IpNet]) -> bool {
 
 /// Whether the blocks, without private addresses and those of `except`, hold more than one block of this size.
 pub(crate) fn exceeds_block(blocks: &[IpNet], except: &[IpNet], size: PrefixLengths) -> bool {
-    let (limit_v4, limit_v6) = (1_u128 << (32 - size.v4), 1_u128 << (128 - size.v6));
+    let limit_v4 = 1_u128 << (32 - size.v4);
+    let limit_v6 = 1_u128 << (128 - size.v6);
     // Most rules name a few small blocks, and aggregation is slow.
     if blocks.iter().map(cidr_size).fold(0, u128::saturating_add) <= limit_v4 {
         return false;

@@ -213,7 +213,8 @@ impl PathEvaluator<'_> {
                     if let (Some(packet), Some(number), Some(id)) =
                         (familiar_witness(self.network, &blocked), number, ids.first())
                     {
-                        let (layer, id) = (NetworkLayer::SecurityGroup, (*id).to_owned());
+                        let layer = NetworkLayer::SecurityGroup;
+                        let id = (*id).to_owned();
                         let _other = stops.insert(number, FlowBlockage { layer, id, packet, by_design: false });
                     }
                 }
@@ -224,7 +225,8 @@ impl PathEvaluator<'_> {
 
     /// Returns every gate that a flow and its replies must pass, with their packets.
     fn gates(&self, flow: &IntendedFlow) -> Vec<(PathGate, PacketBlock)> {
-        let (first, back) = (flow.request.clone(), reply_block(&flow.request));
+        let first = flow.request.clone();
+        let back = reply_block(&flow.request);
         let mut gates = Vec::new();
         if flow.from.place == flow.to.place {
             return gates;
@@ -441,7 +443,8 @@ fn routed_packets(routing: &ResolvedRouteTable, which: impl Fn(&super::routes::R
 fn merge_into_rows(flows: &[IntendedFlow], stops: &mut BTreeMap<usize, FlowBlockage>) -> Vec<ReachabilityRow> {
     let mut rows: Vec<ReachabilityRow> = Vec::new();
     for (number, flow) in flows.iter().enumerate() {
-        let (from, to) = (endpoint_name(&flow.from), endpoint_name(&flow.to));
+        let from = endpoint_name(&flow.from);
+        let to = endpoint_name(&flow.to);
         let stop = stops.remove(&number);
         let same = |row: &&mut ReachabilityRow| row.reason == flow.reason && row.from == from && row.to == to;
         if let Some(row) = rows.iter_mut().find(same) {
@@ -450,7 +453,8 @@ fn merge_into_rows(flows: &[IntendedFlow], stops: &mut BTreeMap<usize, FlowBlock
             }
             continue;
         }
-        let (reason, extra) = (flow.reason.clone(), flow.only_direction.is_some());
+        let reason = flow.reason.clone();
+        let extra = flow.only_direction.is_some();
         rows.push(ReachabilityRow { reason, from, to, must_pass: true, extra, stop, passes: None });
     }
     rows

@@ -139,7 +139,8 @@ pub(crate) struct RequiredTraffic {
 
 /// Returns the traffic that the ACL of `side` must allow in this direction.
 pub(crate) fn required_traffic(network: &Network, side: SubnetTier, direction: Direction) -> RequiredTraffic {
-    let (mut first, mut replies) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut replies = Vec::new();
     for flow in flows::intended_flows(network).iter().filter(|flow| flow.from.place != flow.to.place) {
         for (crossing, packets, reply) in acl_crossings(network, flow, side) {
             if crossing == direction {

@@ -38,7 +38,8 @@ impl<'a> PacketTracer<'a> {
 
     /// Returns whether the packet arrives or what drops it first, or `None` if that cannot be determined.
     pub(crate) fn trace(&self, packet: &Packet) -> Option<TraceResult> {
-        let (from, to) = (self.locate(packet.source)?, self.locate(packet.destination)?);
+        let from = self.locate(packet.source)?;
+        let to = self.locate(packet.destination)?;
         Some(self.trace_egress(from, to, packet).and_then(|()| self.trace_ingress(from, to, packet)))
     }
 

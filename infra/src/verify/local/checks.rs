@@ -268,7 +268,8 @@ fn check_probes(
             let one = |dial: &&PortProbeResult| dial.node == node.name && dial.probe == *probe;
             let outcome = machine.dials.iter().flatten().find(one).map(|dial| &dial.answer);
 
-            let (node, probe) = (node.name.as_str(), *probe);
+            let node = node.name.as_str();
+            let probe = *probe;
             // A node must serve TLS on its API port, and must refuse every other probe.
             let must_serve = probe == PortProbe::ApiOverTls;
             let defect = match outcome {

@@ -166,7 +166,8 @@ pub fn verify(machine: &LocalMachineSnapshot, topics: &BTreeSet<Topic>) -> Verif
     let mut findings = Vec::new();
     for check in checks::CHECKS.iter().filter(|check| topics.contains(&check.explanation.topic)) {
         let (outcome, found) = run(check, machine);
-        let (id, title) = (check.explanation.id.to_owned(), check.explanation.title.to_owned());
+        let id = check.explanation.id.to_owned();
+        let title = check.explanation.title.to_owned();
         checked.push(CheckResult { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }

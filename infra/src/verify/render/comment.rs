@@ -52,7 +52,8 @@ pub(super) fn render_comment(document: &VerifyDocument, changes: &[GroupChange])
 
 /// Joins the lines that fit, and returns them with a note about the others.
 fn fit(mut lines: Vec<String>, max_bytes: usize) -> (String, String) {
-    let (total, mut bytes) = (lines.len(), 0);
+    let total = lines.len();
+    let mut bytes = 0;
     lines.retain(|line| {
         bytes += line.len() + 1;
         bytes <= max_bytes

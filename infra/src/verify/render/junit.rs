@@ -77,7 +77,8 @@ fn findings_element(document: &VerifyDocument, check: &CheckResult, element: &st
         _ => format!("{} findings", findings.len()),
     };
     let body: Vec<String> = findings.into_iter().map(format_finding).collect();
-    let (message, body) = (escape_xml(&message), escape_xml(&body.join("\n")));
+    let message = escape_xml(&message);
+    let body = escape_xml(&body.join("\n"));
     format!("      <{element} message=\"{message}\" type=\"{}\">{body}</{element}>\n", escape_xml(&check.id))
 }
 

@@ -10,7 +10,8 @@ pub(super) const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
 pub(super) fn render_findings(document: &VerifyDocument) -> String {
     let (word, _) = table::verdict_label(document.verdict);
-    let (counts, source) = (table::format_counts(document), table::source_summary(document));
+    let counts = table::format_counts(document);
+    let source = table::source_summary(document);
     let mut text = format!("## kvctl verify: {word}\n\n{} ({})", escape_cell(&counts), escape_cell(&source));
     if document.findings.is_empty() {
         return text;
@@ -51,7 +52,8 @@ fn row(finding: &Finding) -> String {
 pub(super) fn break_links(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for (at, letter) in text.char_indices() {
-        let (before, after) = (&text.as_bytes()[..at], &text[at + letter.len_utf8()..]);
+        let before = &text.as_bytes()[..at];
+        let after = &text[at + letter.len_utf8()..];
         let follows =
             |word: &str| before[before.len().saturating_sub(word.len())..].eq_ignore_ascii_case(word.as_bytes());
         let precedes_number = after.starts_with(|next: char| next.is_ascii_digit());

@@ -43,7 +43,8 @@ pub fn redact_text(text: &str, values: &[String]) -> String {
 
 fn replace_value(text: &str, value: &str) -> String {
     let is_word = value.len() < MIN_SUBSTRING_BYTES || value.parse::<i32>().is_ok();
-    let (mut result, mut copied) = (String::new(), 0);
+    let mut result = String::new();
+    let mut copied = 0;
     for (start, _) in text.match_indices(value) {
         let end = start + value.len();
         if !is_word || is_between_words(&text[..start], &text[end..]) {

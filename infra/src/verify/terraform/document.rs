@@ -267,7 +267,8 @@ fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &
     };
 
     // In a state of format 0.1, an address may lack its module and its index.
-    let (mut address, module) = (text("address")?, module.as_str().unwrap_or_default());
+    let mut address = text("address")?;
+    let module = module.as_str().unwrap_or_default();
     if !module.is_empty() && !address.starts_with("module.") {
         address = format!("{module}.{address}");
     }

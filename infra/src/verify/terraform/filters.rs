@@ -125,7 +125,8 @@ pub(super) fn build_rule(
     let protocol = normalize_protocol(values.get(protocol_name).and_then(Value::as_str).unwrap_or("-1"));
     // Only these four protocols use the port fields.
     let has_ports = matches!(protocol.as_str(), "tcp" | "udp" | "icmp" | "icmpv6");
-    let (from, to) = (read_number(values, "from_port"), read_number(values, "to_port"));
+    let from = read_number(values, "from_port");
+    let to = read_number(values, "to_port");
     SecurityGroupRule {
         group,
         direction,

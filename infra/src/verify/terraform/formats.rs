@@ -34,7 +34,9 @@ pub(super) fn parse_json(text: &str) -> Result<Value, ReadError> {
 fn convert_raw_state(state: &Value) -> Option<Value> {
     let mut modules = Vec::new();
     for resource in state["resources"].as_array()? {
-        let (kind, name, mode) = (resource["type"].as_str()?, resource["name"].as_str()?, resource["mode"].as_str()?);
+        let kind = resource["type"].as_str()?;
+        let name = resource["name"].as_str()?;
+        let mode = resource["mode"].as_str()?;
         // The module and the index are added to the address later, as for format 0.1.
         let address = format!("{}{kind}.{name}", if mode == "data" { "data." } else { "" });
         let instance = |one: &Value| {

@@ -105,7 +105,9 @@ impl<'a> ResourceReader<'a> {
     }
 
     fn push(&mut self, found: ObservedResource, own_name: Option<&str>, inline: bool) {
-        let (kind, id, address) = (found.kind(), found.id.clone(), self.address.to_owned());
+        let kind = found.kind();
+        let id = found.id.clone();
+        let address = self.address.to_owned();
         self.places.push(ResourceLocation { kind, id, address, own_name: own_name.map(str::to_owned) });
         if inline { self.inline.push(found) } else { self.found.push(found) }
     }

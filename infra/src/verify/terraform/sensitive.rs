@@ -13,7 +13,8 @@ use crate::resource::PortRange;
 use crate::verify::layers::groups::RuleTraffic;
 
 pub(super) fn texts_of(item: &TerraformResource) -> Vec<String> {
-    let (values, mut found) = (Value::Object(item.values.clone()), Vec::new());
+    let values = Value::Object(item.values.clone());
+    let mut found = Vec::new();
     let mut pending: Vec<(&Value, &Value)> = item.sensitive.iter().map(|marks| (&values, marks)).collect();
     while let Some((value, marks)) = pending.pop() {
         match value {
@@ -44,7 +45,8 @@ fn port_texts(rule: &Value, marks: &Value) -> Option<Vec<String>> {
     }
     let packets = if is_icmp { ProtocolPorts::Icmp(range) } else { ProtocolPorts::Tcp(range) };
     let traffic = RuleTraffic::of_packets(packets, Vec::new());
-    let (first, last) = (*traffic.ports.start(), *traffic.ports.end());
+    let first = *traffic.ports.start();
+    let last = *traffic.ports.end();
     let mut texts =
         [first.saturating_sub(1), first, last, last.saturating_add(1)].map(|port| port.to_string()).to_vec();
     if is_icmp {

@@ -88,7 +88,8 @@ fn read_role<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
         }
     }
     for policy in reader.companions(item, "aws_iam_role_policy", "role") {
-        let (name, document) = (reader.text(policy, kind, "name"), reader.text(policy, kind, "policy"));
+        let name = reader.text(policy, kind, "name");
+        let document = reader.text(policy, kind, "policy");
         policies.insert(name, canonicalize_json(&document));
     }
 

@@ -88,7 +88,9 @@ impl<'a> EntryCollector<'a> {
         if expires_at.as_deref().is_some_and(|text| times::parse_moment(text).is_none()) {
             return Err("expires_at is not a timestamp such as 2030-01-31T12:00:00Z".to_owned());
         }
-        let (encoded, value, mut text) = (key_text::encode(&key), STANDARD.encode(value), Vec::new());
+        let encoded = key_text::encode(&key);
+        let value = STANDARD.encode(value);
+        let mut text = Vec::new();
         Line { key: encoded, value, content_type, content_encoding, expires_at }.write(&mut text);
         if text.len() > kvnode_api::limits::MAX_BATCH_BYTES {
             return Err("the value is too large; a cluster stores at most 1 MiB".to_owned());

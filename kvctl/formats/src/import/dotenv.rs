@@ -42,7 +42,8 @@ struct UnclosedValue {
 }
 
 pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
-    let (mut lines, mut open) = (BoundedLines::new(source), None);
+    let mut lines = BoundedLines::new(source);
+    let mut open = None;
     while let Some((number, line)) = lines.next()? {
         let place = InputPosition::Line(number);
         match (decode_utf8(text_file::line_content(line)), open.take()) {
@@ -154,7 +155,9 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
 
 /// The value of the text between double quotes, and its warnings.
 fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
-    let (mut value, mut warnings, mut rest) = (String::new(), BTreeSet::new(), text.chars());
+    let mut value = String::new();
+    let mut warnings = BTreeSet::new();
+    let mut rest = text.chars();
     let mut has_control = false;
     // A path such as `C:\new` has a drive letter, followed by what looks like an escape.
     let mut seems_path = matches!(text.as_bytes(), [_, b':', b'\\', b'n' | b'r' | b't', ..]);

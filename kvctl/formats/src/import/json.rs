@@ -32,9 +32,12 @@ const MAX_SUSPECT_TEXT_BYTES: usize = 64;
 
 /// Reads one object per line. From the header of a backup on, the checksums are verified.
 pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
-    let (mut lines, mut checker, mut intact_lines) = (BoundedLines::new(source), None::<BackupVerifier>, 0);
+    let mut lines = BoundedLines::new(source);
+    let mut checker = None::<BackupVerifier>;
+    let mut intact_lines = 0;
     while let Some((number, raw)) = lines.next()? {
-        let (place, line) = (InputPosition::Line(number), text_file::line_content(raw));
+        let place = InputPosition::Line(number);
+        let line = text_file::line_content(raw);
         if line.starts_with(backup::HEADER_PREFIX) {
             finish_backup_verification(checker.replace(BackupVerifier::default()), collector);
         }
@@ -58,7 +61,8 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         let checked = active.check_line(&[line, b"\n"].concat());
         match checked.map_err(|reason| Error::Damaged { line: number, reason, intact_lines })? {
             Some(line) => {
-                let (key, value) = (backup::decode_key(&line.key), decode_base64("value", &line.value));
+                let key = backup::decode_key(&line.key);
+                let value = decode_base64("value", &line.value);
                 let kvclient::line::Line { content_type, content_encoding, expires_at, .. } = line;
                 let entry = value.map(|value| ImportEntry { key, value, content_type, content_encoding, expires_at });
                 collector.record(place, entry);
@@ -76,7 +80,8 @@ fn finish_backup_verification(checker: Option<BackupVerifier>, collector: &mut E
     let Some(checker) = checker else { return };
     checker.skipped.iter().for_each(|name| collector.unknown_field(name));
     if checker.end.is_none() {
-        let (keys, unverified) = (checker.position.keys, checker.position.keys - checker.verified.keys);
+        let keys = checker.position.keys;
+        let unverified = checker.position.keys - checker.verified.keys;
         collector.warn(format!(
             "the backup is truncated after {keys} keys; no checksum covers the last {unverified} of them"
         ));
@@ -182,7 +187,8 @@ fn parse_native_entry(
     };
 
     let mut optional = |name| take_string(&mut fields, name);
-    let (content_type, content_encoding) = (optional("content_type")?, optional("content_encoding")?);
+    let content_type = optional("content_type")?;
+    let content_encoding = optional("content_encoding")?;
     let entry = ImportEntry { key, value, content_type, content_encoding, expires_at: optional("expires_at")? };
     fields
         .keys()
@@ -321,7 +327,8 @@ impl<'de> Visitor<'de> for &mut DocumentVisitor<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let (mut object, mut is_etcd) = (JsonObject::default(), false);
+        let mut object = JsonObject::default();
+        let mut is_etcd = false;
         while let Some(name) = map.next_key::<String>()? {
             is_etcd |= name == "kvs" || name == "header";
             if name == "kvs" && !self.in_etcd {

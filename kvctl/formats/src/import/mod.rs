@@ -130,7 +130,8 @@ pub fn convert(
     }
     let sample = String::from_utf8_lossy(&sample);
     let format = options.format.or_else(|| detect::format(&sample, options.file_name)).ok_or(Error::UnknownFormat)?;
-    let (source, mut collector) = (BufReader::new(source), EntryCollector::new(options, out));
+    let source = BufReader::new(source);
+    let mut collector = EntryCollector::new(options, out);
     match format {
         ImportFormat::Lines => json::read_lines(source, &mut collector)?,
         ImportFormat::Json | ImportFormat::Etcd | ImportFormat::Consul => json::read_documents(source, &mut collector)?,

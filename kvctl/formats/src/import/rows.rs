@@ -50,7 +50,9 @@ pub(super) struct CsvDialect {
 impl CsvDialect {
     /// Reads the next row. After a malformed one, reading continues on the next line.
     pub(super) fn next_row(self, lines: &mut BoundedLines<impl BufRead>) -> io::Result<Option<CsvRow>> {
-        let (mut row, mut open, mut length) = (CsvRow::default(), None, 0);
+        let mut row = CsvRow::default();
+        let mut open = None;
+        let mut length = 0;
         while let Some((number, mut line)) = lines.next()? {
             if open.is_none() {
                 row.first_line = number;

@@ -16,16 +16,19 @@ pub(super) const BYTES_PER_PASS: usize = 64 << 20;
 const ENTRY_BYTES: usize = 80;
 
 pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget: usize) -> io::Result<()> {
-    let (mut next, mut buffer) = (Some(Vec::new()), Vec::new());
+    let mut next = Some(Vec::new());
+    let mut buffer = Vec::new();
     while let Some(start) = next.take() {
         source.rewind()?;
         let mut lines = BoundedLines::new(BufReader::new(&mut *source));
-        let (mut index, mut used, mut offset) = (BTreeMap::new(), 0, 0);
+        let mut index = BTreeMap::new();
+        let mut used = 0;
+        let mut offset = 0;
         // A pass covers the keys in `start..next`. Evicting the largest key lowers `next`, where the next pass starts.
         while let Some((_, line)) = lines.next()? {
             let key = decode_key(&String::from_utf8_lossy(encoded_key(line)));
-            let (cost, is_in_pass) =
-                (key.len() + ENTRY_BYTES, key >= start && next.as_ref().is_none_or(|next| key < *next));
+            let cost = key.len() + ENTRY_BYTES;
+            let is_in_pass = key >= start && next.as_ref().is_none_or(|next| key < *next);
             if is_in_pass && index.insert(key, (offset, line.len())).is_none() {
                 used += cost;
             }

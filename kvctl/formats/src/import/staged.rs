@@ -83,7 +83,8 @@ impl SupersededLines {
         let mut found = Self::default();
         for pass in 0..passes {
             source.rewind()?;
-            let (mut lines, mut latest) = (BoundedLines::new(BufReader::new(&mut *source)), HashMap::new());
+            let mut lines = BoundedLines::new(BufReader::new(&mut *source));
+            let mut latest = HashMap::new();
             while let Some((number, line)) = lines.next()? {
                 let digest = Sha256::digest(encoded_key(line));
                 let (words, _) = digest.as_chunks();

@@ -171,7 +171,9 @@ impl CsvLayout {
         let is_stray = |(at, cell): (usize, &&str)| !cell.is_empty() && self.names.get(at).is_none_or(String::is_empty);
         let has_stray = cells.iter().enumerate().skip(position("key").unwrap_or(0)).any(is_stray);
         let (Some(key), Some(value), false) = (cell("key"), cell("value"), has_stray) else {
-            let (expected, found, separator) = (self.names.len(), cells.len(), char::from(self.separator));
+            let expected = self.names.len();
+            let found = cells.len();
+            let separator = char::from(self.separator);
             return Err(format!("expected {expected} columns, found {found}; quote values that contain {separator:?}"));
         };
         let optional = |column| cell(column).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);

@@ -114,7 +114,8 @@ impl AwsTarget {
 
     /// The cluster as an Ansible inventory, with the private addresses of its nodes.
     pub(super) fn inventory(&self) -> AnsibleInventory {
-        let (network, draft) = (&self.network, self.network.draft());
+        let network = &self.network;
+        let draft = self.network.draft();
         let shape = InventoryCluster {
             cluster: self.name.to_string(),
             ports: draft.ports,

@@ -93,7 +93,8 @@ impl AwsClusterDirs {
     /// # Errors
     /// Several directories match, and the command names none of them.
     pub(crate) fn for_network(&self, network: &Network, named: Option<&str>) -> Result<AwsClusterDir, CommandError> {
-        let (cluster, region) = (network_cluster_name(network), network.region());
+        let cluster = network_cluster_name(network);
+        let region = network.region();
         let account = network.draft().account.as_deref();
         let fits = |entry: &&AwsClusterDir| entry.dir.cluster() == &cluster && entry.is_in(region, account);
         let fitting: Vec<&AwsClusterDir> = self.known.iter().filter(fits).collect();

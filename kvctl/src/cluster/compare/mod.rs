@@ -54,7 +54,8 @@ fn compare_with_spec(
 
 /// Compares two files about one cluster. Account ids are masked in both, because snapshots mask them.
 fn compare_files(network: &Network, first: &ComparisonInput, second: &ComparisonInput) -> EngineComparison {
-    let (first, second) = (first.without_account(), second.without_account());
+    let first = first.without_account();
+    let second = second.without_account();
     let model = ResourceGraph::desired(&comparison::desired_resources_for_reading(network, &first.reading, None));
     let graph = ResourceGraph::of_reading(&first.reading, Some(&model));
     comparison::compare(&graph, first.side, &second.reading, second.side)

@@ -28,7 +28,8 @@ async fn renew(
     only: &[String],
     dry_run: bool,
 ) -> Result<(), CommandError> {
-    let (dir, mut plan) = (cluster.dir(), cluster.certificate_plan());
+    let dir = cluster.dir();
+    let mut plan = cluster.certificate_plan();
     if let Some(name) = only.iter().find(|name| plan.nodes.iter().all(|planned| planned.node.as_str() != *name)) {
         return Err(CommandError::usage(format!("there is no node {name} in cluster {}", dir.cluster())));
     }

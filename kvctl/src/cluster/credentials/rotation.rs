@@ -58,7 +58,8 @@ async fn rotate(
     rotation: &TokenRotation,
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {
-    let (dir, name) = (cluster.dir(), rotation.name.as_deref().unwrap_or(ADMIN_TOKEN));
+    let dir = cluster.dir();
+    let name = rotation.name.as_deref().unwrap_or(ADMIN_TOKEN);
     let _lock = dir.lock()?;
     let own = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
     let mut entries = secrets::read_tokens(dir)?;

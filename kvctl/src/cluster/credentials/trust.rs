@@ -137,7 +137,8 @@ impl Rotation<'_> {
     }
 
     async fn switch_ca(&self, phase: CaPhase) -> Result<(), CommandError> {
-        let (dir, plan) = (self.cluster.dir(), self.cluster.certificate_plan());
+        let dir = self.cluster.dir();
+        let plan = self.cluster.certificate_plan();
         if phase != CaPhase::Retiring {
             let reissue = || rotation::sign_with_new_ca(dir).and_then(|()| secrets::renew_planned(dir, &plan));
             let change = self.step("issuing certificates from the new CA", &self.all_certificates(), &reissue).await?;

@@ -72,9 +72,11 @@ pub(crate) async fn run_doctor_checks(
     session: &Session,
     check_data: DataCheck,
 ) -> Result<Vec<DoctorCheck>, CommandError> {
-    let (state, caller) = (&session.settings.state_dir, &session.ui.caller);
-    let (dirs, on_hosts, remotes) =
-        (ClusterDir::all(state)?, cluster_state::list_clusters(state)?, remote_contexts(session)?);
+    let state = &session.settings.state_dir;
+    let caller = &session.ui.caller;
+    let dirs = ClusterDir::all(state)?;
+    let on_hosts = cluster_state::list_clusters(state)?;
+    let remotes = remote_contexts(session)?;
     let in_aws = aws::clusters(session)?;
 
     let usage = if !dirs.is_empty() {

@@ -185,7 +185,8 @@ impl ClusterHandle {
             Self::Local(_, topology) => topology,
             Self::Hosts(target) => target.hosts.topology(),
             Self::Aws(target) => {
-                let (nodes, port) = (target.network.nodes().iter(), target.network.ports().api);
+                let nodes = target.network.nodes().iter();
+                let port = target.network.ports().api;
                 return nodes.map(|node| ClusterNode::new(&node.name, &node.zone, (node.address, port))).collect();
             }
         };

@@ -42,7 +42,8 @@ pub(crate) async fn with_ring_lock<T>(
     session: &Session,
     change: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
-    let ((name, context), change) = (session.context()?, Box::pin(change));
+    let (name, context) = session.context()?;
+    let change = Box::pin(change);
     if context.aws.is_some() { Box::pin(aws::with_ring_lock(session, &name, change)).await } else { change.await }
 }
 
@@ -52,7 +53,8 @@ pub(crate) async fn with_ring_lock_if_free<T>(
     session: &Session,
     change: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
-    let (mut change, mut has_started) = (Box::pin(change), false);
+    let mut change = Box::pin(change);
+    let mut has_started = false;
     let locked = with_ring_lock(session, async {
         has_started = true;
         change.as_mut().await

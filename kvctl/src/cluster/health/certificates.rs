@@ -55,7 +55,8 @@ pub(crate) fn read_planned_expiries(dir: &ClusterDir, plan: &CertificatePlan<'_>
 }
 
 fn read_expiry((of, path): (String, PathBuf)) -> CertificateExpiry {
-    let (read, file) = (days_left(&path), path.display().to_string());
+    let read = days_left(&path);
+    let file = path.display().to_string();
     CertificateExpiry { of, file, days_left: read.as_ref().ok().copied(), problem: read.err() }
 }
 
@@ -76,7 +77,8 @@ fn read_issued<'a>(dir: &ClusterDir, plan: &CertificatePlan<'a>) -> IssuedCertif
 
 /// Returns the warnings about expiry, and the notices about unfinished rotations.
 pub(crate) fn conditions(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Vec<Condition> {
-    let (issued, now) = (read_issued(dir, plan), secrets::now_seconds());
+    let issued = read_issued(dir, plan);
+    let now = secrets::now_seconds();
     let unfinished = |what: &str, cause, advice| {
         CredentialTopic::ROTATION.condition(Severity::Notice, &format!("{what} is not finished"), cause, advice, now)
     };
@@ -103,7 +105,8 @@ pub(crate) fn warn_of_conditions(session: &Session, dir: &ClusterDir, plan: &Cer
 
 /// Returns the cause and the advice, if a certificate has expired.
 pub(crate) fn describe_expired(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Option<(String, String)> {
-    let (issued, now) = (read_issued(dir, plan), secrets::now_seconds());
+    let issued = read_issued(dir, plan);
+    let now = secrets::now_seconds();
     let mut all = issued.nodes.iter().map(|(_, validity)| *validity).chain(issued.ca).chain(issued.balancer);
     all.find(|validity| validity.not_after < now)?;
     let conditions = issued.conditions(now);

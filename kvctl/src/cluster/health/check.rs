@@ -48,7 +48,8 @@ impl DoctorCheck {
     /// Prefixes the check with a cluster's name, and makes the commands in its texts refer to that cluster.
     pub(crate) fn for_cluster(self, caller: &HintCompleter, cluster: &str) -> Self {
         let complete = |text: &str| caller.complete_for(Some(cluster), text);
-        let (found, fix) = (complete(&self.found), self.fix.as_deref().map(complete));
+        let found = complete(&self.found);
+        let fix = self.fix.as_deref().map(complete);
         Self { check: format!("{cluster}: {}", self.check), found, fix, ..self }
     }
 }

@@ -23,7 +23,8 @@ pub(crate) async fn doctor_checks(assessment: &ClusterAssessment, check_data: Da
 }
 
 fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
-    let (verdict, reasons) = (assessment.evaluation.verdict, assessment.evaluation.reasons.join("; "));
+    let verdict = assessment.evaluation.verdict;
+    let reasons = assessment.evaluation.reasons.join("; ");
     let Some(health) = assessment.health() else {
         let unknown = ["stores", "clocks"].map(|check| DoctorCheck::new(check, CheckGrade::Unknown, "no node answers"));
         let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));

@@ -21,7 +21,8 @@ pub(crate) struct LastBackup {
 impl LastBackup {
     pub(crate) fn from_health(health: &HealthDocument) -> Option<Self> {
         let (backup, age_seconds) = health.last_backup()?;
-        let (started, max_age_seconds) = (times::moment(backup.started_micros)?, backup.max_age_seconds);
+        let started = times::moment(backup.started_micros)?;
+        let max_age_seconds = backup.max_age_seconds;
         Some(Self { started, age_seconds, max_age_seconds, overdue: age_seconds >= max_age_seconds })
     }
 

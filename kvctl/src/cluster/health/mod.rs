@@ -65,7 +65,8 @@ pub(crate) async fn survey(client: &Client) -> Result<HealthSurvey, Error> {
 /// Adds the members that are not endpoints themselves.
 async fn add_relayed_views(views: &mut Vec<EndpointView>, endpoints: &[String]) {
     let Some(best) = views.first().filter(|best| relay::is_supported(&best.cluster.nodes)) else { return };
-    let (entry, mut hidden) = (best.client.clone(), best.cluster.nodes.clone());
+    let entry = best.client.clone();
+    let mut hidden = best.cluster.nodes.clone();
     hidden.retain(|node| node.connected && !endpoints.contains(&format!("https://{}", node.api)));
     let mut clients = Vec::new();
     for node in hidden {
@@ -101,7 +102,8 @@ async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
 async fn fetch_views(clients: Vec<Client>) -> Result<Vec<EndpointView>, Error> {
     let requests =
         clients.into_iter().map(|client| async move { Ok(EndpointView { cluster: client.cluster().await?, client }) });
-    let (mut views, mut failure) = (Vec::<EndpointView>::new(), Error::Unreachable { attempts: Vec::new() });
+    let mut views = Vec::<EndpointView>::new();
+    let mut failure = Error::Unreachable { attempts: Vec::new() };
     for response in join_all(requests).await {
         match response {
             Ok(view) if views.iter().any(|known| known.cluster.this_node.id == view.cluster.this_node.id) => {}

@@ -55,7 +55,8 @@ pub(crate) async fn doctor_checks(
         }
     };
 
-    let (count, all) = (assessment.views.len(), context.endpoints.len());
+    let count = assessment.views.len();
+    let all = context.endpoints.len();
     let mut checks = vec![DoctorCheck::new(
         "API",
         CheckGrade::Ok,

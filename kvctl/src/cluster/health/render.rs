@@ -25,7 +25,9 @@ fn node_table(ring: &RingDocument, partitions: &PartitionsDocument) -> String {
         .iter()
         .map(|node| {
             let state = state_name(node.state).to_owned();
-            let (zone, name, held) = (node.zone.clone(), node.name.clone(), node.partitions.to_string());
+            let zone = node.zone.clone();
+            let name = node.name.clone();
+            let held = node.partitions.to_string();
             let row = partition_map(&node.name, ring.change.as_ref(), partitions);
             [zone, name, state, held, row]
         })

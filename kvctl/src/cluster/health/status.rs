@@ -141,7 +141,9 @@ impl ClusterAssessment {
         let mut others = std::mem::take(&mut assessment.rows);
         for node in topology.nodes() {
             let known = others.iter().position(|row| row.name == node.name.as_str()).map(|at| others.remove(at));
-            let (name, zone, state) = (node.name.to_string(), node.zone.to_string(), "unknown".to_owned());
+            let name = node.name.to_string();
+            let zone = node.zone.to_string();
+            let state = "unknown".to_owned();
             let row = known.unwrap_or_else(|| NodeStatusRow { name, zone, state, ..NodeStatusRow::default() });
             let row = NodeStatusRow {
                 api: configured_endpoint(node),
@@ -173,7 +175,9 @@ impl ClusterAssessment {
     }
 
     async fn new(cluster: &str, evaluation: HealthEvaluation, views: Vec<EndpointView>) -> Self {
-        let (mut rows, mut change, mut replicas) = (Vec::new(), None, 0);
+        let mut rows = Vec::new();
+        let mut change = None;
+        let mut replicas = 0;
         if let (Some(health), Some(best)) = (&evaluation.health, views.first()) {
             rows = health.nodes.iter().map(|node| node_status_row(health, node, &best.cluster.nodes)).collect();
             change = best.client.ring().await.ok().and_then(|ring| ring.change);
@@ -358,7 +362,8 @@ pub(crate) fn find_member<'a>(nodes: &'a [NodeDocument], name: &str) -> Option<&
 }
 
 fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDocument]) -> NodeStatusRow {
-    let (report, member) = (node.report.as_ref(), members.iter().find(|member| member.id == node.id));
+    let report = node.report.as_ref();
+    let member = members.iter().find(|member| member.id == node.id);
     // The observer may be the node whose clock is wrong.
     let right = health.nodes.iter().filter_map(|other| other.clock).find(|clock| !clock.wrong);
     let reference = right.map_or(0, |clock| clock.ahead_micros);

@@ -18,7 +18,8 @@ pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
 }
 
 fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {
-    let (name, terms) = (entry.owner(), entry.terms());
+    let name = entry.owner();
+    let terms = entry.terms();
     let at = terms.expiry_text().filter(|_| terms.is_expired(now) || terms.expires_soon(now))?;
     let verb = if terms.is_expired(now) { "expired" } else { "expires" };
     let fix = if name.ends_with(".previous") {

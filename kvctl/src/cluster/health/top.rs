@@ -66,7 +66,8 @@ async fn observe(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -
     // Refuses a cluster of which only the load balancer can be reached.
     session.client_of_nodes(REQUEST_TIMEOUT, "`kvctl top`")?;
     let (_, context) = session.context()?;
-    let (cluster, interval) = (context.cluster.clone(), options.interval.max(MIN_INTERVAL));
+    let cluster = context.cluster.clone();
+    let interval = options.interval.max(MIN_INTERVAL);
     let endpoints = EndpointTracker::new(session, context, REQUEST_TIMEOUT)?;
 
     // A rate needs two samples, so one is taken before the first frame.

@@ -72,15 +72,17 @@ impl CounterSample {
         let included = self.nodes.iter().filter(|(name, _)| is_included(name));
         let mut pairs = included.filter_map(|(name, now)| Some((now, earlier.nodes.get(name)?))).peekable();
         pairs.peek()?;
-        let (mut after, mut before, mut batched) =
-            (RequestCounterSnapshot::default(), RequestCounterSnapshot::default(), [0; 2]);
+        let mut after = RequestCounterSnapshot::default();
+        let mut before = RequestCounterSnapshot::default();
+        let mut batched = [0; 2];
         for (now, then) in pairs {
             after.add(now.requests.clone());
             before.add(then.requests.clone());
             let start = if now.process == then.process { then.batched } else { [0; 2] };
             batched = std::array::from_fn(|at| batched[at] + now.batched[at].saturating_sub(start[at]));
         }
-        let (traffic, seconds) = (after.since(&before), self.at.saturating_duration_since(earlier.at).as_secs_f64());
+        let traffic = after.since(&before);
+        let seconds = self.at.saturating_duration_since(earlier.at).as_secs_f64();
         let each_second = |count: u64| count as f64 / seconds.max(f64::EPSILON);
         Some(RequestRates {
             requests_per_second: each_second(traffic.requests),

@@ -125,7 +125,8 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
     } else {
         (Severity::Notice, "it is not in the ring, but still in this machine's layout of the cluster")
     };
-    let (node, since) = (Some(name.to_owned()), health.at.clone());
+    let node = Some(name.to_owned());
+    let since = health.at.clone();
     let kind = ConditionKind::Other;
     health.conditions.push(Condition { kind, severity, node, summary, cause: cause.to_owned(), since, advice });
 }

@@ -60,7 +60,8 @@ fn announce_tunnels(session: &Session, blocked: &[BlockedNode<'_>]) {
     }
     for one in blocked.iter().filter(|one| one.direct != ErrorKind::ConnectionRefused) {
         if let Some(failure) = &one.ssh_failure {
-            let (node, direct) = (&one.host.node, one.direct);
+            let node = &one.host.node;
+            let direct = one.direct;
             session.ui.note(format!("{} cannot be reached at {} ({direct}), and {failure}", node.name, node.api));
         }
     }
@@ -148,7 +149,8 @@ pub(super) async fn require_peers(
     for (host, probed) in hosts.hosts().iter().zip(join_all(probes).await) {
         for (peer, reason) in probed.map_err(|error| failure::from_ssh(error, RESUME_HINT))? {
             let cause = filters(peer).map(|cause| format!(": {cause}")).unwrap_or_default();
-            let (from, to) = (&host.node.name, &peer.node);
+            let from = &host.node.name;
+            let to = &peer.node;
             failures.push(format!("{from} cannot connect to {} at {} ({reason}){cause}", to.name, to.peer));
         }
     }

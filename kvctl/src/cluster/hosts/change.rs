@@ -69,7 +69,9 @@ impl HostChange {
         let absent = AbsentHosts::take_if_dispensable(&mut staying, target.state.formed);
 
         let own = observation::ca_digests(&target.dir)?;
-        let (mut reached, mut nodes, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        let mut reached = Vec::new();
+        let mut nodes = Vec::new();
+        let mut lost = Vec::new();
         for one in &leaving {
             match lost_reason(one, &own) {
                 Some(why) => lost.push((one.host.clone(), why)),
@@ -98,7 +100,8 @@ impl HostChange {
 
     /// Returns the current and the desired membership.
     pub(super) fn desired_ring(&self) -> DesiredRing<'_> {
-        let (queryable, desired) = (self.queryable.topology(), self.desired.topology());
+        let queryable = self.queryable.topology();
+        let desired = self.desired.topology();
         DesiredRing::direct(&self.dir, queryable, desired, &self.leaving)
     }
 

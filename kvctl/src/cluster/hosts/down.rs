@@ -33,7 +33,8 @@ const RESUME_HINT: &str = "completed steps are kept; to resume: kvctl cluster do
 
 pub(super) async fn run(session: &Session, target: &HostsTarget, down: &DownOptions) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
-    let (cluster, count) = (target.name(), target.hosts.hosts().len());
+    let cluster = target.name();
+    let count = target.hosts.hosts().len();
     if down.dry_run {
         return dry_run(session, target, &ssh, down).await;
     }
@@ -50,7 +51,8 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, down: &DownOpti
         killed: Vec::new(),
         data_deleted: down.delete_data,
     };
-    let (progress, ssh) = (&session.ui.progress(), &ssh);
+    let progress = &session.ui.progress();
+    let ssh = &ssh;
     let stops = hosts.iter().map(|host| async move {
         let task = progress.task(format!("zone {}  {}", host.node.zone, host.node.name));
         let stopped = stop_node(ssh, host).await;

@@ -207,7 +207,8 @@ fn show(
     ring: &ResizePlan,
 ) -> Result<Exit, CommandError> {
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(target.hosts.topology()));
-    let (cluster, forms_ring) = (target.name().to_string(), !target.state.formed);
+    let cluster = target.name().to_string();
+    let forms_ring = !target.state.formed;
     let count = rows.iter().filter(|row| row.action != "keep").count();
     let changes = count > 0 || forms_ring || !ring.is_empty();
     let exit = if changes { Exit::Findings } else { Exit::Ok };

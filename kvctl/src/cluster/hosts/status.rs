@@ -102,7 +102,8 @@ fn state_from_host(seen: &HostObservation<'_>) -> ObservedProcess {
     match &facts.service {
         None => ObservedProcess::Absent,
         Some(service) if service.runs() => {
-            let (pid, age) = (service.pid.unwrap_or(0), facts.uptime.unwrap_or_default());
+            let pid = service.pid.unwrap_or(0);
+            let age = facts.uptime.unwrap_or_default();
             ObservedProcess::Running { pid, age, health: ProcessHealth::Silent, drift: Vec::new() }
         }
         Some(SystemdService { state, last_pid: Some(pid), .. }) if state == "failed" => {

@@ -109,7 +109,8 @@ fn refuse_immutable_changes(formed: &Hosts, desired: &Hosts) -> Result<(), Comma
     let cluster = formed.cluster();
     let refused = |message: String, hint: &str| Err(CommandError::new(Exit::Refused, message).hint(hint));
 
-    let (before, after) = (formed.topology().draft(), desired.topology().draft());
+    let before = formed.topology().draft();
+    let after = desired.topology().draft();
     for (what, before, after) in [
         ("replicas", u32::from(before.replicas), u32::from(after.replicas)),
         ("partitions", before.partitions, after.partitions),

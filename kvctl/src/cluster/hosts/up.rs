@@ -345,13 +345,17 @@ fn print_report(
 }
 
 fn render_report(target: &HostsTarget, changed: bool) -> String {
-    let (topology, context) = (target.hosts.topology(), target.context());
+    let topology = target.hosts.topology();
+    let context = target.context();
     let tolerance =
         if topology.survives_zone_loss() { "any one zone may fail" } else { "the loss of one zone stops it" };
     let state = if changed { "is up" } else { "was up already, nothing to do" };
-    let (cluster, nodes, zones) = (&context.cluster, topology.nodes().len(), topology.zone_count());
+    let cluster = &context.cluster;
+    let nodes = topology.nodes().len();
+    let zones = topology.zone_count();
     let endpoint = context.endpoints.first().cloned().unwrap_or_default();
-    let (ca_file, token_file) = (quote_path(&context.ca_file), quote_path(&context.token_file));
+    let ca_file = quote_path(&context.ca_file);
+    let token_file = quote_path(&context.token_file);
     [
         format!("Cluster {cluster} {state}: {} in {}; {tolerance}.\n", pluralize(nodes, "host"), pluralize(zones, "zone")),
         format!(

@@ -65,7 +65,8 @@ async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(),
     }
 
     let ca = api.secret(ca_secret).await?;
-    let (bundle, key) = (ca.text("tls.crt")?, ca.text("tls.key")?);
+    let bundle = ca.text("tls.crt")?;
+    let key = ca.text("tls.key")?;
     let inputs = fingerprint(&format!("{bundle}{key}{}", hosts.join(",")));
     if api.find_secret(&tls.secret).await?.is_some_and(|secret| is_current(&secret, &inputs)) {
         return Ok(());

@@ -107,7 +107,8 @@ async fn repeat(
     release: &Release,
     mut iterate: impl AsyncFnMut() -> Result<Outcome, CommandError>,
 ) -> Result<(), CommandError> {
-    let (mut advanced_at, mut logged) = (clock::monotonic_now(), String::new());
+    let mut advanced_at = clock::monotonic_now();
+    let mut logged = String::new();
     loop {
         let line = match iterate().await {
             Ok(Outcome::Done) => return Ok(()),

@@ -132,7 +132,8 @@ fn find_by<'a>(list: &'a Value, key: &str, value: &str) -> &'a Value {
 }
 
 fn parse_pod(pod: &Value, sets: &[Value]) -> ObservedPod {
-    let (metadata, status) = (&pod["metadata"], &pod["status"]);
+    let metadata = &pod["metadata"];
+    let status = &pod["status"];
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let condition = |kind| find_by(&status["conditions"], "type", kind);
     let state = &find_by(&status["containerStatuses"], "name", "kvnode")["state"];

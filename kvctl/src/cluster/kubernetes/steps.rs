@@ -48,7 +48,8 @@ pub(super) fn check_values(release: &Release, ring: &RecordedRing) -> Result<(),
         return Err(refusal("the replicas and partitions of a cluster cannot be changed".to_owned())
             .hint(format!("set ring.replicas={} and ring.partitions={}", ring.replicas, ring.partitions)));
     }
-    let (add, remove) = (difference(&release.nodes, &ring.nodes), difference(&ring.nodes, &release.nodes));
+    let add = difference(&release.nodes, &ring.nodes);
+    let remove = difference(&ring.nodes, &release.nodes);
     if !add.is_empty() && !remove.is_empty() {
         return Err(refusal(format!("these values would remove {} and add {}", remove.join(", "), add.join(", ")))
             .hint(

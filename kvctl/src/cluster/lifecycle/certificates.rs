@@ -38,7 +38,8 @@ pub(crate) fn check_api_certificate(topology: &Topology) -> Result<(), CommandEr
         CommandError::usage(format!("api_certificate: {file} {problem}")).hint("nothing was changed")
     };
     let read = |file: &str| secrets::read_text(Path::new(file))?.ok_or_else(|| refuse(file, "does not exist"));
-    let (certificate, key) = (read(&files.cert_file)?, read(&files.key_file)?);
+    let certificate = read(&files.cert_file)?;
+    let key = read(&files.key_file)?;
     let problem = match CertificateFacts::first(&certificate) {
         None => "has no PEM certificate",
         Some(facts) if facts.matches_key(&key) == Some(false) || !key.contains("PRIVATE KEY") => {

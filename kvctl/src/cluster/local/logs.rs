@@ -81,7 +81,8 @@ impl LogTail {
     /// shorter.
     fn new(node: &NodeName, path: PathBuf, window: u64) -> Self {
         let of = |path: &Path| std::fs::metadata(path).map(|file| (file.ino(), file.len())).unwrap_or_default();
-        let ((now, length), (older, older_length)) = (of(&path), of(&log_file::rotated_path(&path)));
+        let (now, length) = of(&path);
+        let (older, older_length) = of(&log_file::rotated_path(&path));
         let missing = window.saturating_sub(length);
         let (file, position) = match older_length {
             0 => (now, length.saturating_sub(window)),

@@ -47,7 +47,8 @@ fn render_report(
     let topology = &target.topology;
     let tolerance =
         if topology.survives_zone_loss() { "any one zone may fail" } else { "it cannot survive the loss of a zone" };
-    let (nodes, zones) = (topology.nodes().len(), topology.zone_count());
+    let nodes = topology.nodes().len();
+    let zones = topology.zone_count();
     let state = if changed { "is up" } else { "was up already, nothing to do" };
     let cluster = &context.cluster;
     let mut text = format!(

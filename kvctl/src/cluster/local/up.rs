@@ -108,7 +108,8 @@ async fn renew_certificates(
     if !certificates::renew_due(session, dir, topology)? {
         return Ok(false);
     }
-    let (running, clients) = (launch::reload(dir, topology), NodeClients::new(dir, topology)?);
+    let running = launch::reload(dir, topology);
+    let clients = NodeClients::new(dir, topology)?;
     let expected = ExpectedCredentials { dir, files: &[CERTIFICATE], running: &running, is_rotation: false };
     // The plan handles a node that still does not respond.
     expected.wait(async || Ok(fetch_metrics(clients.all()).await)).await.map(|_| true)

@@ -71,8 +71,10 @@ pub(super) fn grafana_json() -> Value {
     });
 
     let charts = CHARTS.iter().enumerate().map(|(at, (title, unit, label, query))| {
-        let (width, row) = (GRID_COLUMNS / CHARTS_IN_A_ROW, at / CHARTS_IN_A_ROW);
-        let (x, y) = (at % CHARTS_IN_A_ROW * width, STAT_HEIGHT + row * CHART_HEIGHT);
+        let width = GRID_COLUMNS / CHARTS_IN_A_ROW;
+        let row = at / CHARTS_IN_A_ROW;
+        let x = at % CHARTS_IN_A_ROW * width;
+        let y = STAT_HEIGHT + row * CHART_HEIGHT;
         json!({
             "type": "timeseries",
             "title": title,

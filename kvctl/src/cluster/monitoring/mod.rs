@@ -62,7 +62,9 @@ fn render_prometheus_config(targets: &[ClusterNode], exporters: bool) -> String 
     let listed = |address: fn(&ClusterNode) -> SocketAddr| -> String {
         // Use `node_zone`, because the node's own metrics use `zone` for the zone of the members that they count.
         let one = |target: &ClusterNode| {
-            let (address, node, zone) = (address(target), target.name.as_str(), target.zone.as_str());
+            let address = address(target);
+            let node = target.name.as_str();
+            let zone = target.zone.as_str();
             format!("      - targets: [\"{address}\"]\n        labels: {{node: {node:?}, node_zone: {zone:?}}}\n")
         };
         targets.iter().map(one).collect()

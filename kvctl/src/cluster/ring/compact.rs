@@ -61,7 +61,8 @@ pub(crate) async fn run(
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
 
     // GC needs every node to store the writes that it missed, so a node with a full disk reclaims space first.
-    let (mut early, mut failures) = (vec![None; clients.len()], Vec::new());
+    let mut early = vec![None; clients.len()];
+    let mut failures = Vec::new();
     for (node, store) in clients.iter().zip(&mut early).filter(|_| reclaims) {
         if is_full(&node.1.cluster().await?.this_node) {
             // A store full of tombstones may fit after GC.
@@ -81,7 +82,8 @@ pub(crate) async fn run(
                 Err(reason) => failures.extend(store.is_none().then_some(reason)),
             }
         }
-        let (tombstones_before, tombstones) = (before[index].tombstones, after[index].tombstones);
+        let tombstones_before = before[index].tombstones;
+        let tombstones = after[index].tombstones;
         nodes.push(NodeCompaction { name: node.0.clone(), tombstones_before, tombstones, store });
     }
 
@@ -112,7 +114,8 @@ async fn await_gc(
     task: &ProgressTask,
 ) -> Result<Vec<DeletesDocument>, CommandError> {
     let began = clock::monotonic_now();
-    let (mut known, mut active_at) = (vec![None::<DeletesDocument>; clients.len()], began);
+    let mut known = vec![None::<DeletesDocument>; clients.len()];
+    let mut active_at = began;
     loop {
         let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
         let mut blocking = Vec::new();

@@ -109,7 +109,8 @@ fn obstacles_error(obstacles: &[ReceiverObstacle], ring: &RingDocument) -> Comma
 
 /// Returns the only running node that holds no data, as the replacement for `leaving`.
 pub(crate) async fn find_spare_node(client: &Client, leaving: &str) -> Result<String, CommandError> {
-    let (nodes, ring) = (client.nodes().await?, client.ring().await?);
+    let nodes = client.nodes().await?;
+    let ring = client.ring().await?;
     let holds = |name: &str| ring.nodes.iter().any(|node| node.name == name && node.partitions > 0);
     let is_spare = |node: &&NodeDocument| node.state == NodeState::Alive && node.name != leaving && !holds(&node.name);
     let spare: Vec<&str> = nodes.iter().filter(is_spare).map(|node| node.name.as_str()).collect();

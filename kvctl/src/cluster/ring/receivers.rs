@@ -98,7 +98,8 @@ fn disk_space_obstacles(change: &RingChangeResponse, spaces: &BTreeMap<String, N
         .fold((0_u64, 0_u64), |sum, one| (sum.0 + one.0, sum.1.saturating_add(one.1)));
     let each = size.checked_div(replicas).unwrap_or(0);
     let short = |(name, more): (&String, usize)| {
-        let (needs, room) = (each.saturating_mul(more as u64), spaces.get(name)?.room?);
+        let needs = each.saturating_mul(more as u64);
+        let room = spaces.get(name)?.room?;
         (needs > room).then(|| ReceiverObstacle::TooSmall { node: name.clone(), needs, room })
     };
     replica_gains(change).filter_map(short).collect()

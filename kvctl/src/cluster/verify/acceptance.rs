@@ -83,7 +83,8 @@ impl AcceptanceRules {
         notes: &mut Vec<String>,
     ) -> Result<VerifyReport, CommandError> {
         // `waive::apply` makes an expired waiver a finding. In a check of a plan's changes it is only a note.
-        let (now, mut waivers) = (files::now_rfc3339(), subject.waivers().to_vec());
+        let now = files::now_rfc3339();
+        let mut waivers = subject.waivers().to_vec();
         let is_expired =
             |waiver: &mut Waiver| self.only_changes && Day::parse(&now).is_some_and(|day| day > waiver.until);
         for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
@@ -160,7 +161,8 @@ pub(super) fn write_baseline(
     let baseline = Baseline::of(&VerifyReport { verdict, checks, findings }, &files::now_rfc3339());
     let text = baseline.to_json().map_err(|error| CommandError::failed("cannot write the baseline").because(&error))?;
     files::write(path, &text)?;
-    let (count, path) = (baseline.fingerprints.len(), path.display());
+    let count = baseline.fingerprints.len();
+    let path = path.display();
     session.ui.note(format!(
         "saved {} to {path}; to ignore saved findings, use --baseline {path}",
         pluralize(count, "finding")

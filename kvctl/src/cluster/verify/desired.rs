@@ -24,7 +24,8 @@ pub(super) fn resources_for_snapshot(
     let account = snapshot.account().or_else(known);
     let account = account.unwrap_or_else(|| NO_ACCOUNT.to_owned());
     let binary = snapshot.artifact_sha256();
-    let (is_reported, has_binary) = (account != NO_ACCOUNT, binary.is_some());
+    let is_reported = account != NO_ACCOUNT;
+    let has_binary = binary.is_some();
     let inputs = DesiredInputs { account, artifact_sha256: binary.unwrap_or_default() };
 
     let mut desired = desired::resources(network, &inputs);

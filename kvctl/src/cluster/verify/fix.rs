@@ -194,7 +194,8 @@ fn read_undo(path: &Path) -> Result<UndoLog, CommandError> {
 /// Describes the flows that a step has blocked and the paths that it has opened.
 fn regressions(before: &FixEvaluation, after: &FixEvaluation) -> Vec<String> {
     let cut = before.flows.difference(&after.flows).map(|flow| format!("{flow} is blocked"));
-    let (known, now) = (open_paths(&before.document.findings), open_paths(&after.document.findings));
+    let known = open_paths(&before.document.findings);
+    let now = open_paths(&after.document.findings);
     cut.chain(now.difference(&known).map(|one| format!("{one} is open"))).collect()
 }
 

@@ -153,7 +153,8 @@ pub(super) async fn read_terraform(session: &Session, path: &Path, dirs: &[PathB
                 .hint(hint));
         }
         let dir = dirs.iter().find(|dir| dir.join(".terraform").is_dir()).or(dirs.last());
-        let (settings, dir) = (&session.settings, dir.map_or(Path::new("."), PathBuf::as_path));
+        let settings = &session.settings;
+        let dir = dir.map_or(Path::new("."), PathBuf::as_path);
         let shown = saved_plan::show_json(settings.terraform.as_deref(), &settings.search_path, dir, path, LIMIT).await;
         bytes = shown.map_err(|error| unusable(path).because(&error).hint(hint))?;
     }

@@ -68,7 +68,8 @@ impl VerifyObservation {
     /// Wraps a snapshot of AWS.
     #[cfg(feature = "aws")]
     pub(super) fn from_snapshot(snapshot: Snapshot, desired: Vec<DesiredResource>) -> Self {
-        let (taken, calls) = (snapshot.taken.clone(), snapshot.calls);
+        let taken = snapshot.taken.clone();
+        let calls = snapshot.calls;
         Self {
             taken,
             calls,
@@ -145,7 +146,8 @@ fn resolve_local_target(
             .hint("omit the file"));
     }
     let (dir, saved, topology) = load_existing(session, request)?;
-    let (saved, topology) = (Box::new(saved), Box::new(topology));
+    let saved = Box::new(saved);
+    let topology = Box::new(topology);
     Ok(VerifyTarget::Local { folder: dir, saved, topology, probe: verify.probe })
 }
 
@@ -267,7 +269,8 @@ impl VerifySubject {
 
                 let pinned = target.pinned.as_ref().map(|place| place.account.as_str());
                 let desired = desired::resources_for_snapshot(&target.network, pinned, &snapshot);
-                let (taken, calls) = (snapshot.taken.clone(), snapshot.calls);
+                let taken = snapshot.taken.clone();
+                let calls = snapshot.calls;
                 Ok(VerifyObservation {
                     taken,
                     calls,

@@ -31,7 +31,8 @@ impl SourceFiles for SourceDir {
     fn read_module(&self, dir: &Path) -> Vec<(String, String)> {
         let entries = self.root.join(dir).canonicalize().and_then(std::fs::read_dir).into_iter().flatten().flatten();
         let read = |entry: std::fs::DirEntry| {
-            let (name, path) = (entry.file_name().into_string().ok()?, entry.path());
+            let name = entry.file_name().into_string().ok()?;
+            let path = entry.path();
             let has_extension = [".tf", ".tofu"].iter().any(|end| name.trim_end_matches(".json").ends_with(end));
             let is_source = !name.starts_with('.') && has_extension && path.is_file();
             let text = is_source.then(|| text_file::read(&path, MAX_FILE_BYTES))?.ok()?;

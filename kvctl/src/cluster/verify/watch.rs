@@ -146,7 +146,8 @@ fn diff_findings<'a>(before: &'a [Finding], after: &'a [Finding]) -> (Vec<&'a Fi
     let by_name = |findings: &'a [Finding]| -> BTreeMap<&'a str, &'a Finding> {
         findings.iter().map(|one| (one.fingerprint.as_str(), one)).collect()
     };
-    let (old, now) = (by_name(before), by_name(after));
+    let old = by_name(before);
+    let now = by_name(after);
     let new = now.iter().filter(|(name, _)| !old.contains_key(*name)).map(|(_, one)| *one).collect();
     let gone = old.iter().filter(|(name, _)| !now.contains_key(*name)).map(|(_, one)| *one).collect();
     (new, gone)

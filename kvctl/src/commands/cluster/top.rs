@@ -72,10 +72,15 @@ pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError>
 
 fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &TopFrame) -> Result<(), CommandError> {
     let nodes = assessment.rows.iter().zip(node_rates).map(|(row, rates)| TopNodeJson { row, rates: *rates });
-    let (nodes, ui): (Vec<TopNodeJson<'_>>, _) = (nodes.collect(), &session.ui);
+    let nodes: Vec<TopNodeJson<'_>> = nodes.collect();
+    let ui = &session.ui;
     if session.is_machine_readable() {
-        let (cluster, judgement, details) = (&assessment.cluster, &assessment.evaluation, assessment.details());
-        let (verdict, certain, reasons) = (judgement.verdict, judgement.certain, &judgement.reasons);
+        let cluster = &assessment.cluster;
+        let judgement = &assessment.evaluation;
+        let details = assessment.details();
+        let verdict = judgement.verdict;
+        let certain = judgement.certain;
+        let reasons = &judgement.reasons;
         let document = TopJson { cluster, verdict, certain, reasons, details, rates: *rates, nodes };
         return if session.settings.output == OutputMode::Jsonl { ui.json_line(&document) } else { ui.json(&document) };
     }

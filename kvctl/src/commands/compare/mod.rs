@@ -64,7 +64,8 @@ async fn observe_and_report(
     engines: &CompareEnginesArgs,
 ) -> Result<Exit, CommandError> {
     let target = aws_target::resolve(session, &target.request)?;
-    let (from, with) = (engines.from.as_deref(), engines.with.as_deref());
+    let from = engines.from.as_deref();
+    let with = engines.with.as_deref();
     let comparison = compare::engines(session, &target, from, with, engines.terraform.as_deref()).await?;
     let exit = match comparison.outcome() {
         ComparisonOutcome::Same => Exit::Ok,

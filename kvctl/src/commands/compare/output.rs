@@ -65,14 +65,17 @@ pub(super) fn print_comparison(
     comparison: &EngineComparison,
     exit: Exit,
 ) -> Result<(), CommandError> {
-    let (outcome, exit_code, verdict) = (comparison.outcome(), exit as u8, format_verdict(comparison));
+    let outcome = comparison.outcome();
+    let exit_code = exit as u8;
+    let verdict = format_verdict(comparison);
     match session.settings.output {
         OutputMode::Json => session.ui.json(&ComparisonJson { cluster, outcome, exit_code, verdict, comparison }),
         OutputMode::Jsonl => {
             for difference in &comparison.differences {
                 session.ui.json_line(&DifferenceEvent { event: "difference", difference })?;
             }
-            let (differences, undetermined) = (comparison.differences.len(), comparison.undetermined.len());
+            let differences = comparison.differences.len();
+            let undetermined = comparison.undetermined.len();
             let event = "end";
             session.ui.json_line(&ComparisonEndEvent {
                 event,

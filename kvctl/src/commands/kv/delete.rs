@@ -57,7 +57,8 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
         return Ok(Exit::Ok);
     }
 
-    let (client, options) = (delete.carried.client(session)?, delete.carried.options());
+    let client = delete.carried.client(session)?;
+    let options = delete.carried.options();
     let precondition = condition::from_flags(false, delete.if_match.as_deref());
     let mode = match precondition {
         Some(precondition) => deletion::DeleteMode::If(precondition),

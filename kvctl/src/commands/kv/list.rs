@@ -79,7 +79,9 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     let is_long = query.form.is_some();
     let client = list.carried.client(session)?;
 
-    let (mut entries, mut unprintable, mut is_first) = (Vec::new(), 0_usize, true);
+    let mut entries = Vec::new();
+    let mut unprintable = 0_usize;
+    let mut is_first = true;
     let mut print = |mut entry: DelimitedEntry| {
         let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) =
             &mut entry;

@@ -59,7 +59,8 @@ struct WatchEventJson<'a> {
 pub(super) async fn run(session: &Session, watch: &WatchArgs) -> Result<Exit, CommandError> {
     let bytes = decode(watch.key.as_ref().unwrap_or(&watch.prefix).as_bytes(), watch.key_encoding)?;
     let target = if watch.key.is_some() { WatchedKeys::Key(&bytes) } else { WatchedKeys::Prefix(&bytes) };
-    let (script, file) = (watch.exec.as_deref(), watch.write.as_deref());
+    let script = watch.exec.as_deref();
+    let file = watch.write.as_deref();
     if script.is_some() || file.is_some() {
         return keys::exec::run(session, target, &WatchActions { script, file, changes_only: watch.changes_only })
             .await;

@@ -40,7 +40,10 @@ pub(super) async fn run(session: &Session) -> Result<Exit, CommandError> {
 }
 
 fn row_cells(NodeListRow { node, store }: NodeListRow) -> [String; 12] {
-    let (state, in_ring) = (state_name(node.state).to_owned(), if node.in_ring { "yes" } else { "no" }.to_owned());
-    let (epoch, hints, [keys, free, engine]) = (node.epoch.to_string(), node.hints.to_string(), store.cells());
+    let state = state_name(node.state).to_owned();
+    let in_ring = if node.in_ring { "yes" } else { "no" }.to_owned();
+    let epoch = node.epoch.to_string();
+    let hints = node.hints.to_string();
+    let [keys, free, engine] = store.cells();
     [node.zone, node.name, state, in_ring, epoch, hints, node.api, node.version, node.id, keys, free, engine]
 }

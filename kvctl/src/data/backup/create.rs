@@ -56,7 +56,8 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let recipients = age_keys::load_recipients(&options.encrypt_to)?;
     let packer = Packer::new(options.compress, &recipients).map_err(|error| pack_error(&error))?;
 
-    let ((cluster, _), client) = (session.context()?, bulk::client(session)?);
+    let (cluster, _) = session.context()?;
+    let client = bulk::client(session)?;
     let mut head = BackupHeader::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
     let name = name::for_new_backup(&head, options.compress, !recipients.is_empty());
@@ -68,7 +69,8 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
         session.interruption.end_orderly();
     }
 
-    let (task, begun) = (session.ui.progress().task(format!("backup of {cluster}")), clock::monotonic_now());
+    let task = session.ui.progress().task(format!("backup of {cluster}"));
+    let begun = clock::monotonic_now();
     let resumed = target.resumed.take();
     // A resumed backup keeps its original header, and so its start time.
     let head = resumed.as_ref().and_then(|checker| checker.head.clone()).unwrap_or(head);

@@ -48,7 +48,8 @@ pub(crate) async fn run(
     }
 
     counts::fill_missing(&store, &mut catalog.entries, &identities).await;
-    let (entries, now) = (&catalog.entries, clock::wall_micros());
+    let entries = &catalog.entries;
+    let now = clock::wall_micros();
     let newest = choice::newest_per_series(entries).into_iter();
     let drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
 
@@ -88,7 +89,8 @@ async fn open<'a>(session: &Session, target: &'a Path) -> Result<(BackupStore, O
         BackupLocation::S3 { bucket: name, key } => {
             let (parent, file) = key.rsplit_once('/').unwrap_or(("", key));
             let (directory, file) = if name::has_backup_extension(file) { (parent, Some(file)) } else { (key, None) };
-            let (bucket, prefix) = (BackupBucket::connect(session, name).await?, BackupStore::prefix_of(directory));
+            let bucket = BackupBucket::connect(session, name).await?;
+            let prefix = BackupStore::prefix_of(directory);
             Ok((BackupStore::Bucket { bucket, name: name.to_owned(), prefix }, file))
         }
     }

@@ -35,7 +35,9 @@ pub(super) async fn compare(
     task: &ProgressTask,
     entries: &mut dyn EntrySource,
 ) -> Result<RestorePreview, CommandError> {
-    let (mut current, mut preview, mut read) = (RecordLookup::new(client, common), RestorePreview::default(), 0);
+    let mut current = RecordLookup::new(client, common);
+    let mut preview = RestorePreview::default();
+    let mut read = 0;
     entries.restart()?;
     while let Some(line) = entries.next_entry()? {
         read += 1;

@@ -137,7 +137,8 @@ pub(super) async fn load(
     PreparedBackup { source, identities, verified }: PreparedBackup,
 ) -> Result<RestoreOutcome, CommandError> {
     let undo_file = options.undo_file.as_deref();
-    let (reader, prefix) = (source.reader(&identities)?, options.prefix.as_deref().unwrap_or_default());
+    let reader = source.reader(&identities)?;
+    let prefix = options.prefix.as_deref().unwrap_or_default();
     let mut entries = BackupEntries { source: &source, identities: &identities, prefix, reader };
     let common = verified.selection.common_prefix();
 
@@ -146,7 +147,9 @@ pub(super) async fn load(
         return Ok(RestoreOutcome::Checked(Box::new(verified), preview));
     }
 
-    let ((cluster, _), client, keys) = (session.context()?, bulk::client(session)?, verified.selection.keys);
+    let (cluster, _) = session.context()?;
+    let client = bulk::client(session)?;
+    let keys = verified.selection.keys;
     if let Some(common) = common {
         preflight::check_scope(&client, common).await.map_err(suggest_prefix)?;
         preflight::check_role(session, &client, false).await?;
@@ -200,7 +203,8 @@ fn suggest_prefix(error: CommandError) -> CommandError {
 
 /// Identifies the cluster to restore into, if there is one. A dry run needs none.
 async fn target_series(session: &Session) -> Option<BackupSeries> {
-    let ((cluster, _), client) = (session.context().ok()?, bulk::client(session).ok()?);
+    let (cluster, _) = session.context().ok()?;
+    let client = bulk::client(session).ok()?;
     Some(BackupSeries::new(&cluster, bulk::cluster_id(&client).await.as_deref(), b""))
 }
 
@@ -217,7 +221,8 @@ async fn open(
             return Ok((named(bulk::open_seekable(session, &options.from)?), find_target().await));
         }
         BackupLocation::S3 { bucket: name, key } => {
-            let (bucket, prefix) = (BackupBucket::connect(session, name).await?, BackupStore::prefix_of(key));
+            let bucket = BackupBucket::connect(session, name).await?;
+            let prefix = BackupStore::prefix_of(key);
             // Without a trailing slash, the key may name one backup or a directory of them.
             if prefix != key {
                 match store::download(session, &bucket, key).await {
@@ -232,7 +237,8 @@ async fn open(
     };
 
     let target = find_target().await;
-    let (cluster, prefix) = (options.cluster.as_deref(), options.prefix.as_deref());
+    let cluster = options.cluster.as_deref();
+    let prefix = options.prefix.as_deref();
     let entry =
         select::pick(session, &store, &BackupCriteria { target: target.as_ref(), cluster, prefix }, identities).await?;
     let file = store.open(session, &entry.name).await?;
@@ -245,11 +251,13 @@ async fn verify(
     options: &RestoreOptions,
     identities: &Identities,
 ) -> Result<VerifiedBackup, CommandError> {
-    let (mut reader, location) = (source.reader(identities)?, source.location.clone());
+    let mut reader = source.reader(identities)?;
+    let location = source.location.clone();
     refuse_mismatch(source, &reader.head, options)?;
 
     let task = session.ui.progress().task(format!("check of {location}"));
-    let (mut selection, mut read) = (KeySummary::default(), 0);
+    let mut selection = KeySummary::default();
+    let mut read = 0;
     let prefix = options.prefix.as_deref().unwrap_or_default();
     while let Some(line) = reader.next_key().map_err(|error| corruption_error(source, &reader, &error))? {
         let key = backup::decode_key(&line.key);
@@ -297,7 +305,8 @@ fn refuse_mismatch(source: &BackupSource, head: &BackupHeader, options: &Restore
 }
 
 fn corruption_error(source: &BackupSource, reader: &BackupReader<'_>, error: &backup::Error) -> CommandError {
-    let (intact, mut failed) = (&reader.checker.verified, unusable_error(&source.location, error));
+    let intact = &reader.checker.verified;
+    let mut failed = unusable_error(&source.location, error);
     if source.expected.is_some() {
         failed = failed.hint("to restore an older backup, name its file");
     }

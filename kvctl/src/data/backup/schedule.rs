@@ -69,7 +69,8 @@ pub(crate) fn run(
     // The keys and credentials are read only to fail now, and not in the first unattended run.
     check_calendar(session, calendar)?;
     age_keys::load_recipients(&options.encrypt_to)?;
-    let (to, (cluster, context)) = (absolute_target(&options.to)?, session.context()?);
+    let to = absolute_target(&options.to)?;
+    let (cluster, context) = session.context()?;
     session::read_secrets(&context)?;
 
     let is_user_unit = matches!(destination, UnitDestination::Install) && !geteuid().is_root();
@@ -201,7 +202,8 @@ fn backup_command_line(
     };
 
     // The cluster is always named, so that a later change of the current context cannot redirect the service.
-    let (reach, (name, context)) = (&session.settings.reach, session.context()?);
+    let reach = &session.settings.reach;
+    let (name, context) = session.context()?;
     flag("state-dir", session.settings.state_dir.as_os_str());
     match &reach.ca_file {
         Some(_) => flag("ca-file", context.ca_file.as_os_str()),
@@ -290,7 +292,8 @@ fn write(directory: &Path, units: &BackupUnits) -> Result<(), CommandError> {
 }
 
 fn activate(session: &Session, name: &str, is_user_unit: bool) -> Result<(), CommandError> {
-    let (scope, timer) = (if is_user_unit { "--user" } else { "--system" }, format!("{name}.timer"));
+    let scope = if is_user_unit { "--user" } else { "--system" };
+    let timer = format!("{name}.timer");
     let failed = |reason: &str| {
         CommandError::failed(format!("the units were written, but the timer was not started: {reason}"))
             .hint(format!("once systemd runs: systemctl {scope} enable --now {timer}"))

@@ -40,7 +40,8 @@ pub(super) async fn pick(
         return Err(error.hint("it may be the newest backup; to restore another one, name its file"));
     }
 
-    let (location, newest) = (store.display_path(""), choice::newest_per_series(&catalog.entries));
+    let location = store.display_path("");
+    let newest = choice::newest_per_series(&catalog.entries);
     let (what, advice) = match chosen {
         Ok(entry) => {
             report_concerns(
@@ -76,7 +77,8 @@ fn report_concerns(
     chosen: &BackupEntry,
     concerns: &[RestoreConcern<'_>],
 ) -> Result<(), CommandError> {
-    let (mut texts, mut alternatives) = (Vec::new(), Vec::new());
+    let mut texts = Vec::new();
+    let mut alternatives = Vec::new();
     let file = store.display_path(&chosen.name);
     for concern in concerns {
         texts.push(match *concern {

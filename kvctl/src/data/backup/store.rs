@@ -153,7 +153,8 @@ impl BackupStore {
             let error = match self.head(&name, identities).await? {
                 Ok(head) if head.undo => continue,
                 Ok(head) => {
-                    let (micros, series) = (head.micros(), BackupSeries::of(&head));
+                    let micros = head.micros();
+                    let series = BackupSeries::of(&head);
                     catalog.entries.push(BackupEntry { name, micros, series, contents: None, bytes, modified_micros });
                     continue;
                 }

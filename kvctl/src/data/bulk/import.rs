@@ -43,7 +43,8 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
 
     let file_name = from.file_name().unwrap_or_default().to_string_lossy();
     let reading = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
-    let (source, file) = (open_stream(from)?, temp_file(session)?);
+    let source = open_stream(from)?;
+    let file = temp_file(session)?;
     let report =
         import::convert(source, &reading, &mut BufWriter::new(&file)).map_err(|error| import_error(from, &error))?;
     refuse_invalid(from, &report)?;
@@ -61,7 +62,8 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     if duplicates > 0 {
         session.ui.note(format!("{duplicates} entries are skipped, because a later entry has the same key"));
     }
-    let (total, prefix) = (report.selection.keys - duplicates, report.selection.common_prefix());
+    let total = report.selection.keys - duplicates;
+    let prefix = report.selection.common_prefix();
 
     if options.dry_run {
         let client = preflight::dry_run_client(session, prefix).await?;

@@ -103,9 +103,12 @@ async fn store_entries(
     options: &LoadOptions<'_>,
     mut saved: Option<SavedVersions>,
 ) -> Result<WriteCounts, CommandError> {
-    let (total, is_unconditional) = (options.total, options.overwrite && saved.is_none());
+    let total = options.total;
+    let is_unconditional = options.overwrite && saved.is_none();
     let task = session.ui.progress().task("store");
-    let (mut sender, mut expired, mut read) = (BatchSender::new(client), 0, 0);
+    let mut sender = BatchSender::new(client);
+    let mut expired = 0;
+    let mut read = 0;
     session.interruption.end_orderly();
 
     entries.restart()?;

@@ -90,7 +90,8 @@ impl PartFile {
     }
 
     fn lock(path: &Path, create: bool) -> Result<File, CommandError> {
-        let (part, failed) = (part_path(path), |error: io::Error| write_error(path, &error));
+        let part = part_path(path);
+        let failed = |error: io::Error| write_error(path, &error);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(create).truncate(false).mode(0o600);
         loop {

@@ -81,7 +81,8 @@ pub(crate) async fn check_entries(
     if !check_role(session, client, dry_run).await? || accepts_size(client, key, *size).await? {
         return Ok(refusals);
     }
-    let (mut accepted, mut refused) = (0, *size);
+    let mut accepted = 0;
+    let mut refused = *size;
     while refused - accepted > 1 {
         let middle = usize::midpoint(accepted, refused);
         *(if accepts_size(client, key, middle).await? { &mut accepted } else { &mut refused }) = middle;
@@ -90,7 +91,9 @@ pub(crate) async fn check_entries(
 }
 
 async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Result<RefusedEntries, CommandError> {
-    let (mut refusals, mut read, now) = (RefusedEntries::default(), 0, clock::wall_micros());
+    let mut refusals = RefusedEntries::default();
+    let mut read = 0;
+    let now = clock::wall_micros();
     entries.restart()?;
     while let Some(line) = entries.next_entry()? {
         let media = (line.content_type.as_deref(), line.content_encoding.as_deref());
@@ -132,8 +135,8 @@ async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, C
         if_none_match: None,
         operation: None,
     }];
-    let (request, options) =
-        (BatchRequest { operations }, Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() });
+    let request = BatchRequest { operations };
+    let options = Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() };
 
     let mut attempts = RetryState::begin(client.clone(), RETRY_TIMEOUT);
     loop {

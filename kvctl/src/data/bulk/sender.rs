@@ -119,8 +119,9 @@ fn estimated_bytes(operation: &BatchOperation) -> usize {
 /// Sends a batch, and retries until every operation has a final outcome.
 async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<WriteCounts, CommandError> {
     let options = Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() };
-    let (mut tally, mut attempts, issued) =
-        (WriteCounts::default(), RetryState::begin(client, RETRY_TIMEOUT), IssueTime::default());
+    let mut tally = WriteCounts::default();
+    let mut attempts = RetryState::begin(client, RETRY_TIMEOUT);
+    let issued = IssueTime::default();
     request.operations.iter_mut().for_each(add_idempotency_key);
     loop {
         let why = match attempts.client.batch_issued(&request, options, &issued).await {
@@ -154,7 +155,8 @@ fn add_idempotency_key(operation: &mut BatchOperation) {
 impl WriteCounts {
     /// Counts the final results and leaves the operations to retry. Returns the reason if any remain.
     fn record_results(&mut self, operations: &mut Vec<BatchOperation>, results: Vec<BatchResult>) -> Option<String> {
-        let (mut left, mut why) = (Vec::new(), None);
+        let mut left = Vec::new();
+        let mut why = None;
         for (operation, result) in std::mem::take(operations).into_iter().zip(results) {
             let is_delete = matches!(operation, BatchOperation::Delete { .. });
             match result.status {

@@ -28,7 +28,8 @@ pub(crate) fn open_seekable(session: &Session, path: &Path) -> Result<File, Comm
     if path.as_os_str() != "-" && path.is_file() {
         return File::open(path).map_err(|error| read_error(path, &error));
     }
-    let (mut source, mut file) = (open_stream(path)?, temp_file(session)?);
+    let mut source = open_stream(path)?;
+    let mut file = temp_file(session)?;
     io::copy(&mut source, &mut file).and_then(|_| file.rewind()).map_err(|error| {
         CommandError::failed(format!("cannot copy {} to a temporary file", path.display())).because(&error)
     })?;

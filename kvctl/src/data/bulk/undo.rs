@@ -29,7 +29,8 @@ use crate::ui::progress::ProgressTask;
 
 /// Checks that an undo file can be created at `path`, without creating it.
 pub(crate) fn check_path(path: &Path) -> Result<(), CommandError> {
-    let (text, file_name) = (path.to_string_lossy(), path.file_name().unwrap_or_default().to_string_lossy());
+    let text = path.to_string_lossy();
+    let file_name = path.file_name().unwrap_or_default().to_string_lossy();
     let extension = FileExtension::of(path);
     let reason = if text == "-" || text.contains(":/") || text.ends_with('/') || path.is_dir() {
         "it must be a local file"
@@ -88,7 +89,8 @@ impl<'a> UndoWriter<'a> {
         let mut packer = map_pack_error(Packer::new(compress, &Recipients::default()))?;
         let (writer, first_line) = BackupWriter::begin(head);
         part.write(&map_pack_error(packer.pack(first_line))?)?;
-        let (versions, task) = (BufWriter::new(temp_file(session)?), session.ui.progress().task("undo file"));
+        let versions = BufWriter::new(temp_file(session)?);
+        let task = session.ui.progress().task("undo file");
         Ok(Self { path, part, packer, writer, page: Vec::new(), page_bytes: 0, versions, task })
     }
 

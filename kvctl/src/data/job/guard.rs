@@ -78,7 +78,9 @@ async fn run_job(
 ) -> io::Result<JobOutcome> {
     processes::set_subreaper(true)?;
     let child_exits = unix::signal(SignalKind::child())?;
-    let (group, session, lease) = (getpgrp().as_raw(), getsid(None)?.as_raw(), spec.lease);
+    let group = getpgrp().as_raw();
+    let session = getsid(None)?.as_raw();
+    let lease = spec.lease;
 
     let mut command = Command::new(&spec.program);
     command.args(&spec.arguments).envs(spec.environment.iter().cloned()).env_remove(messages::PIPES_VARIABLE);
@@ -168,7 +170,8 @@ impl LeftoverWait {
 
 impl GuardedJob {
     async fn supervise(&mut self, requests: &mut MessageReader, reports: &File) -> JobOutcome {
-        let (mut next_tick, mut leftover_wait) = (clock::monotonic_now(), None);
+        let mut next_tick = clock::monotonic_now();
+        let mut leftover_wait = None;
         loop {
             tokio::select! {
                 // A renewal that is already in the pipe counts before the clock is read.
@@ -235,7 +238,8 @@ impl GuardedJob {
     fn list_processes(&self) -> Vec<ProcessInfo> {
         let mut all = processes::descendants(|_| true);
         if all.is_empty() && self.exit_code.is_none() {
-            let (pid, name) = (self.command_pid(), "the command".to_owned());
+            let pid = self.command_pid();
+            let name = "the command".to_owned();
             let group = getpgid(Some(Pid::from_raw(pid))).map_or(self.group, Pid::as_raw);
             all.push(ProcessInfo { pid, name, group, session: self.session, ..ProcessInfo::default() });
         }
@@ -306,7 +310,8 @@ impl GuardedJob {
 
     /// Sends SIGTERM to every process, and SIGKILL after `grace` or at the lease's deadline, whichever comes first.
     async fn stop(&mut self, grace: Duration) -> JobOutcome {
-        let (began, lease) = (clock::monotonic_now(), self.lease);
+        let began = clock::monotonic_now();
+        let lease = self.lease;
         let has_time = || began.elapsed() < grace && !lease.is_some_and(LeaseDeadlines::must_kill);
         if has_time() {
             processes::signal_all(&self.list_processes(), Signal::SIGTERM);

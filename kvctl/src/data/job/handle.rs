@@ -37,7 +37,8 @@ impl JobHandle {
     pub(crate) fn spawn_guard() -> io::Result<Self> {
         // A system without a shell or without `/proc` has no watchdog.
         let watchdog = Watchdog::start().ok();
-        let ((guard_input, requests), (reports, guard_output)) = (io::pipe()?, io::pipe()?);
+        let (guard_input, requests) = io::pipe()?;
+        let (reports, guard_output) = io::pipe()?;
         let reports = MessageReader::new(reports.into())?;
         let watchdog_input = watchdog.as_ref().map(Watchdog::clone_input).transpose()?;
         let mut pipes = Vec::new();

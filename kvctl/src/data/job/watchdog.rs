@@ -29,7 +29,8 @@ pub(super) struct Watchdog {
 
 impl Watchdog {
     pub(super) fn start() -> io::Result<Self> {
-        let ((reader, input), program) = (io::pipe()?, File::open("/proc/self/exe")?);
+        let (reader, input) = io::pipe()?;
+        let program = File::open("/proc/self/exe")?;
         let mut command = Command::new("/bin/sh");
         command.args(["-c", SCRIPT]).stdin(reader).stdout(program).stderr(Stdio::null()).process_group(0);
         Ok(Self { shell: command.spawn()?, input })
@@ -94,7 +95,8 @@ fn identify(process: &ProcessInfo) -> String {
 pub(crate) fn sweep(job: &OsStr) {
     let job = job.to_string_lossy();
     let (job_id, command) = job.split_once(' ').unwrap_or((&job, ""));
-    let (entry, deadline) = (format!("{VARIABLE_PREFIX}{job_id}=1"), clock::monotonic_now() + KILL_TIMEOUT);
+    let entry = format!("{VARIABLE_PREFIX}{job_id}=1");
+    let deadline = clock::monotonic_now() + KILL_TIMEOUT;
     let mut empty_listings = 0;
     // One listing can miss the child of a process that exits meanwhile.
     while empty_listings < 2 && clock::monotonic_now() < deadline {

@@ -95,7 +95,8 @@ pub(crate) async fn delete_prefix(
     }
 
     let task = session.ui.progress().task("delete");
-    let (mut sender, mut pages) = (BatchSender::new(client.deleting_prefix(prefix)), PageCursor::new(client, query));
+    let mut sender = BatchSender::new(client.deleting_prefix(prefix));
+    let mut pages = PageCursor::new(client, query);
     while let Some(items) = pages.next().await? {
         for item in items {
             sender.push(BatchOperation::Delete { key: item.key, if_match: None, operation: None }).await?;
@@ -140,7 +141,8 @@ async fn delete_saved(
     count: u64,
 ) -> Result<WriteCounts, CommandError> {
     session.interruption.set_abort_hint("the undo file holds every deleted value");
-    let (task, mut sent) = (session.ui.progress().task("delete"), 0);
+    let task = session.ui.progress().task("delete");
+    let mut sent = 0;
     while let Some((key, etag)) = saved.next_if(|_| true)? {
         sender.push(BatchOperation::Delete { key, if_match: Some(etag), operation: None }).await?;
         sent += 1;

@@ -36,7 +36,8 @@ pub(crate) async fn run(
     actions: &WatchActions<'_>,
 ) -> Result<Exit, CommandError> {
     let mut file = actions.file.map(|path| WatchedFile::open(path, actions.script.is_some())).transpose()?;
-    let (mut tracker, mut is_first_event) = (ChangeTracker::new(actions.changes_only), true);
+    let mut tracker = ChangeTracker::new(actions.changes_only);
+    let mut is_first_event = true;
     let each = async |event: &Event| {
         if std::mem::take(&mut is_first_event) && *event == Event::Complete && file.is_some() {
             session.ui.note("the key does not exist; waiting for its first value");

@@ -19,7 +19,8 @@ pub(crate) async fn report_changes(session: &Session, client: &Client) -> Infall
     loop {
         clock::sleep(POLL_INTERVAL).await;
         let Ok(view) = client.cluster().await else { continue };
-        let (lost, all) = (view.partition_status.unavailable, view.partitions);
+        let lost = view.partition_status.unavailable;
+        let all = view.partitions;
         match (was_lost, lost > 0) {
             (false, true) => {
                 session.ui.warn(format!("{lost} of {all} partitions have no quorum; their keys cannot be read"));

@@ -25,8 +25,10 @@ pub(super) async fn acquire(
     ttl: Duration,
     wait: Option<Duration>,
 ) -> Result<Lock, CommandError> {
-    let (holder, started) = (format!("{}:{}", platform::hostname(), std::process::id()), clock::monotonic_now());
-    let (holder, name) = (holder.as_bytes(), key_text::encode(key));
+    let holder = format!("{}:{}", platform::hostname(), std::process::id());
+    let started = clock::monotonic_now();
+    let holder = holder.as_bytes();
+    let name = key_text::encode(key);
     let not_run =
         |exit, state| CommandError::new(exit, format!("the lock {name} {state}")).hint("the command was not run");
 
@@ -79,7 +81,8 @@ pub(super) fn advice_after_loss(session: &Session, lock: &Lock) -> String {
 
 /// Prints the holder of a lock and the end of its lease.
 pub(crate) async fn show(session: &Session, key: &[u8]) -> Result<(), CommandError> {
-    let (name, found) = (key_text::encode(key), session.client(REQUEST_TIMEOUT)?.get(key, Options::default()).await?);
+    let name = key_text::encode(key);
+    let found = session.client(REQUEST_TIMEOUT)?.get(key, Options::default()).await?;
     let holder = found.as_ref().map(|found| String::from_utf8_lossy(&found.value));
     let expires_at = found.as_ref().and_then(|found| found.expires_at.as_deref());
     if session.is_machine_readable() {

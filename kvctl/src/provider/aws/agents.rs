@@ -65,7 +65,8 @@ impl SsmAgents<'_> {
         requests: &[AgentRequest],
         purpose: &str,
     ) -> BTreeMap<NodeName, Result<AgentReport, AgentError>> {
-        let (sent, id) = (clock::wall_micros(), new_output_id());
+        let sent = clock::wall_micros();
+        let id = new_output_id();
         let text = remote_command::request_script(self.clients.region(), &id, requests);
         let changes = requests.iter().any(AgentRequest::has_side_effects);
         let output = self.run(nodes, SsmScript { text: &text, purpose, limit: QUERY_TIMEOUT, changes }).await;

@@ -66,8 +66,8 @@ impl InstanceList<'_> {
     async fn reboot(&self, id: &str) -> Result<(), InstanceError> {
         let clients = self.cloud.clients();
         let state = async || clients.console_output(id).await.map(|output| BootState::of_console(&output));
-        let (before, clock) =
-            (state().await.map_err(|failure| InstanceError::from(&failure))?, RunClock::start(self.time_scale));
+        let before = state().await.map_err(|failure| InstanceError::from(&failure))?;
+        let clock = RunClock::start(self.time_scale);
         clients.reboot(id).await.map_err(|failure| InstanceError::from(&failure))?;
         while clock.now() < REBOOT_TIMEOUT {
             clock.sleep(CONSOLE_POLL).await;

@@ -146,7 +146,8 @@ impl<'a> InstanceList<'a> {
 
     /// Fetches the credential metrics of every node.
     pub(crate) async fn fetch_metrics(&self) -> NodeMetrics {
-        let (agents, request) = (self.agents(), [AgentRequest::get("/metrics")]);
+        let agents = self.agents();
+        let request = [AgentRequest::get("/metrics")];
         let mut metrics = NodeMetrics::new();
         for (node, report) in agents.send_requests(self.ids.keys(), &request, "kvctl: loaded credentials").await {
             let text = report.map_err(|error| error.to_string()).and_then(|report| match report.responses.first() {
@@ -217,7 +218,9 @@ impl<'a> InstanceList<'a> {
         nodes: &[NodeName],
         send: impl AsyncFn(&[NodeName]) -> BTreeMap<NodeName, Result<T, AgentError>>,
     ) -> BTreeMap<NodeName, Result<T, AgentError>> {
-        let (clock, mut left, mut reported) = (RunClock::start(self.time_scale), nodes.to_vec(), BTreeMap::new());
+        let clock = RunClock::start(self.time_scale);
+        let mut left = nodes.to_vec();
+        let mut reported = BTreeMap::new();
         loop {
             reported.append(&mut send(&left).await);
             left.retain(|node| {
@@ -255,7 +258,8 @@ pub async fn observe(
     let observed = cloud.observe_only(kinds, network.cluster(), desired).await?;
     match observed.unseen.first() {
         Some(unseen) => {
-            let (action, message) = (unseen.action.clone(), unseen.reason.clone());
+            let action = unseen.action.clone();
+            let message = unseen.reason.clone();
             Err(CloudFailure { action, code: "refused".to_owned(), message, class: FailureClass::Denied })
         }
         None => Ok(observed),

@@ -106,7 +106,8 @@ pub fn secret_file(dir: &ClusterDir, role: &str) -> Option<PathBuf> {
 pub fn hash_file(path: &Path) -> Result<String, HashFileError> {
     let failed = |source| HashFileError { path: path.to_owned(), source };
     let mut file = File::open(path).map_err(failed)?.take(MAX_ARTIFACT_BYTES);
-    let (mut hash, mut block) = (Sha256::new(), vec![0; READ_BLOCK]);
+    let mut hash = Sha256::new();
+    let mut block = vec![0; READ_BLOCK];
     loop {
         match file.read(&mut block).map_err(failed)? {
             0 => break,

@@ -68,7 +68,8 @@ fn parse_node_report(reported: &AgentReport, all_have_ntp: bool) -> Result<RollN
         Some(correction) if all_have_ntp => correction.apply(cluster.round_trip),
         _ => reported.round_trip,
     };
-    let (readyz, metrics) = (readyz.text(), metrics.text());
+    let readyz = readyz.text();
+    let metrics = metrics.text();
     Ok(report::build_node_report(&NodeResponses {
         cluster: &document,
         readyz: &readyz,

@@ -87,7 +87,8 @@ impl SessionManagerPlugin {
         if !is_new_enough(&reported) {
             return Err(Error::TooOld { path, reported });
         }
-        let (region, profile) = (region.to_owned(), profile.unwrap_or_default().to_owned());
+        let region = region.to_owned();
+        let profile = profile.unwrap_or_default().to_owned();
         Ok(Self { path, region, profile, endpoint: endpoint.unwrap_or_default().to_owned() })
     }
 

@@ -77,7 +77,8 @@ pub(super) fn request_script(region: &str, id: &str, requests: &[AgentRequest]) 
 
 /// Returns a script that prints the output chunk at `position`.
 pub(super) fn next_chunk_script(region: &str, id: &str, position: usize) -> String {
-    let (chunk, position) = (CHUNK_CHARS.to_string(), position.to_string());
+    let chunk = CHUNK_CHARS.to_string();
+    let position = position.to_string();
     build_script(region, "more", &[("ID", id), ("PIECE", &chunk), ("OFFSET", &position)])
 }
 
@@ -108,7 +109,8 @@ pub(super) fn reload_script(region: &str, changed: &ChangedCredentials) -> Strin
 /// Returns a script that prints the node's last log lines that contain `text`. `id` identifies the output for fetching
 /// further chunks.
 pub(super) fn journal_script(region: &str, id: &str, lines: usize, text: &str) -> String {
-    let (chunk, lines) = (CHUNK_CHARS.to_string(), lines.to_string());
+    let chunk = CHUNK_CHARS.to_string();
+    let lines = lines.to_string();
     build_script(region, "journal", &[("ID", id), ("PIECE", &chunk), ("COUNT", &lines), ("MATCH", text)])
 }
 
@@ -234,7 +236,10 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
 fn parse_response(part: &str) -> Option<AgentResponse> {
     let mut fields = part.split(',');
     let mut next = || fields.next();
-    let (status, sent, answered, body) = (next()?, next()?, next()?, next()?);
+    let status = next()?;
+    let sent = next()?;
+    let answered = next()?;
+    let body = next()?;
     let round_trip = RoundTrip { sent: sent.parse().ok()?, answered: answered.parse().ok()? };
     Some(AgentResponse { status: status.parse().ok()?, round_trip, body: decode_base64(body)? })
 }
@@ -252,7 +257,9 @@ impl ClockCorrection {
         let fields: Vec<&str> = tracking.trim().split(',').collect();
         let seconds = |index: usize| fields.get(index)?.parse::<f64>().ok().filter(|seconds| seconds.is_finite());
         let synchronised = !matches!(fields.get(13), None | Some(&"Not synchronised"));
-        let (behind, delay, dispersion) = (seconds(4)?, seconds(10)?, seconds(11)?);
+        let behind = seconds(4)?;
+        let delay = seconds(10)?;
+        let dispersion = seconds(11)?;
         // NTP's error bound: half of the root delay, plus the root dispersion.
         let error = delay.abs() / 2.0 + dispersion.abs();
         synchronised.then_some(Self { behind_micros: behind * 1e6, error_micros: error * 1e6 })

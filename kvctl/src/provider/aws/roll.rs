@@ -186,7 +186,8 @@ impl AwsRollDriver {
 
     /// A node's registration as a resource, with the ids that it refers to.
     fn target(&self, node: &NodeName) -> Option<(DesiredResource, ResourceIds)> {
-        let (group, instance) = (self.group.clone()?, self.instances.get(node)?.clone()?);
+        let group = self.group.clone()?;
+        let instance = self.instances.get(node)?.clone()?;
         let mut registrations = self.cluster.desired.iter().filter_map(|resource| match &resource.spec {
             Spec::TargetRegistration(spec) => Some((resource, spec)),
             _ => None,

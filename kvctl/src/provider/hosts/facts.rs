@@ -174,7 +174,8 @@ fn parse_disk(text: &str) -> Option<HostDisk> {
 fn clock_offset(reported: &str, sent: u64, received: u64) -> Option<ClockOffset> {
     let (began, done) = reported.split_once(' ')?;
     let micros = |nanos: &str| Some(nanos.parse::<u64>().ok()? / 1000);
-    let (began, done) = (micros(began)?, micros(done)?);
+    let began = micros(began)?;
+    let done = micros(done)?;
     let earliest = sent.checked_add(done.checked_sub(began)?)?;
     let slack = received.saturating_sub(earliest);
     let middle = earliest + slack / 2;

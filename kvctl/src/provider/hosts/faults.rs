@@ -94,7 +94,8 @@ fn script_arguments(host: &Host, duration: Duration) -> [String; 4] {
 impl HostsRollDriver {
     async fn break_one(&self, fault: DrillFault, node: &NodeName, duration: Duration) -> Result<(), ActionError> {
         let host = self.find(node.as_str())?;
-        let (script, arguments) = (fault_script(fault), script_arguments(host, duration));
+        let script = fault_script(fault);
+        let arguments = script_arguments(host, duration);
         let arguments = arguments.each_ref().map(String::as_str);
         let remote_command = RemoteCommand {
             what: "inject the fault",

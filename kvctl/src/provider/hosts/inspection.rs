@@ -69,7 +69,8 @@ impl HostInspection {
 
 /// Returns the arguments of `inspect.sh`, the same ones that the Ansible role `host` passes.
 fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
-    let (node, setup) = (&host.node, hosts.setup());
+    let node = &host.node;
+    let setup = hosts.setup();
     let wanted = |name, setting: Option<bool>| if setting == Some(false) { "" } else { name };
     let open: Vec<String> =
         setup.firewall_more_rules.iter().map(|rule| format!("{}/{}", rule.protocol, rule.port)).collect();

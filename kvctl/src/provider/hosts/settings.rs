@@ -44,7 +44,8 @@ pub type SharedSettings = BTreeMap<String, String>;
 /// # Errors
 /// All errors in the file, each with its position.
 pub fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>> {
-    let (mut read, mut errors) = (RawSettings::default(), Vec::new());
+    let mut read = RawSettings::default();
+    let mut errors = Vec::new();
     collect_settings(path, text, &mut read, &mut errors);
     if !errors.is_empty() {
         return Err(errors);

@@ -291,8 +291,10 @@ struct SshOutput {
 
 async fn capture_output(mut command: Command) -> std::io::Result<SshOutput> {
     let mut child = command.spawn()?;
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-    let (mut stdout_bytes, mut words) = (Vec::new(), Vec::new());
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
+    let mut stdout_bytes = Vec::new();
+    let mut words = Vec::new();
     let status = {
         let read_stderr = pin!(drain_bounded(stderr, MAX_STDERR_BYTES, &mut words));
         let work = pin!(async {

@@ -111,7 +111,9 @@ async fn try_forwarding(ssh: &Ssh, host: &Host, target: &mut SocketAddrV4, limit
 async fn listen(ssh: &Ssh, host: &Host, target: SocketAddrV4) -> io::Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();
-    let (ssh, host, permits) = (ssh.clone(), host.clone(), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
+    let ssh = ssh.clone();
+    let host = host.clone();
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     TASKS.spawn("ssh tunnel", async move {
         while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
             // The client sees a closed connection and reports it. The pause avoids spinning when file descriptors run
@@ -134,6 +136,7 @@ fn forward(ssh: &Ssh, host: &Host, target: SocketAddrV4, stream: TcpStream) -> i
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
     stream.set_nonblocking(false)?;
-    let (input, output) = (OwnedFd::from(stream.try_clone()?), OwnedFd::from(stream));
+    let input = OwnedFd::from(stream.try_clone()?);
+    let output = OwnedFd::from(stream);
     ssh.forward(host, target).stdin(input).stdout(output).spawn()
 }

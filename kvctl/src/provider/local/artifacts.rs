@@ -106,7 +106,8 @@ fn copy(dir: &ClusterDir, path: &Path, prefix: &str, mode: u32) -> Result<PathBu
 }
 
 fn copy_and_digest(source: &mut impl Read, target: &mut impl Write) -> io::Result<String> {
-    let (mut digest, mut block) = (Sha256::new(), vec![0; COPY_BUFFER_BYTES]);
+    let mut digest = Sha256::new();
+    let mut block = vec![0; COPY_BUFFER_BYTES];
     loop {
         match source.read(&mut block)? {
             0 => break,

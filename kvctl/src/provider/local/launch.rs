@@ -170,7 +170,8 @@ pub fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> 
 pub fn describe_argument_drift(started: &[String], desired: &[String]) -> Vec<String> {
     let is_own = |pair: &&[String]| !pair.first().is_some_and(|name| FLAGS_IGNORED_FOR_DRIFT.contains(&name.as_str()));
     let pairs = |arguments: &[String]| arguments.chunks(2).filter(is_own).map(<[String]>::to_vec).collect::<Vec<_>>();
-    let (started, desired) = (pairs(started), pairs(desired));
+    let started = pairs(started);
+    let desired = pairs(desired);
     let new = desired.iter().filter(|pair| !started.contains(pair)).map(|pair| format!("desired {}", pair.join(" ")));
     let old = started.iter().filter(|pair| !desired.contains(pair)).map(|pair| format!("has {}", pair.join(" ")));
     new.chain(old).collect()
@@ -239,7 +240,8 @@ impl StartedNode {
                     .map(|line| format!("  {line}"))
                     .collect::<Vec<_>>()
                     .join("\n");
-                let (node, log) = (self.node.clone(), self.log.clone());
+                let node = self.node.clone();
+                let log = self.log.clone();
                 Err(Error::Ended { node, status: status.to_string(), log, tail })
             }
             Err(source) => Err(Error::Spawn { node: self.node.clone(), source }),

@@ -221,7 +221,8 @@ fn command_line(pid: u32) -> Option<Vec<String>> {
         let name = binary.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("kvnode") || name.starts_with("kvctl")
     };
-    let (mut bytes, deadline) = (read()?, clock::monotonic_now() + EXEC_TIMEOUT);
+    let mut bytes = read()?;
+    let deadline = clock::monotonic_now() + EXEC_TIMEOUT;
     while bytes.is_empty() && is_ours() && clock::monotonic_now() < deadline {
         clock::pause_thread(Duration::from_millis(1));
         bytes = read()?;

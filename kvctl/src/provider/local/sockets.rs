@@ -87,7 +87,8 @@ fn parse(table: &str, udp: bool) -> impl Iterator<Item = SocketRow> {
     let state = if udp { "07" } else { "0A" };
     table.lines().skip(1).filter_map(move |line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        let (address, inode) = (parse_address(fields.get(1)?)?, fields.get(9)?.parse().ok()?);
+        let address = parse_address(fields.get(1)?)?;
+        let inode = fields.get(9)?.parse().ok()?;
         (*fields.get(3)? == state).then_some(SocketRow { address, udp, inode })
     })
 }

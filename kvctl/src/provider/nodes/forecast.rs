@@ -76,7 +76,9 @@ fn build_ring_node(id: NodeId, name: &str, zone: &str, state: NodeState) -> Resu
     let nowhere: NodeAddress = PLACEHOLDER_ADDRESS.parse().map_err(|error| format!("{error}"))?;
     let name = name.parse().map_err(|error| format!("{error}"))?;
     let zone = zone.parse().map_err(|error| format!("{error}"))?;
-    let (api, peer, gossip) = (nowhere.clone(), nowhere.clone(), nowhere);
+    let api = nowhere.clone();
+    let peer = nowhere.clone();
+    let gossip = nowhere;
     Ok(RingNode { id, name, zone, weight: WEIGHT, api, peer, gossip, state })
 }
 

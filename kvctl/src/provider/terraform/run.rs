@@ -85,7 +85,8 @@ pub(super) async fn run_with_events(
     success_codes: &[i32],
     control: &mut RunControl<'_>,
 ) -> Result<i32, Error> {
-    let (mut output, mut stopped) = (RunOutput::default(), None);
+    let mut output = RunOutput::default();
+    let mut stopped = None;
     let RunControl { sink, asked: stop_requested, deadline } = control;
     let mut take = |line: &str| {
         let event = parse(line);

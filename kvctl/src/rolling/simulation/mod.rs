@@ -65,8 +65,10 @@ impl SimOperator {
     fn new(world: &SimRollCluster, journal: RollJournal, limits: RollLimits) -> Self {
         let lease = OperatorLease { id: journal.id.clone(), holder: "somebody".to_owned() };
         let machine = RollMachine::new(journal.clone(), limits);
-        let (at, began) = (world.now, world.now);
-        let (results, decided) = (None, None);
+        let at = world.now;
+        let began = world.now;
+        let results = None;
+        let decided = None;
         Self {
             machine,
             lease,

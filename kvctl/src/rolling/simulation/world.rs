@@ -330,7 +330,8 @@ impl SimRollCluster {
 
     /// Checks the invariants that must hold whenever a node is drained or restarted.
     fn check_invariants(&mut self, actions: &[RollAction]) {
-        let (mut restarted, mut disturbed) = (Vec::new(), Vec::new());
+        let mut restarted = Vec::new();
+        let mut disturbed = Vec::new();
         for action in actions {
             match action {
                 RollAction::Restart { node, .. } => restarted.push(self.find(node)),
@@ -358,7 +359,8 @@ impl SimRollCluster {
     /// Requests the lease from every node, as a driver does.
     pub(super) fn lease(&mut self, lease: &OperatorLease, ttl: u64) -> Result<(), LeaseRefused> {
         let now = self.now;
-        let (mut granted, mut other) = (0, None);
+        let mut granted = 0;
+        let mut other = None;
         for at in 0..self.nodes.len() {
             if !self.is_up(at) {
                 continue;

@@ -114,9 +114,11 @@ pub(crate) async fn run(
     for connections in &bench.connections {
         plan.connections = *connections;
         let task = session.ui.progress().task(format!("{}, {}", pluralize(connections, "connection"), bench.mix));
-        let (before, own) = (UsageSnapshot::take(&records), own_cpu_time());
+        let before = UsageSnapshot::take(&records);
+        let own = own_cpu_time();
         let measured = load::run(&targets, &plan).await;
-        let (spent, client) = (before.spent(), own_cpu_time().saturating_sub(own));
+        let spent = before.spent();
+        let client = own_cpu_time().saturating_sub(own);
         let run = BenchRun::new(&plan, &context.endpoints, &measured, &spent, client);
         task.done(&format!("{:.0} operations per second", run.operations_per_second));
         if session.settings.output == OutputMode::Jsonl {

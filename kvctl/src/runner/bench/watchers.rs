@@ -73,7 +73,8 @@ pub(super) async fn run(
     let prefix = format!("{}watched/", bench.prefix);
     let delays = Histogram::new_with_max(MAX_DELAY_MICROS, HISTOGRAM_DIGITS)
         .map_err(|error| CommandError::failed("cannot create the latency histogram").because(&error))?;
-    let (begun, stats) = (clock::monotonic_now(), RefCell::new(WatcherStats { ready: 0, delays }));
+    let begun = clock::monotonic_now();
+    let stats = RefCell::new(WatcherStats { ready: 0, delays });
 
     let watching = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), true));
     let listening = future::try_join_all(watching.map(|watching| record_watch_delays(watching, &stats, begun)));
@@ -139,9 +140,13 @@ async fn write_and_measure(
     }
     task.done(&format!("started in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
 
-    let (before, own, started, mut changes) = (UsageSnapshot::take(records), own_cpu_time(), clock::monotonic_now(), 0);
+    let before = UsageSnapshot::take(records);
+    let own = own_cpu_time();
+    let started = clock::monotonic_now();
+    let mut changes = 0;
     while clock::monotonic_now().duration_since(started) < bench.duration {
-        let (key, value) = (format!("{prefix}{}", changes % KEY_COUNT), micros_since(begun).to_string());
+        let key = format!("{prefix}{}", changes % KEY_COUNT);
+        let value = micros_since(begun).to_string();
         client.put(key.as_bytes(), value.into(), &PutOptions::default()).await?;
         changes += 1;
         clock::sleep(WRITE_INTERVAL).await;

@@ -41,7 +41,8 @@ pub(super) struct DrillWorkload {
 
 impl DrillWorkload {
     pub(super) fn new(targets: Vec<LoadTarget>, hit: Vec<bool>) -> Self {
-        let (begun, samples) = (clock::monotonic_now(), RefCell::default());
+        let begun = clock::monotonic_now();
+        let samples = RefCell::default();
         Self { targets: targets.into(), hit, begun, stopped: Cell::new(false), samples }
     }
 
@@ -152,7 +153,8 @@ impl DrillClient<'_> {
     /// Sends one request and records its sample. Returns the value read, if any.
     async fn exchange(&mut self, method: Method, key: usize, body: Bytes) -> Result<Option<u64>, LoadFailure> {
         let path = format!("/v1/kv/{KEY_PREFIX}/{}/{key}", self.number);
-        let (begun, writes) = (self.load.elapsed(), method == Method::PUT);
+        let begun = self.load.elapsed();
+        let writes = method == Method::PUT;
         let response = self.client.exchange(method, &path, body).await;
         let at = self.load.elapsed();
         let result = match response {

@@ -140,7 +140,8 @@ pub(crate) async fn run(
         Some(pause) => pause.evaluate(moments.in_sync.is_some()),
         None => evaluate(&phases, &moments, lost, plan.drill.connections),
     };
-    let (what, nodes) = (plan.what.clone(), plan.nodes.clone());
+    let what = plan.what.clone();
+    let nodes = plan.nodes.clone();
     Ok(DrillOutcome::Done(Box::new(DrillResult { what, nodes, done, phases, moments, verdict, reasons, pause })))
 }
 

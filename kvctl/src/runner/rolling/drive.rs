@@ -50,7 +50,8 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         let lease = OperatorLease { id: machine.journal().id.clone(), holder: journal_file::lease_holder() };
         let screen = RollDisplay::new(session, observation);
         let begun = Some(machine.journal()).filter(|journal| !journal.is_untouched());
-        let (began, written) = (clock::monotonic_now(), begun.cloned());
+        let began = clock::monotonic_now();
+        let written = begun.cloned();
         Self {
             session,
             dir,

@@ -157,7 +157,8 @@ fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError 
 }
 
 pub(crate) fn unfinished_error(journal: &RollJournal) -> CommandError {
-    let (done, all) = (journal.done.len(), journal.done.len() + journal.left.len());
+    let done = journal.done.len();
+    let all = journal.done.len() + journal.left.len();
     let message =
         format!("the rolling restart that began at {} is unfinished: {done} of {all} nodes are done", journal.begun);
     CommandError::new(Exit::Refused, message)

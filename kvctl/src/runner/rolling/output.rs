@@ -78,7 +78,8 @@ pub(crate) fn print_result(
     end: &RollOutcome,
     seconds: f64,
 ) -> Result<Exit, CommandError> {
-    let (journal, tally) = (machine.journal(), machine.tally());
+    let journal = machine.journal();
+    let tally = machine.tally();
     let exit = roll_exit_code(end, journal.is_untouched());
     let (verdict, tone) = verdict_label(exit, end);
 
@@ -106,7 +107,8 @@ pub(crate) fn print_result(
 }
 
 fn render_result(journal: &RollJournal, tally: &RollRunSummary, end: &RollOutcome, seconds: f64) -> String {
-    let (done, all) = (journal.done.len(), journal.done.len() + journal.left.len());
+    let done = journal.done.len();
+    let all = journal.done.len() + journal.left.len();
     let nodes = |count: usize| pluralize(count, "node");
     let lines = match end {
         RollOutcome::Done => {

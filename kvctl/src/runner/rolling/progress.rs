@@ -29,7 +29,8 @@ pub(super) struct RollDisplay<'a> {
 impl<'a> RollDisplay<'a> {
     pub(super) fn new(session: &'a Session, observation: &ClusterObservation) -> Self {
         let progress = session.ui.progress();
-        let (task, preflight) = (Some(progress.task("preflight")), Some(preflight_summary(observation)));
+        let task = Some(progress.task("preflight"));
+        let preflight = Some(preflight_summary(observation));
         Self { session, progress, task, preflight, passed: Vec::new(), waiting: String::new(), failure: None }
     }
 

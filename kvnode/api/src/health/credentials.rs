@@ -68,7 +68,8 @@ impl CredentialTopic {
     /// Creates a condition that begins at `now`, in Unix seconds. Its summary is the subject and `predicate`.
     #[must_use]
     pub fn condition(self, severity: Severity, predicate: &str, cause: &str, advice: Advice, now: i64) -> Condition {
-        let (summary, cause) = (format!("{} {predicate}", self.subject), cause.to_owned());
+        let summary = format!("{} {predicate}", self.subject);
+        let cause = cause.to_owned();
         let since = times::moment(now.unsigned_abs().saturating_mul(1_000_000)).unwrap_or_default();
         Condition { kind: ConditionKind::Other, severity, node: None, summary, cause, since, advice }
     }

@@ -176,7 +176,8 @@ impl Facts {
         (summary, cause): (String, String),
         advice: Advice,
     ) -> Condition {
-        let (node, since) = (node.map(|node| node.name.clone()), self.timestamp_seconds_ago(0));
+        let node = node.map(|node| node.name.clone());
+        let since = self.timestamp_seconds_ago(0);
         Condition { kind, severity: Severity::Warning, node, summary, cause, since, advice }
     }
 }

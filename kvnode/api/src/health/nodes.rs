@@ -86,7 +86,8 @@ fn node_down_condition(facts: &Facts, member: &Member) -> Condition {
 }
 
 fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
-    let (name, observer) = (&member.name, &facts.observer);
+    let name = &member.name;
+    let observer = &facts.observer;
     let is_cut_off = |other: &&Member| other.report().is_some_and(|report| report.disconnected.contains(&member.id));
     let cut_off = format_names(facts.members.iter().filter(|other| other.in_ring()).filter(is_cut_off));
     let mut next = restart_advice(member);
@@ -139,7 +140,8 @@ fn data_lost_condition(facts: &Facts, lost: usize, successor: &Member) -> Condit
 }
 
 fn store_failing_condition(facts: &Facts, member: &Member) -> Option<Condition> {
-    let (name, report) = (&member.name, member.report()?);
+    let name = &member.name;
+    let report = member.report()?;
     let (texts, action) = if report.disk_hangs {
         let texts = (format!("the disk of {name} hangs"), "no sync has finished for 10 s".to_owned());
         (texts, format!("repair or replace the disk of {name}, then restart it"))
@@ -162,7 +164,8 @@ fn disk_full_condition(facts: &Facts, member: &Member) -> Option<Condition> {
 }
 
 fn wrong_zone_condition(facts: &Facts, ring_member: &Member, running: &Member) -> Option<Condition> {
-    let (name, zone) = (&running.name, &running.zone);
+    let name = &running.name;
+    let zone = &running.zone;
     let expected = ring_member.ring_zone.as_ref().filter(|expected| *expected != zone)?;
     let summary = format!("{name} runs in zone {zone} instead of {expected}");
     let cause = format!("its replicas were placed for zone {expected}, and may now share a zone with others");
@@ -171,11 +174,13 @@ fn wrong_zone_condition(facts: &Facts, ring_member: &Member, running: &Member) -
 }
 
 fn wrong_clock_condition(facts: &Facts, member: &Member) -> Option<Condition> {
-    let (name, clock) = (&member.name, member.clock.filter(|clock| clock.wrong)?);
+    let name = &member.name;
+    let clock = member.clock.filter(|clock| clock.wrong)?;
     // Offsets are relative to the observer, whose clock may be the wrong one.
     let right = facts.members.iter().filter_map(|other| other.clock).find(|other| !other.wrong);
     let ahead = clock.ahead_micros.saturating_sub(right.map_or(0, |right| right.ahead_micros));
-    let (millis, side) = (ahead.unsigned_abs() / 1000, if ahead < 0 { "behind" } else { "ahead" });
+    let millis = ahead.unsigned_abs() / 1000;
+    let side = if ahead < 0 { "behind" } else { "ahead" };
     let summary = format!("the clock of {name} is {millis} ms {side}");
     let cause = "most other nodes show another time, so it refuses writes with a ttl".to_owned();
     let advice = advice(format!("set the clock of {name}, and run chrony or systemd-timesyncd there"), &[]);

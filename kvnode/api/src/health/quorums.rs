@@ -14,16 +14,18 @@ use crate::types::{Availability, NextFailure, PartitionCounts};
 type ReplicaMembers<'a> = [&'a Member; 2];
 
 pub(super) fn assess_availability(facts: &Facts) -> (Availability, NextFailure) {
-    let (partitions, quorum) = (facts.assignment.len(), Consistency::Quorum.required(facts.replicas));
+    let partitions = facts.assignment.len();
+    let quorum = Consistency::Quorum.required(facts.replicas);
     if partitions == 0 {
         let summary = "reads and writes are refused".to_owned();
         return (Availability { summary, ..Availability::default() }, NextFailure::default());
     }
 
-    let (readable, writable) =
-        (usable_by_partition(facts, Member::serves), usable_by_partition(facts, Member::accepts_values));
+    let readable = usable_by_partition(facts, Member::serves);
+    let writable = usable_by_partition(facts, Member::accepts_values);
     let below_quorum = |all: &[Vec<ReplicaMembers<'_>>]| all.iter().filter(|replicas| replicas.len() < quorum).count();
-    let (unreadable, unwritable) = (below_quorum(&readable), below_quorum(&writable));
+    let unreadable = below_quorum(&readable);
+    let unwritable = below_quorum(&writable);
 
     // Read repair writes the newest value to a quorum, which here must include a replica with a full disk.
     let needs_full_replica = readable.iter().zip(&writable).any(|(readable, writable)| {
@@ -106,7 +108,8 @@ fn usable_replica(
     pair: [usize; 2],
     works: fn(&Member) -> bool,
 ) -> Option<ReplicaMembers<'_>> {
-    let (old, new) = (facts.members.get(pair[0])?, facts.members.get(pair[1])?);
+    let old = facts.members.get(pair[0])?;
+    let new = facts.members.get(pair[1])?;
     (works(old) && works(new) && old.has_complete_replica(partition)).then_some([old, new])
 }
 

@@ -43,7 +43,8 @@ impl IncomingTransfer<'_> {
     }
 
     fn progress(&self, facts: &Facts) -> Transfer {
-        let (report, stalled) = (self.member.transfer(self.rebuild), self.idle_seconds(facts) >= STALL_SECONDS);
+        let report = self.member.transfer(self.rebuild);
+        let stalled = self.idle_seconds(facts) >= STALL_SECONDS;
         Transfer {
             node: self.member.name.clone(),
             rebuild: self.rebuild,
@@ -56,7 +57,8 @@ impl IncomingTransfer<'_> {
 
     /// Returns what blocks the transfer, and advice on how to unblock it.
     fn blocker(&self, facts: &Facts) -> (String, Advice) {
-        let (member, name) = (self.member, &self.member.name);
+        let member = self.member;
+        let name = &self.member.name;
         if !member.serves() {
             let back_out = undo_addition_advice(facts, self.index, &["kvctl ring abort"]).filter(|_| !self.rebuild);
             return (format!("{name}, which is down"), back_out.unwrap_or_else(|| restart_advice(member)));

@@ -57,7 +57,8 @@ impl Terms {
     }
 
     pub(super) fn parse<'a>(words: impl Iterator<Item = &'a str>) -> Option<Self> {
-        let (mut terms, mut pacing) = (Self::default(), None);
+        let mut terms = Self::default();
+        let mut pacing = None;
         for word in words {
             let is_repeated = match word.split_once('=')? {
                 ("expires", text) => terms.expires_at.replace(times::parse_moment(text)? / 1_000_000).is_some(),

@@ -187,7 +187,8 @@ impl<F> OrderSearch<'_, F> {
         // A call that ends before it begins has no time at which to take effect.
         let Some(forced) = self.slots.iter().position(|slot| *slot == Some(index)) else { return Some(Vec::new()) };
 
-        let (mut seen, mut reached) = (Frontier(BTreeMap::new()), Frontier(BTreeMap::new()));
+        let mut seen = Frontier(BTreeMap::new());
+        let mut reached = Frontier(BTreeMap::new());
         let mut queue = VecDeque::from(states);
         while let Some(mut state) = queue.pop_front() {
             self.budget = self.budget.checked_sub(1)?;

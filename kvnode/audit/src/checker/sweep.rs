@@ -131,7 +131,9 @@ struct Sweep {
 impl Sweep {
     fn new(items: Vec<SweepItem>) -> Self {
         let happened = vec![false; items.len()];
-        let (points, reads, deletes) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let points = Vec::new();
+        let reads = Vec::new();
+        let deletes = BTreeSet::new();
         Self { items, happened, absent: true, in_zone: false, points, reads, deletes }
     }
 

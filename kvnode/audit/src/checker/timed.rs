@@ -272,7 +272,8 @@ impl<'a> TimedSearch<'a> {
 
     /// Advances each state by the fewest steps that apply step `index`. Returns false if the budget runs out.
     fn force_step(&mut self, index: usize) -> bool {
-        let (mut reached, mut seen) = (TimedStates::new(), TimedStates::new());
+        let mut reached = TimedStates::new();
+        let mut seen = TimedStates::new();
         let mut open = Vec::new();
         for (mut configuration, removals) in std::mem::take(&mut self.configurations) {
             configuration.register = self.canonical_value(configuration.register);

@@ -103,7 +103,8 @@ impl MembershipConfig {
     /// Reports the first setting that is out of range.
     pub fn checked(self) -> Result<Self, SettingOutOfRange> {
         let ms = Duration::from_millis;
-        let (interval, min) = (self.probe_interval, self.suspicion_min);
+        let interval = self.probe_interval;
+        let min = self.suspicion_min;
         let checks = [
             (is_in_range(interval, ms(100), ms(10_000)), "probe_interval", "100 ms to 10 s"),
             (is_in_range(self.probe_timeout, ms(20), interval / 2), "probe_timeout", "20 ms to half of probe_interval"),

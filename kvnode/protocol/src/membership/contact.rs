@@ -50,8 +50,12 @@ impl Contacts {
     ) -> Self {
         seeds.truncate(MAX_SEEDS);
         peers.truncate(SavedGossipState::MAX_PEERS);
-        let (next_seed, next_push_pull) = (now + config.seed_interval, now + config.push_pull_interval);
-        let (in_flight, last_ticket, cursor, started) = (BTreeMap::new(), 0, 0, false);
+        let next_seed = now + config.seed_interval;
+        let next_push_pull = now + config.push_pull_interval;
+        let in_flight = BTreeMap::new();
+        let last_ticket = 0;
+        let cursor = 0;
+        let started = false;
         Self { seeds, peers, cursor, started, in_flight, last_ticket, next_try: now, next_seed, next_push_pull }
     }
 

@@ -55,7 +55,8 @@ impl UpdateQueue {
 
 /// Returns how many times each update is sent in a cluster of this size.
 pub(super) fn retransmit_limit(factor: u32, members: usize) -> u32 {
-    let (mut log, mut reach) = (1, 10_usize);
+    let mut log = 1;
+    let mut reach = 10_usize;
     while reach < members + 1 {
         log += 1;
         reach = reach.saturating_mul(10);

@@ -145,9 +145,14 @@ impl Membership {
             return;
         }
 
-        let (id, incarnation, since) = (member.id, member.incarnation, step.now);
+        let id = member.id;
+        let incarnation = member.incarnation;
+        let since = step.now;
         let known = KnownMember { member, state, incarnation, since };
-        let (suspicion, heard, reported, conflict) = (None, None, None, None);
+        let suspicion = None;
+        let heard = None;
+        let reported = None;
+        let conflict = None;
         let entry = RosterEntry {
             known: known.clone(),
             accuser: self.local.id,
@@ -216,7 +221,8 @@ impl Membership {
             return self.defer_accusation(MemberUpdate::Suspect(accusation), step);
         };
 
-        let (offered, held) = ((incarnation, State::Suspect), (entry.known.incarnation, entry.known.state));
+        let offered = (incarnation, State::Suspect);
+        let held = (entry.known.incarnation, entry.known.state);
         if offered == held {
             self.confirm_suspicion(accusation, step);
         } else if offered > held {
@@ -251,7 +257,8 @@ impl Membership {
         let witnesses = self.witnesses(subject);
         let Some(entry) = self.roster.get_mut(&subject) else { return };
         let Some(suspicion) = &mut entry.suspicion else { return };
-        let (min, max) = (self.config.suspicion_min, self.config.suspicion_max);
+        let min = self.config.suspicion_min;
+        let max = self.config.suspicion_max;
         let timeout = if self.config.mechanisms.confirmations {
             suspicion.timeout(&witnesses, self.config.confirmations, min, max)
         } else {
@@ -288,7 +295,8 @@ impl Membership {
         let Some(entry) = self.roster.get(&subject) else {
             return self.defer_accusation(MemberUpdate::Dead(accusation), step);
         };
-        let (held, state) = (entry.known.incarnation, entry.known.state);
+        let held = entry.known.incarnation;
+        let state = entry.known.state;
         if (incarnation, State::Dead) <= (held, state) {
             return;
         }
@@ -370,7 +378,8 @@ impl Membership {
 
         self.apply_record(Arc::clone(&exchange.sender), None, step);
         for (member, status) in &exchange.members {
-            let (subject, known) = (member.id, self.roster.contains_key(&member.id) || member.id == self.local.id);
+            let subject = member.id;
+            let known = self.roster.contains_key(&member.id) || member.id == self.local.id;
             let gone = matches!(status, MemberStatus::Dead { .. } | MemberStatus::Left { .. });
             if !gone {
                 self.apply_record(Arc::clone(member), None, step);
@@ -420,7 +429,9 @@ impl Membership {
         let others = self.roster.values().filter(|entry| entry.known.state.is_present()).map(|e| &e.known.member);
         let holder = others.chain([&self.local]).find(|other| other.name == member.name && other.id != member.id);
         if let Some(holder) = holder {
-            let (name, held, claimed) = (member.name.clone(), holder.id, member.id);
+            let name = member.name.clone();
+            let held = holder.id;
+            let claimed = member.id;
             step.event(MembershipEvent::NameConflict { name, held, claimed });
         }
     }

@@ -130,7 +130,9 @@ impl Member {
     #[must_use]
     pub fn bytes_at_most(&self) -> usize {
         let texts = 3 + self.name.as_str().len() + self.zone.as_str().len() + self.release.as_str().len();
-        let (ids, addresses, facts) = (16 + 8, 3 * (1 + 16 + 2), 1 + 16 + 8 + 32 + 1 + 1);
+        let ids = 16 + 8;
+        let addresses = 3 * (1 + 16 + 2);
+        let facts = 1 + 16 + 8 + 32 + 1 + 1;
         ids + texts + addresses + facts
     }
 }

@@ -60,7 +60,8 @@ pub(super) struct Prober {
 impl Prober {
     /// `sequence` should be random, so that acks meant for an earlier run of this node match no probe.
     pub(super) fn new(next_round: MonotonicTime, sequence: u64) -> Self {
-        let (probes, relays) = (BTreeMap::new(), BTreeMap::new());
+        let probes = BTreeMap::new();
+        let relays = BTreeMap::new();
         Self { next_round, rotation: Vec::new(), last_dead_pinged: None, sequence, pending: probes, relays }
     }
 
@@ -183,7 +184,8 @@ impl Membership {
     /// Handles a direct probe's timeout: asks helpers to ping the target, and tries it over a stream.
     fn start_indirect_probe(&mut self, sequence: u64, step: &mut MembershipStep<'_>) {
         let Some(probe) = self.prober.pending.get(&sequence) else { return };
-        let (target, started) = (probe.target, probe.started);
+        let target = probe.target;
+        let started = probe.started;
         let Some(entry) = self.roster.get(&target) else {
             self.prober.pending.remove(&sequence);
             return;
@@ -220,7 +222,8 @@ impl Membership {
             return;
         }
         self.counters.probes_failed += 1;
-        let (incarnation, present) = (entry.known.incarnation, entry.known.state.is_present());
+        let incarnation = entry.known.incarnation;
+        let present = entry.known.state.is_present();
         if probe.unsuspected {
             let missed = probe.helpers.len().saturating_sub(probe.nacks.len());
             let by = if probe.helpers.is_empty() { 1 } else { u32::try_from(missed).unwrap_or(u32::MAX) };

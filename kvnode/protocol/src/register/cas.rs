@@ -445,7 +445,8 @@ impl Cas {
                 RecordedOutcome { id: self.change.id, took_place: ending.is_applied(), stamp, found_value }
             }
         };
-        let (stamp, replaced) = (decided.stamp, decided.found_value);
+        let stamp = decided.stamp;
+        let replaced = decided.found_value;
         Some(if decided.took_place {
             CasOutcome::Applied { stamp, replaced }
         } else {
@@ -514,7 +515,8 @@ fn next_stamp_in_epoch(base: Stamp, epoch: EpochNumber) -> Stamp {
     const COUNTER_BITS: u32 = 20;
     // The first epoch has the tag 0, which gives the stamps of `next_stamp`.
     let tag = u32::try_from(epoch.0.saturating_sub(1) % (1 << (u32::BITS - COUNTER_BITS))).unwrap_or(0);
-    let (first, last) = (tag << COUNTER_BITS | 1, tag << COUNTER_BITS | ((1 << COUNTER_BITS) - 1));
+    let first = tag << COUNTER_BITS | 1;
+    let last = tag << COUNTER_BITS | ((1 << COUNTER_BITS) - 1);
     if base.rmw < last {
         return Stamp { rmw: first.max(base.rmw + 1), ..base };
     }

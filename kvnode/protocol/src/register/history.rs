@@ -149,7 +149,9 @@ impl UpdateHistory {
     }
 
     fn decode(bytes: &mut &[u8], lineage: u64) -> Option<Self> {
-        let (last, evicted, stale) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
+        let last = bytes.try_get_u64().ok()?;
+        let evicted = bytes.try_get_u64().ok()?;
+        let stale = bytes.try_get_u64().ok()?;
         let count = bytes.try_get_u8().ok()?;
         let spans =
             (0..count).map(|_| bytes.try_get_u64().ok().zip(bytes.try_get_u32().ok())).collect::<Option<_>>()?;
@@ -266,7 +268,8 @@ impl UpdateHistory {
 
     /// Returns all entries in the form in which replicas cache them.
     pub(super) fn news(&self) -> EvictedResults {
-        let (covers, entries) = ((self.evicted, self.last), self.entries.clone());
+        let covers = (self.evicted, self.last);
+        let entries = self.entries.clone();
         EvictedResults { lineage: self.lineage, covers, entries, mark: Some(self.mark) }
     }
 
@@ -303,7 +306,8 @@ impl HistoryEntry {
     /// Decodes an entry from the front of `bytes`; `None` if it is malformed.
     pub fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let name = UpdateId { slot: bytes.try_get_u128().ok()?, sequence: bytes.try_get_u64().ok()? };
-        let (serial, seconds) = (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?);
+        let serial = bytes.try_get_u64().ok()?;
+        let seconds = bytes.try_get_u32().ok()?;
         let digest = match seconds.to_be_bytes() {
             [DIGEST_TAG, digest @ ..] => RequestDigest(digest),
             _ => RequestDigest::UNKNOWN,
@@ -328,7 +332,9 @@ impl UpdateResult {
     pub fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let code = bytes.try_get_u8().ok()?;
         let ending = UpdateStatus::ALL.into_iter().find(|ending| *ending as u8 == code)?;
-        let (stamp, step, number) = (decode_stamp(bytes)?, bytes.try_get_u8().ok()?, bytes.try_get_i64().ok()?);
+        let stamp = decode_stamp(bytes)?;
+        let step = bytes.try_get_u8().ok()?;
+        let number = bytes.try_get_i64().ok()?;
         Some(Self { ending, stamp, step, number, expires_at: Some(bytes.try_get_u64().ok()?).filter(|at| *at > 0) })
     }
 }

@@ -124,7 +124,8 @@ impl RecentResults {
 
         // A key's successive reports overlap, so they extend one range, and only the serials above `known` are new.
         let Some(generation) = self.generations.back_mut() else { return };
-        let (ranges, (from, to)) = (generation.covered.entry(evicted.lineage).or_default(), evicted.covers);
+        let ranges = generation.covered.entry(evicted.lineage).or_default();
+        let (from, to) = evicted.covers;
         let known = match ranges.last_mut() {
             Some(last) if (last.from..=last.to).contains(&from) && last.mark.is_some() == evicted.mark.is_some() => {
                 let known = last.to;
@@ -207,14 +208,16 @@ impl RecentResults {
         while !bytes.is_empty() {
             let mut generation = CacheGeneration::default();
             for _ in 0..bytes.try_get_u64().ok()? {
-                let (lineage, from, to) =
-                    (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
+                let lineage = bytes.try_get_u64().ok()?;
+                let from = bytes.try_get_u64().ok()?;
+                let to = bytes.try_get_u64().ok()?;
                 let mark = Some(bytes.try_get_u32().ok()?).filter(|mark| *mark != u32::MAX);
                 generation.covered.entry(lineage).or_default().push(CoveredRange { from, to, mark });
                 generation.size += 1;
             }
             for _ in 0..bytes.try_get_u64().ok()? {
-                let (lineage, entry) = (bytes.try_get_u64().ok()?, HistoryEntry::decode(&mut bytes)?);
+                let lineage = bytes.try_get_u64().ok()?;
+                let entry = HistoryEntry::decode(&mut bytes)?;
                 generation.entries.insert((lineage, entry.name.slot), entry);
                 generation.size += 1;
             }

@@ -108,7 +108,8 @@ impl KnownResults<'_> {
             _ => {}
         }
         let Some(IssueTime { seconds, issuer }) = issued else { return Lookup::Untimed };
-        let (mark, untimed_until) = (self.mark(), self.history.untimed_until);
+        let mark = self.mark();
+        let untimed_until = self.history.untimed_until;
         let horizon = if self.disabled_rule == Some(RetryRule::IssueHorizon) { 0 } else { self.collected_until };
         if seconds <= mark.max(horizon) {
             Lookup::BelowMark(mark.max(horizon))

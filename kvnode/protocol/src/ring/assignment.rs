@@ -169,7 +169,8 @@ fn zone_demands(
     random: &mut SplitMix64,
 ) -> Result<Vec<Vec<usize>>, Error> {
     // Each zone takes up to `level` replicas of every partition. Larger zones take the remainder, at most one each.
-    let (mut level, mut remaining) = (0, replicas);
+    let mut level = 0;
+    let mut remaining = replicas;
     let larger = |level: usize| zones.iter().filter(|zone| zone.nodes.len() > level).count();
     while remaining > 0 && remaining >= larger(level) {
         remaining -= larger(level);

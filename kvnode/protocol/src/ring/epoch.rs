@@ -210,8 +210,11 @@ impl RingEpoch {
         let table = assign(&nodes, replicas, partitioner.count(), None, seed)?;
         let voters = voters::choose(&nodes);
 
-        let (number, parent, kind) = (EpochNumber(1), EpochHash::NONE, EpochKind::Stable);
-        let (change, floor) = (None, GcHorizon::NONE);
+        let number = EpochNumber(1);
+        let parent = EpochHash::NONE;
+        let kind = EpochKind::Stable;
+        let change = None;
+        let floor = GcHorizon::NONE;
         Ok(Self::new(UncheckedEpoch {
             cluster,
             number,

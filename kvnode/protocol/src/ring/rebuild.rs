@@ -124,7 +124,8 @@ impl RebuildProgress {
 
     /// Decodes stored progress. After an error all partitions must be merged again, which is always safe.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut input, what) = (Reader::new(bytes), "version of a rebuild's progress");
+        let mut input = Reader::new(bytes);
+        let what = "version of a rebuild's progress";
         match input.u8(what)? {
             VERSION => {}
             found => return Err(DecodeError::Unknown { what, found }),

@@ -92,7 +92,9 @@ pub(super) fn substitute_node(
         return Err(EpochChangeError::InRing { id: newcomer.id });
     }
     if newcomer.zone != old.zone {
-        let (name, found, expected) = (newcomer.name, newcomer.zone, old.zone.clone());
+        let name = newcomer.name;
+        let found = newcomer.zone;
+        let expected = old.zone.clone();
         return Err(EpochChangeError::OtherZone { name, found, expected });
     }
 
@@ -124,7 +126,8 @@ pub(super) fn substitute_node(
 pub fn finish(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
     ring.rebuild_of(node).ok_or(EpochChangeError::NotInRing { id: node })?;
     let mut next = draft_next_epoch(ring);
-    let (rebuilding, paused) = (rebuilds_except(&next, node), ring.rebalance().cloned());
+    let rebuilding = rebuilds_except(&next, node);
+    let paused = ring.rebalance().cloned();
     if rebuilding.is_empty() && paused.as_ref().is_some_and(|rebalance| !rebalance.is_held) {
         rebalance::advance(&mut next, author)?;
     } else {

@@ -90,7 +90,8 @@ impl ChangeFeed {
     /// Creates an empty feed that retains at most `max_bytes`.
     #[must_use]
     pub fn new(process: u64, max_bytes: usize) -> Self {
-        let (hints, epochs) = (VecDeque::new(), VecDeque::new());
+        let hints = VecDeque::new();
+        let epochs = VecDeque::new();
         Self { process, first: 0, hints, bytes: 0, max_bytes, epochs, previous_tail: None }
     }
 
@@ -194,7 +195,8 @@ fn select_entries<'a>(
     entries: impl Iterator<Item = &'a FeedEntry>,
     filter: Option<&KeyFilter>,
 ) -> (Vec<FeedEntry>, u16) {
-    let (mut selected, mut skipped) = (Vec::new(), 0);
+    let mut selected = Vec::new();
+    let mut skipped = 0;
     for entry in entries.take(MAX_PAGE_ENTRIES) {
         if filter.is_none_or(|filter| filter.matches(&entry.key)) {
             selected.push(entry.clone());

@@ -77,7 +77,8 @@ impl CursorResume {
     /// Handles a page, and returns the next request for that node, if any.
     pub fn page(&mut self, node: NodeId, page: &FeedPage, is_watched: impl Fn(&Key) -> bool) -> Option<FeedStart> {
         let part = self.parts.get_mut(&node)?;
-        let (goal, next) = (part.goal?, page.next());
+        let goal = part.goal?;
+        let next = page.next();
         if !page.continues || self.keys.len() > MAX_KEYS {
             part.is_whole = Some(false);
             return None;

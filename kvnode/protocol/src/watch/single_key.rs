@@ -63,7 +63,8 @@ impl KeyFeeds {
     /// Starts checking. The watcher's first read must begin after this call.
     #[must_use]
     pub fn new(key: Key, sources: &FeedSources, now: MonotonicTime) -> Self {
-        let (read_after, settles_at) = (last_transition(sources, &key), Some(now + MAX_WRITE_IN_FLIGHT));
+        let read_after = last_transition(sources, &key);
+        let settles_at = Some(now + MAX_WRITE_IN_FLIGHT);
         Self { key, read_after, settles_at, uncovered_since: None }
     }
 

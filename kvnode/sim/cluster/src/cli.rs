@@ -123,7 +123,9 @@ fn refute(safeguard: Safeguard, seeds: Range<u64>, out: &mut dyn Write) -> io::R
 }
 
 fn run_seeds(seeds: Range<u64>, out: &mut dyn Write) -> io::Result<bool> {
-    let (mut counts, mut failed, mut slowest) = (BTreeMap::new(), 0, (Duration::ZERO, 0));
+    let mut counts = BTreeMap::new();
+    let mut failed = 0;
+    let mut slowest = (Duration::ZERO, 0);
     for seed in seeds.clone() {
         let outcome = run::execute(Plan::random(seed), TraceDetail::Nothing);
         failed += u64::from(!print_violations(seed, &outcome, out)?);

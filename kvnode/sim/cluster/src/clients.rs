@@ -59,7 +59,8 @@ async fn run(mut caller: Caller, is_updater: bool) {
 
 /// Evicts all stored results of the counter and of the first hot key, as far as the workload uses these keys.
 pub(crate) async fn evict_stored_results(sim: &Rc<Sim>) {
-    let (began, workload) = (time::now(), &sim.plan.workload);
+    let began = time::now();
+    let workload = &sim.plan.workload;
     let client = async |is_updater: bool| {
         let mut caller = Caller::new(sim);
         (caller.session_percent, caller.held_percent) = (0, 0);
@@ -76,7 +77,8 @@ pub(crate) async fn evict_stored_results(sim: &Rc<Sim>) {
 }
 
 async fn send_random_request(sim: &Sim, caller: &mut Caller) {
-    let (node, random) = (caller.pick_node(), &mut caller.random);
+    let node = caller.pick_node();
+    let random = &mut caller.random;
     let key = format!("k/hot{}", random.random_range(0..sim.plan.workload.hot_keys));
     let workload = &sim.plan.workload;
     match (random.random_ratio(workload.read_percent, 100), random.random_range(0..100)) {
@@ -92,7 +94,8 @@ async fn send_random_request(sim: &Sim, caller: &mut Caller) {
 }
 
 async fn write(sim: &Sim, caller: &mut Caller, key: &str, (conditional_percent, named_percent): (u32, u32)) {
-    let (workload, random) = (&sim.plan.workload, &mut caller.random);
+    let workload = &sim.plan.workload;
+    let random = &mut caller.random;
     let known = match random.random_range(0..12) {
         0..3 => None,
         3 => any_earlier_value(sim, random, key),
@@ -171,7 +174,8 @@ impl<'a> PendingWrite<'a> {
     }
 
     fn request(&self, consistency: &str, etag: Option<&str>) -> SimRequest {
-        let (RecordedWrite { key, is_delete, condition, ttl, .. }, value) = (self.history_entry(), self.value);
+        let RecordedWrite { key, is_delete, condition, ttl, .. } = self.history_entry();
+        let value = self.value;
         let ttl_text = ttl.map(|ttl| format!("&ttl={}s", ttl.as_secs())).unwrap_or_default();
         let line =
             format!("{} /v1/kv/{key}?consistency={consistency}{ttl_text}", if is_delete { "DELETE" } else { "PUT" });
@@ -315,7 +319,8 @@ pub(crate) async fn get(sim: &Sim, node: usize, key: &str, consistency: &str) ->
 
 /// Lists the keys under `k/` in small pages.
 pub(crate) async fn list(sim: &Sim, node: usize) -> Option<Vec<(String, WriteId)>> {
-    let (mut items, mut cursor) = (Vec::new(), String::new());
+    let mut items = Vec::new();
+    let mut cursor = String::new();
     loop {
         let request = SimRequest::new(format!("GET /v1/kv?prefix=k/&values=true&limit=5{cursor}"));
         let page: ListDocument = request.fetch(sim, node).await?;

@@ -33,8 +33,8 @@ fn member_faults(sim: &Sim, observer: usize) -> BTreeSet<(EpochNumber, &'static 
         return BTreeSet::new();
     };
     let defect = |index: usize| {
-        let (member, node) =
-            (ring.nodes().iter().find(|it| it.name.as_str() == NODE_NAMES[index])?, sim.nodes.get(index));
+        let member = ring.nodes().iter().find(|it| it.name.as_str() == NODE_NAMES[index])?;
+        let node = sim.nodes.get(index);
         let kinds = [
             (!node.is_running(), "is down"),
             (node.host.is_paused(), "is paused"),

@@ -133,7 +133,8 @@ impl SimRequest {
     }
 
     async fn exchange(&self, sim: &Sim, node: usize, timeout: Duration) -> Result<SimResponse, SendFailure> {
-        let (mut stream, mut bytes) = (self.open(sim, node).await?, Vec::with_capacity(1024));
+        let mut stream = self.open(sim, node).await?;
+        let mut bytes = Vec::with_capacity(1024);
         time::until(time::now() + timeout, stream.read_to_end(&mut bytes)).await;
         let response = SimResponse::parse(&bytes).ok_or(SendFailure::NoResponse)?;
         if response.status == 503 && response.json::<Problem>().is_some_and(|it| it.outcome != Outcome::NotApplied) {

@@ -37,7 +37,8 @@ static CERTIFICATES: Mutex<BTreeMap<usize, CertificateWithKey>> = Mutex::new(BTr
 fn node_certificate(index: usize) -> CertificateWithKey {
     let issue = || {
         // It must also be valid at the simulated date.
-        let (name, validity) = (node_name(index).parse().expect("a name"), DEFAULT_CA_VALIDITY);
+        let name = node_name(index).parse().expect("a name");
+        let validity = DEFAULT_CA_VALIDITY;
         CA.issue(&NodeCertificateRequest { name, hosts: Vec::new(), validity }).expect("issued")
     };
     CERTIFICATES.lock().expect("issuing does not panic").entry(index).or_insert_with(issue).clone()
@@ -75,8 +76,8 @@ impl SimNodes {
             .map(|certificate| Host::add(certificate.to_vec()))
             .collect();
         let node = |index: usize| {
-            let (config, (is_running, is_enabled, kills, had_disk_errors, is_damaged)) =
-                (configure(plan, index, &hosts, directory.path()), Default::default());
+            let config = configure(plan, index, &hosts, directory.path());
+            let (is_running, is_enabled, kills, had_disk_errors, is_damaged) = Default::default();
             disk::set_reserve_file(hosts[index], config.data_dir.join("reserve"));
             let host = hosts[index];
             let has_deleted_files = Cell::new(false);
@@ -96,7 +97,8 @@ impl SimNodes {
 }
 
 fn configure(plan: &Plan, index: usize, hosts: &[Host], root: &Path) -> Config {
-    let (name, ip) = (node_name(index), hosts[index].ip());
+    let name = node_name(index);
+    let ip = hosts[index].ip();
     let file = |suffix: &str| root.join(format!("{name}.{suffix}"));
     node_certificate(index).write(&file("pem"), &file("key")).expect("written");
     certificates::write_public(&file("ca"), CA.issued().certificate_pem.as_bytes()).expect("written");
@@ -172,7 +174,9 @@ pub(crate) fn start(sim: &Rc<Sim>, index: usize) {
         return;
     }
     node.had_disk_errors.set(causes_errors(disk::fault(node.host)));
-    let (sim, config, kills) = (Rc::clone(sim), node.config.clone(), node.kills.get());
+    let sim = Rc::clone(sim);
+    let config = node.config.clone();
+    let kills = node.kills.get();
     kvsim_world::spawn_on(node.host, async move {
         let result = kvsim_daemon::run(config).await;
         kvsim_world::spawn_on(Host::OUTSIDE, handle_exit(sim, index, kills, result));
@@ -180,7 +184,8 @@ pub(crate) fn start(sim: &Rc<Sim>, index: usize) {
 }
 
 async fn handle_exit(sim: Rc<Sim>, index: usize, kills: u64, result: Result<(), Error>) {
-    let (node, name) = (sim.nodes.get(index), node_name(index));
+    let node = sim.nodes.get(index);
+    let name = node_name(index);
     // The messages name the temporary directory, which differs between runs.
     let reason =
         result.as_ref().err().map(|error| error.to_string().replace(&*node.data_directory().to_string_lossy(), &name));

@@ -80,7 +80,8 @@ pub(crate) async fn poll_status_routes(sim: Rc<Sim>) {
         sleep_millis(random.random_range(0..6000)).await;
         let node = random.random_range(0..sim.plan.hosts);
         if random.random_ratio(1, 5) {
-            let (id, seconds) = (pick(&mut random, &["one", "two"]), pick(&mut random, &[0, 5]));
+            let id = pick(&mut random, &["one", "two"]);
+            let seconds = pick(&mut random, &[0, 5]);
             post_to(&sim, node, "lease", Some(&json!({ "id": id, "holder": id, "seconds": seconds }))).await;
         } else {
             drop(SimRequest::new(format!("GET {}", pick(&mut random, &STATUS_ROUTES))).send(&sim, node).await);

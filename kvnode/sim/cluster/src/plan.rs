@@ -238,7 +238,8 @@ impl Plan {
             watchers: pick(&mut random, &[0, 2, 2 + members]),
             key_watchers: if seed.is_multiple_of(2) { 0 } else { 4 },
         };
-        let (partitions, has_short_hints) = (pick(&mut random, &[2, 4, 8]), random.random_ratio(1, 5));
+        let partitions = pick(&mut random, &[2, 4, 8]);
+        let has_short_hints = random.random_ratio(1, 5);
         let has_successor = random.random_ratio(1, 8);
         // Themes use a separate random stream, so that changing one leaves the plans of the other seeds unchanged.
         let mut theme = StdRng::seed_from_u64(!seed);
@@ -369,7 +370,8 @@ impl StepGenerator {
 
     fn start_fault(&mut self, kind: FaultKind) {
         use ScenarioStep::*;
-        let (node, other) = (self.random.random_range(0..self.hosts), self.random.random_range(0..self.hosts));
+        let node = self.random.random_range(0..self.hosts);
+        let other = self.random.random_range(0..self.hosts);
         let random = &mut self.random;
         let (steps, ending) = match kind {
             FaultKind::Restart if random.random_ratio(1, 10) => (vec![Miscount(node)], Some(Start(node))),

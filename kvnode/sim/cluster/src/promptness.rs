@@ -41,7 +41,9 @@ pub(crate) fn check(
     began: Instant,
     result: &Result<SimResponse, SendFailure>,
 ) {
-    let (line, promptness, took) = (&request.line, &sim.promptness, began.elapsed());
+    let line = &request.line;
+    let promptness = &sim.promptness;
+    let took = began.elapsed();
     let is_batch = line.ends_with("/v1/batch");
     let is_covered = (is_batch || line.contains("/v1/kv")) && !line.contains("consistency=all");
     if !is_covered || promptness.expected_since.get(node).and_then(Cell::get).is_none_or(|since| since > began) {
@@ -58,10 +60,8 @@ pub(crate) fn check(
         _ => response.is_decided(),
     });
     if !is_decided || took > BOUND {
-        let (result, at) = (
-            result.as_ref().map(|it| (it.status, it.json::<Problem>().map(|it| (it.kind, it.detail)))),
-            time::age().as_secs_f64(),
-        );
+        let result = result.as_ref().map(|it| (it.status, it.json::<Problem>().map(|it| (it.kind, it.detail))));
+        let at = time::age().as_secs_f64();
         sim.fail(
             Rule::Prompt,
             format!("{request} through {} ends at {at:.3}, after {took:.0?}, as {result:?}", NODE_NAMES[node]),

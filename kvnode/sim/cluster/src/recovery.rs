@@ -114,7 +114,8 @@ pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>]) -> Option<()>
     for (number, watcher) in watchers.iter().enumerate() {
         for key in keys.iter().filter(|key| watcher.watches(key) && !sim.history.borrow().is_exempt(key)) {
             eventually(sim, Rule::Watchers, async || {
-                let (stored, watched) = (read(sim, node, key).await?.map(|(value, _)| value), watcher.value_of(key));
+                let stored = read(sim, node, key).await?.map(|(value, _)| value);
+                let watched = watcher.value_of(key);
                 require(stored == watched, || format!("watcher {number} has {watched:?} for {key}, not {stored:?}"))
             })
             .await?;
@@ -235,7 +236,8 @@ async fn check_availability_without_one_node(sim: &Sim) -> Option<()> {
     let mut members = operator::members(&eventually(sim, Rule::Liveness, async || settled_ring(sim).await).await?);
     let mut random = sim.random(400);
     members.shuffle(&mut random);
-    let (victim, node) = (members[0], *members.get(1)?);
+    let victim = members[0];
+    let node = *members.get(1)?;
     let failure = if random.random() {
         check_reads_with_paused_node(sim, victim, node).await
     } else {

@@ -90,7 +90,8 @@ struct Attempts {
 
 impl Caller {
     pub(crate) fn new(sim: &Rc<Sim>) -> Self {
-        let (id, workload) = (sim.callers.replace(sim.callers.get() + 1), &sim.plan.workload);
+        let id = sim.callers.replace(sim.callers.get() + 1);
+        let workload = &sim.plan.workload;
         Self {
             sim: Rc::clone(sim),
             random: sim.random(1000 + id),
@@ -234,9 +235,11 @@ impl Caller {
 
     /// Makes one attempt. Its connection may stay open after the client has stopped waiting.
     async fn attempt(&mut self, attempts: &Rc<Attempts>, request: &SimRequest) -> Result<SimResponse, SendFailure> {
-        let (node, (respond, result)) = (self.pick_node(), oneshot::channel());
+        let node = self.pick_node();
+        let (respond, result) = oneshot::channel();
         let timeout = pick(&mut self.random, &[ATTEMPT_TIMEOUT, PROXY_TIMEOUT]);
-        let (attempts, request) = (Rc::clone(attempts), request.clone());
+        let attempts = Rc::clone(attempts);
+        let request = request.clone();
         self.sim.spawn_client(async move { drop(respond.send(attempts.deliver(&request, node, timeout).await)) });
         // A shipped client divides a short timeout among its endpoints.
         let patience = ATTEMPT_TIMEOUT / pick(&mut self.random, &[1, 3]);
@@ -261,7 +264,8 @@ impl Attempts {
     }
 
     async fn deliver(&self, request: &SimRequest, node: usize, timeout: Duration) -> Result<SimResponse, SendFailure> {
-        let (sim, began) = (&self.sim, time::now());
+        let sim = &self.sim;
+        let began = time::now();
         let response = request.send_within(sim, node, timeout).await?;
         sim.trace(format_args!("  {request} at {} after {:.0?}: {response}", NODE_NAMES[node], began.elapsed()));
         sim.count("attempts answered after their client left", (began.elapsed() > ATTEMPT_TIMEOUT).into());

@@ -93,7 +93,8 @@ pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {
 /// Returns the seed and violations of the first plan that fails only without the safeguard.
 pub(crate) fn refute(safeguard: Safeguard, mut plans: impl Iterator<Item = Plan>) -> Option<(u64, Vec<RuleViolation>)> {
     plans.find_map(|plan| {
-        let (seed, without) = (plan.seed, Some(safeguard));
+        let seed = plan.seed;
+        let without = Some(safeguard);
         let violations = run::execute(Plan { without, ..plan.clone() }, TraceDetail::Nothing).violations;
         let is_the_cause = !violations.is_empty() && run::execute(plan, TraceDetail::Nothing).violations.is_empty();
         is_the_cause.then_some((seed, violations))

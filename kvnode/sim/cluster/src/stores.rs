@@ -136,7 +136,8 @@ impl DurableStores {
 
     /// Records and checks the writes that one sync made durable.
     pub(crate) fn on_durable(&mut self, sim: &Rc<Sim>, store_id: StoreId, changes: &Changes) {
-        let (mut removed, mut has_new_quorums) = (Vec::new(), false);
+        let mut removed = Vec::new();
+        let mut has_new_quorums = false;
         for (row, value) in changes {
             // This runs inside the daemon's sync, which would mistake a panic for an engine failure.
             let Ok(decoded) = catch_unwind(AssertUnwindSafe(|| rows::decode(row, value.as_ref(), changes))) else {
@@ -297,7 +298,8 @@ impl DurableStores {
         let store = &self.stores[&store_id];
         let (Some(id), Some(ring), false) = (store.id, &store.ring, self.is_removed(store_id)) else { return };
         for (key, version) in store.records.iter().filter(|(_, version)| version.is_value) {
-            let (dropped, partition) = (self.keys[key].dropped, ring.partition_of(key));
+            let dropped = self.keys[key].dropped;
+            let partition = ring.partition_of(key);
             let serves = check_fence(Some(ring), store.progress.as_ref(), id, ring.number(), partition).is_ok();
             if version.stamp < dropped && serves && !store.stale.contains(&partition) {
                 let text = format!(
@@ -313,8 +315,10 @@ impl DurableStores {
     fn on_record(&mut self, sim: &Sim, store_id: StoreId, key: &Key, record: &Record) -> AmbushTrigger {
         let is_removed = self.is_removed(store_id);
         let was_proposed = self.stores.values().any(|store| store.proposed.get(key) == Some(&record.stamp));
-        let (store, facts) = (self.stores.entry(store_id).or_default(), self.keys.entry(key.clone()).or_default());
-        let (version, stamp) = (record.version(), record.stamp);
+        let store = self.stores.entry(store_id).or_default();
+        let facts = self.keys.entry(key.clone()).or_default();
+        let version = record.version();
+        let stamp = record.stamp;
         let kind = if version.is_value { "value" } else { "tombstone" };
         if !key.as_bytes().starts_with(b"t/") {
             sim.trace(format_args!("    {} syncs {}: {kind} {stamp}", store_node_name(store_id), key_as_str(key)));
@@ -355,7 +359,8 @@ impl DurableStores {
     }
 
     fn on_votes(&mut self, sim: &Sim, store_id: StoreId, key: &Key, votes: Option<Acceptor>) -> Option<AmbushTrigger> {
-        let (store, facts) = (self.stores.entry(store_id).or_default(), self.keys.entry(key.clone()).or_default());
+        let store = self.stores.entry(store_id).or_default();
+        let facts = self.keys.entry(key.clone()).or_default();
         store.proposed.remove(key);
         let Acceptor { promised, accepted } = votes?;
         let pending = accepted.and_then(|accepted| Some((accepted.ballot, accepted.proposal.record?)));
@@ -404,7 +409,8 @@ impl DurableStores {
         for (stamp, is_chosen) in [(facts.acknowledged, false), (facts.chosen, true)] {
             let lacks = |node: &RingNode| {
                 self.of_node(node.id).is_some_and(|store| {
-                    let (held, proposed) = (store.version(key), store.proposed.get(key).filter(|_| is_chosen));
+                    let held = store.version(key);
+                    let proposed = store.proposed.get(key).filter(|_| is_chosen);
                     let serves =
                         check_fence(Some(ring), store.progress.as_ref(), node.id, ring.number(), partition).is_ok();
                     let is_dropped = !held.is_value && stamp <= facts.dropped;

@@ -43,7 +43,8 @@ fn single_fault(random: &mut StdRng, members: usize) -> Vec<ScenarioStep> {
     let (mut steps, ending) = match random.random_range(0..10) {
         0 => return rolling_restart(members),
         1 => {
-            let (paused, running) = (WaitMillis(pick(random, &[30, 90, 400])), WaitMillis(pick(random, &[5, 100])));
+            let paused = WaitMillis(pick(random, &[30, 90, 400]));
+            let running = WaitMillis(pick(random, &[5, 100]));
             return excused([Pause(node), paused, Resume(node), running].repeat(10));
         }
         2 => (excused(vec![Pause(node)]), Resume(node)),

@@ -67,7 +67,8 @@ async fn write(
     request: SimRequest,
     is_named: bool,
 ) -> Option<(CallSpan, Option<SimResponse>)> {
-    let (from, node) = (history::now(), caller.pick_node());
+    let from = history::now();
+    let node = caller.pick_node();
     let result = if is_named {
         caller.send(key, request).await
     } else {
@@ -132,8 +133,10 @@ async fn read_lease(sim: &Sim, node: usize) -> Option<SimResponse> {
 
 /// Draws a write that follows a read of the lease. Updates send `If-Match`, so their result is predictable.
 fn draw_lease_write(caller: &mut Caller, read: &SimResponse) -> (SimRequest, LeaseView, LeaseEffect) {
-    let (ttl, text) = (pick(&mut caller.random, &[1, 5, 3600]), history::now().to_string());
-    let (target, expires_from) = (format!("/v1/kv/{LEASE_KEY}"), history::now() + nanos(Duration::from_secs(ttl)));
+    let ttl = pick(&mut caller.random, &[1, 5, 3600]);
+    let text = history::now().to_string();
+    let target = format!("/v1/kv/{LEASE_KEY}");
+    let expires_from = history::now() + nanos(Duration::from_secs(ttl));
     let put = |query: &str| SimRequest::new(format!("PUT {target}?ttl={ttl}s{query}")).body(text.clone());
     match (caller.random.random_range(0..6), read.header("etag")) {
         (0, _) => (SimRequest::new(format!("DELETE {target}")), LeaseView::Anything, LeaseEffect::Delete),
@@ -161,8 +164,8 @@ async fn change_lease(sim: &Sim, caller: &mut Caller, is_named: bool) -> Option<
         &read,
     );
     let (request, view, effect) = draw_lease_write(caller, &read);
-    let (keeps_ttl, is_conditional) =
-        (matches!(effect, LeaseEffect::KeepTtl { .. }), !matches!(view, LeaseView::Anything));
+    let keeps_ttl = matches!(effect, LeaseEffect::KeepTtl { .. });
+    let is_conditional = !matches!(view, LeaseView::Anything);
     let may_lack_expiry = is_named && matches!(view, LeaseView::Absent);
     let (call, written) = write(sim, caller, LEASE_KEY, request, is_named && is_conditional).await?;
     let action = match &written {
@@ -180,7 +183,8 @@ async fn change_lease(sim: &Sim, caller: &mut Caller, is_named: bool) -> Option<
     };
     sim.history.borrow_mut().updates.lease.push((call, action));
     let written = written.filter(|written| written.status < 300)?;
-    let (version, expires) = (header(&written, "kv-version"), header(&written, "kv-expires"));
+    let version = header(&written, "kv-version");
+    let expires = header(&written, "kv-expires");
     let is_higher = version > before.as_str() && version > header(&read, "kv-version");
     check(sim, LEASE_KEY, is_higher, "a version did not increase", &written);
     check(sim, LEASE_KEY, !keeps_ttl || expires == header(&read, "kv-expires"), "the TTL was not kept", &written);

@@ -36,7 +36,8 @@ const CHUNK_HEADER_BYTES: usize = 6;
 
 /// Joins the chunks of a long value, which are written in the same batch as its head.
 fn join_chunks(row: &[u8], head: &record::RecordHead, batch: &[(Bytes, Option<Bytes>)]) -> Bytes {
-    let (mut value, mut index) = (Vec::new(), 0);
+    let mut value = Vec::new();
+    let mut index = 0;
     while value.len() < head.chunked_bytes {
         let wanted = keyspace::chunk_row(row, head.version.stamp, index);
         let chunk = batch.iter().find_map(|(row, stored)| stored.as_ref().filter(|_| *row == wanted));

@@ -166,7 +166,9 @@ impl Db {
         &self,
         (start, end): (Bound<IVec>, Bound<IVec>),
     ) -> impl Iterator<Item = Result<(IVec, IVec), Error>> + use<> {
-        let (engine, mut start, end) = (self.engine, start.map(|row| row.0), end.map(|row| row.0));
+        let engine = self.engine;
+        let mut start = start.map(|row| row.0);
+        let end = end.map(|row| row.0);
         std::iter::from_fn(move || {
             let first = |rows: &disk::Rows| {
                 let (row, value) = rows.range((start.clone(), Bound::Unbounded)).next()?;

@@ -174,7 +174,8 @@ pub fn sleep(duration: Duration) -> Sleep {
 
 /// Runs a future until a deadline; `None` if the deadline comes first.
 pub async fn until<F: Future>(deadline: Instant, future: F) -> Option<F::Output> {
-    let (mut future, mut timer) = (pin!(future), sleep_until(deadline));
+    let mut future = pin!(future);
+    let mut timer = sleep_until(deadline);
     std::future::poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => Pin::new(&mut timer).poll(context).map(|()| None),

@@ -196,8 +196,10 @@ impl AuditGuard<'_> {
             Some(AuditKind::StateDelete) => "delete-state",
             _ => action_name(self.action),
         };
-        let (detail, reason) = (line.detail.as_deref().map(sanitize), reason.map(sanitize));
-        let (status, suppressed) = (status.map(|status| status.as_u16()), (suppressed > 0).then_some(suppressed));
+        let detail = line.detail.as_deref().map(sanitize);
+        let reason = reason.map(sanitize);
+        let status = status.map(|status| status.as_u16());
+        let suppressed = (suppressed > 0).then_some(suppressed);
         let prefix_sha256 = line.prefix_sha256.as_deref();
 
         tracing::info!(

@@ -122,7 +122,8 @@ impl AccessPolicy {
             return Err(not_authenticated("the token is not one of this node's", INVALID_TOKEN_CHALLENGE));
         };
 
-        let (held, terms) = (tokens.entries()[position].role, tokens.terms()[position]);
+        let held = tokens.entries()[position].role;
+        let terms = tokens.terms()[position];
         if is_expired(terms) {
             let detail = format!("the token expired at {}", terms.expiry_text().unwrap_or_default());
             return Err(not_authenticated(detail, INVALID_TOKEN_CHALLENGE)
@@ -148,7 +149,8 @@ impl AccessPolicy {
 fn log_expiries(tokens: &Tokens) {
     let now = clock::wall_micros() / 1_000_000;
     for (entry, terms) in tokens.entries().iter().zip(tokens.terms()) {
-        let (token, at) = (entry.owner(), terms.expiry_text());
+        let token = entry.owner();
+        let at = terms.expiry_text();
         if terms.is_expired(now) {
             tracing::warn!(token, at, "a token has expired; rotate or revoke it");
         } else if terms.expires_soon(now) {

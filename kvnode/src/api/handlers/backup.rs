@@ -46,7 +46,8 @@ pub(super) async fn record<S: NodeService>(
 #[expect(clippy::cast_precision_loss, reason = "seconds are far below 2^53")]
 pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
     let Some((backup, _)) = health.last_backup() else { return Vec::new() };
-    let (started, max_age) = ((backup.started_micros / 1_000_000) as f64, backup.max_age_seconds as f64);
+    let started = (backup.started_micros / 1_000_000) as f64;
+    let max_age = backup.max_age_seconds as f64;
     vec![
         MetricSample::gauge("last_backup_timestamp_seconds", "When the last complete backup started", started),
         MetricSample::gauge("backup_max_age_seconds", "The age at which the last backup is overdue", max_age),

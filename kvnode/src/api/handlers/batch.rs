@@ -58,7 +58,8 @@ pub(super) async fn batch<S: NodeService>(
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
     let retries = BatchRetries::parse(&parts.headers)?;
 
-    let (shared, expected) = (&api.shared, body::expected_length(body, MAX_BATCH_BYTES)?);
+    let shared = &api.shared;
+    let expected = body::expected_length(body, MAX_BATCH_BYTES)?;
     let deadline = query.admission_deadline(clock::monotonic_now());
     if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected, deadline).await {
         let may_be_retry = retries.standard_key.is_some() || idempotency::may_have_idempotency_key(body).await;
@@ -66,7 +67,8 @@ pub(super) async fn batch<S: NodeService>(
     }
 
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
-    let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&raw_body)?, BODY_COPIES * raw_body.len());
+    let request: BatchRequest = body::parse_json(&raw_body)?;
+    let body_bytes = BODY_COPIES * raw_body.len();
     // The operations of a batch are cheaper than single ones, because they share messages. Values count without base64.
     let upload = raw_body.len() / 4 * 3;
     ticket.add_upload(upload);
@@ -153,7 +155,10 @@ async fn run_small_operations<S: NodeService>(
         },
     };
 
-    let (mut items, mut shared, mut conditional, mut stages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut shared = Vec::new();
+    let mut conditional = Vec::new();
+    let mut stages = Vec::new();
     for (index, operation) in operations.into_iter().enumerate() {
         if is_conditional(&operation, retries) {
             conditional.push(async move {
@@ -200,7 +205,8 @@ fn to_batch_item<S: NodeService>(
         BatchOperation::Delete { key, .. } => BatchItem::Write(kv::parse_key(key).ok()?, None),
         BatchOperation::Put { key, value, content_type, content_encoding, ttl, .. } => {
             let kind = (content_type.as_deref(), content_encoding.as_deref());
-            let (key, value) = (kv::parse_key(key).ok()?, parse_put_value(api, value, kind, ttl.as_deref()).ok()?);
+            let key = kv::parse_key(key).ok()?;
+            let value = parse_put_value(api, value, kind, ttl.as_deref()).ok()?;
             let bytes = body::attach_reservation(value.bytes, ticket, &api.shared.bodies);
             BatchItem::Write(key, Some(PutValue { bytes, ..value }))
         }
@@ -266,7 +272,8 @@ async fn run_operation<S: NodeService>(
             (key, result)
         }
         BatchOperation::Put { key, value, content_type, content_encoding, ttl, if_match, if_none_match, operation } => {
-            let (if_match, if_none_match) = (if_match.as_deref(), if_none_match.as_deref());
+            let if_match = if_match.as_deref();
+            let if_none_match = if_none_match.as_deref();
             let conditions = conditional::RawConditions {
                 if_match,
                 if_none_match,
@@ -288,7 +295,8 @@ async fn run_operation<S: NodeService>(
             (key, result)
         }
         BatchOperation::Delete { key, if_match, operation } => {
-            let (if_match, operation) = (if_match.as_deref(), operation.as_deref());
+            let if_match = if_match.as_deref();
+            let operation = operation.as_deref();
             let conditions =
                 conditional::RawConditions { if_match, if_none_match: None, operation, issued, standard_key };
             let result = write(api, &key, Ok(None), conditions, options).await;
@@ -353,7 +361,8 @@ async fn write<S: NodeService>(
     conditions: conditional::RawConditions<'_>,
     options: OperationOptions,
 ) -> Result<BatchResult, ApiError> {
-    let (key, value) = (kv::parse_key(key)?, value?);
+    let key = kv::parse_key(key)?;
+    let value = value?;
     let is_put = value.is_some();
 
     let wrote = match (conditional::parse(conditions, options.consistency)?, value) {
@@ -386,7 +395,8 @@ fn write_result(wrote: &WriteReceipt, status: StatusCode) -> BatchResult {
 }
 
 fn error_result(key: String, refused: ApiError) -> BatchResult {
-    let (status, etag) = (refused.kind().status, refused.etag());
+    let status = refused.kind().status;
+    let etag = refused.etag();
     BatchResult { key, etag, problem: Some(refused.into_problem(None)), ..empty_result(status) }
 }
 

@@ -190,7 +190,8 @@ fn cluster_document(view: &ClusterView, requests_in_flight: usize) -> ClusterDoc
 }
 
 fn this_node(view: &ClusterView) -> ThisNode {
-    let (local, names) = (&view.local, nodes_by_id(view));
+    let local = &view.local;
+    let names = nodes_by_id(view);
     let this = view.nodes.iter().find(|node| node.id == view.this);
     let dirty = local.dirty.iter();
 

@@ -150,9 +150,10 @@ fn raw_conditions_of<'a>(parts: &'a Parts, query: &DataQuery) -> Result<RawCondi
         return Err(invalid_condition("dates cannot distinguish two writes in the same second")
             .with_hint("use if-match with an ETag"));
     }
-    let (if_match, if_none_match) =
-        (single_header(headers, &header::IF_MATCH)?, single_header(headers, &header::IF_NONE_MATCH)?);
-    let (operation, issued) = (single_header(headers, &KV_OPERATION)?, issue_time_of(headers)?);
+    let if_match = single_header(headers, &header::IF_MATCH)?;
+    let if_none_match = single_header(headers, &header::IF_NONE_MATCH)?;
+    let operation = single_header(headers, &KV_OPERATION)?;
+    let issued = issue_time_of(headers)?;
     let standard_key = IdempotencyKey::of_request(parts, query)?;
     if issued.is_some() && operation.is_none() && standard_key.is_none() {
         return Err(invalid_condition("kv-issued needs an idempotency key in kv-operation"));

@@ -29,7 +29,9 @@ pub(super) fn parse(text: &str) -> Option<WatchCursor> {
     let bytes = URL_SAFE_NO_PAD.decode(Some(text).filter(|text| text.len() <= MAX_CURSOR_BYTES)?).ok()?;
     let mut rest = bytes.as_slice();
     (rest.try_get_u8().ok()? == VERSION).then_some(())?;
-    let (epoch, ended_by, mut positions) = (EpochNumber(read_varint(&mut rest)?), read_varint(&mut rest)?, Vec::new());
+    let epoch = EpochNumber(read_varint(&mut rest)?);
+    let ended_by = read_varint(&mut rest)?;
+    let mut positions = Vec::new();
     while !rest.is_empty() {
         positions.push(FeedPosition { process: rest.try_get_u64().ok()?, number: read_varint(&mut rest)? });
     }

@@ -59,7 +59,8 @@ pub(super) fn watched_prefix(parts: &Parts) -> Result<Bytes, ApiError> {
 }
 
 fn parse_query(parts: &Parts) -> Result<WatchQuery, QueryError> {
-    let (mut range, mut start) = (None, WatchStart::Present);
+    let mut range = None;
+    let mut start = WatchStart::Present;
     for_each_parameter(parts.uri.query().unwrap_or_default(), PARAMETERS, |name, value| {
         match name {
             WATCH if !parse_flag(name, value)? => return Err(invalid_value(name, value, "true; omit it to list keys")),

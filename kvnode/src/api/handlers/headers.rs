@@ -52,7 +52,9 @@ static SINGLE_VALUE_HEADERS: [HeaderName; 3] = [header::HOST, header::AUTHORIZAT
 
 /// Validates the headers. The correlation ids are returned even if the request is refused.
 pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds, Result<(), ApiError>) {
-    let (mut ids, mut counts, mut found) = (RequestIds::default(), [0; SINGLE_VALUE_HEADERS.len()], Ok(()));
+    let mut ids = RequestIds::default();
+    let mut counts = [0; SINGLE_VALUE_HEADERS.len()];
+    let mut found = Ok(());
     let mut length = parts.uri.path().len() + parts.uri.query().map_or(0, str::len);
 
     // The loop continues after the first error, because a later header may hold a correlation id.

@@ -26,7 +26,8 @@ pub(super) async fn health<S: NodeService>(api: &Api<S>, parts: &Parts) -> Resul
 pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
     let gauge =
         |name, help, count: usize| MetricSample::gauge(name, help, f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
-    let (availability, counts) = (&health.availability, health.availability.counts);
+    let availability = &health.availability;
+    let counts = health.availability.counts;
     let mut samples = vec![
         gauge("partitions_unwritable", "Partitions that refuse new values", availability.unwritable),
         gauge("partitions_at_risk", "Partitions one failure from losing quorum", health.next_failure.node_stops_writes),

@@ -170,10 +170,8 @@ pub(super) async fn put<S: NodeService>(
     api.shared.reserve(ticket, expected, query.admission_deadline(started)).await.map_err(shed)?;
     let bytes = body::attach_reservation(body::read(body, max).await?, ticket, &api.shared.bodies);
     // The timeout starts after the last byte of the body, so that a slow upload does not use up the replicas' time.
-    let (now, work) = (
-        clock::monotonic_now(),
-        if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write },
-    );
+    let now = clock::monotonic_now();
+    let work = if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write };
     ticket.add_upload(bytes.len());
     api.shared.start_operation(ticket, work, now, query.admission_deadline(now)).await.map_err(shed)?;
     let options = operation_options(&query, now);

@@ -186,7 +186,8 @@ impl ItemFields {
 
     /// Parses the `form` parameter, and returns the rest of the query string.
     fn parse_form(query: &str) -> Result<(Self, String), QueryError> {
-        let (mut fields, mut others) = (None, Vec::new());
+        let mut fields = None;
+        let mut others = Vec::new();
         for pair in query.split('&') {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             if name != FORM {

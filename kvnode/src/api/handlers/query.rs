@@ -145,7 +145,8 @@ impl ListParameters {
             has_plus_sign: false,
         };
 
-        let (mut prefix, mut cursor) = (Vec::new(), None);
+        let mut prefix = Vec::new();
+        let mut cursor = None;
         for_each_parameter(query.unwrap_or_default(), LIST, |name, value| {
             parsed.has_plus_sign |= matches!(name, "prefix" | "start" | "end") && value.contains('+');
             match name {

@@ -75,7 +75,8 @@ pub(super) async fn send<S: NodeService>(
     peer: IpAddr,
 ) -> Result<HttpResponse, ApiError> {
     audit::describe(parts, || format!("relayed to {}", target.name));
-    let (body, is_post) = (body::read(body, MAX_ADMIN_BYTES).await?, parts.method == Method::POST);
+    let body = body::read(body, MAX_ADMIN_BYTES).await?;
+    let is_post = parts.method == Method::POST;
     let request = RelayedRequest {
         method: if is_post { "POST" } else { "GET" }.to_owned(),
         path: parts.uri.path().to_owned(),

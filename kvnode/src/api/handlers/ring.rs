@@ -48,7 +48,8 @@ pub(super) async fn change<S: NodeService>(
     let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
     let change = parse(&body::parse_json(&bytes)?)?;
     audit::describe(parts, || describe_change(&change));
-    let (before, dry_run) = (api.node.view().epoch, change.dry_run);
+    let before = api.node.view().epoch;
+    let dry_run = change.dry_run;
     let changed = with_ring_timeout(api.node.change_ring(change)).await?;
     if !dry_run && changed.epoch > before {
         api.node.note_actor(EpochNumber(before.0 + 1), audit::describe_caller(parts)).await;
@@ -69,12 +70,14 @@ pub(super) async fn force_recovery<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     query::reject_parameters(parts.uri.query())?;
     let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
-    let (request, mut errors): (RecoveryRequest, _) = (body::parse_json(&bytes)?, Vec::new());
+    let request: RecoveryRequest = body::parse_json(&bytes)?;
+    let mut errors = Vec::new();
     let lost = parse_node_names("lost", &request.lost, &mut errors);
     if !errors.is_empty() {
         return Err(ApiError::new(INVALID_BODY, errors.join("; ")));
     }
-    let (forced, before) = (!lost.is_empty(), api.node.view().epoch);
+    let forced = !lost.is_empty();
+    let before = api.node.view().epoch;
     audit::describe(parts, || if forced { format!("lost {}", request.lost.join(",")) } else { "dry run".to_owned() });
     let RecoveryOutcome { epoch, lost, partitions, at_risk, without_copy } =
         with_ring_timeout(api.node.force_recovery(forced.then_some(lost))).await?;

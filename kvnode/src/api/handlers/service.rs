@@ -225,7 +225,8 @@ impl<S: NodeService> Api<S> {
         mut ticket: AdmissionTicket,
         session: &ConnectionSession,
     ) -> Result<HttpResponse, ApiError> {
-        let (mut now, outbox) = (started, &session.outbox);
+        let mut now = started;
+        let outbox = &session.outbox;
         loop {
             let read = match action {
                 ApiAction::Get => kv::get(self, parts, now, &mut ticket).await?,
@@ -319,8 +320,11 @@ impl<S: NodeService> Api<S> {
     fn error_response(&self, operation: Operation, refused: ApiError, ids: &RequestIds) -> HttpResponse {
         let number = self.shared.failed_requests.fetch_add(1, Ordering::Relaxed);
         let instance = format!("urn:kvstore:request:{:08x}-{number}", self.shared.run_id);
-        let (status, [request_id, traceparent]) = (refused.kind().status.as_u16(), ids.log_fields());
-        let (operation, kind, client) = (operation.name(), refused.kind().name, ids.client.map(display));
+        let status = refused.kind().status.as_u16();
+        let [request_id, traceparent] = ids.log_fields();
+        let operation = operation.name();
+        let kind = refused.kind().name;
+        let client = ids.client.map(display);
         tracing::debug!(instance, operation, status, kind, client, request_id, traceparent, "request refused");
         refused.into_response(instance)
     }

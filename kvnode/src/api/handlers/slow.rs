@@ -43,8 +43,11 @@ impl SlowLog {
             return;
         }
         let Some(others) = self.admit_line(from + took) else { return };
-        let (operation, status, [request_id, traceparent]) = (operation.name(), status.as_u16(), ids.log_fields());
-        let (milliseconds, client) = (u64::try_from(took.as_millis()).unwrap_or(u64::MAX), ids.client.map(display));
+        let operation = operation.name();
+        let status = status.as_u16();
+        let [request_id, traceparent] = ids.log_fields();
+        let milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        let client = ids.client.map(display);
         tracing::warn!(operation, status, milliseconds, client, request_id, traceparent, others, "slow request");
     }
 

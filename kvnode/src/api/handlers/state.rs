@@ -168,7 +168,8 @@ impl ApiState {
     /// Returns the metrics of admission control.
     pub(super) fn samples(&self) -> Vec<MetricSample> {
         let to_f64 = |count: usize| as_f64(count as u64);
-        let ((used, budget), transfers) = (self.capacity.memory(), self.capacity.transfer_bytes());
+        let (used, budget) = self.capacity.memory();
+        let transfers = self.capacity.transfer_bytes();
         let window = self.capacity.window().unwrap_or_default();
 
         let mut samples = vec![

@@ -177,7 +177,8 @@ async fn apply<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     api.shared.start_operation(ticket, RequestCost::Bulk, clock::monotonic_now(), default_deadline()).await?;
 
-    let (mut failures, mut unknown) = (0, None);
+    let mut failures = 0;
+    let mut unknown = None;
     for _ in 0..MAX_ATTEMPTS {
         let refused = match try_apply(api, &key, &mut change, ticket).await {
             Ok(Some(response)) => return Ok(response),

@@ -75,7 +75,8 @@ pub fn serve<S: NodeService>(
     port: &Tasks,
     clients: &Tasks,
 ) {
-    let (closing, owner) = (port.clone(), clients.clone());
+    let closing = port.clone();
+    let owner = clients.clone();
     port.spawn_to_end("api accept", async move {
         let admit = |stream, from| admit(stream, from, &tls, &api, &owner);
         listener::accept(listener, closing.stopping(), &api.shared.metrics.accept_results, admit).await;
@@ -90,7 +91,9 @@ fn admit<S: NodeService>(
     tasks: &Tasks,
 ) {
     let Some(session) = api.connect(from.ip()) else { return };
-    let (acceptor, api, owner) = (TlsAcceptor::from(tls.load_full()), api.clone(), tasks.clone());
+    let acceptor = TlsAcceptor::from(tls.load_full());
+    let api = api.clone();
+    let owner = tasks.clone();
     tasks.spawn_to_end("api connection", async move {
         if let Err(error) = run(stream, session, acceptor, api, &owner).await {
             tracing::debug!(%from, error, "client connection ended");

@@ -58,7 +58,8 @@ where
         .await?;
 
     let mut ping_failure = pin!(ping_until_failure(connection.ping_pong().ok_or("the ping handle is already in use")?));
-    let (mut ending, mut ends) = (pin!(ending.notified()), false);
+    let mut ending = pin!(ending.notified());
+    let mut ends = false;
     loop {
         tokio::select! {
             biased;

@@ -34,7 +34,8 @@ impl ClusterView {
     }
 
     fn member(&self, node: &NodeView) -> Member {
-        let (zone, change) = (node.zone.to_string(), self.change.as_ref());
+        let zone = node.zone.to_string();
+        let change = self.change.as_ref();
         Member {
             id: node.id.to_string(),
             name: node.name.to_string(),

@@ -34,7 +34,8 @@ pub(in crate::node) async fn run(
     items: Vec<BatchItem>,
     options: OperationOptions,
 ) -> Vec<Option<BatchOutcome>> {
-    let (started_at, batch) = (clock::monotonic_now(), Arc::default());
+    let started_at = clock::monotonic_now();
+    let batch = Arc::default();
     let mut outbox = Outbox::with_capacity(2 * items.len());
 
     let mut start = |item: BatchItem| {
@@ -43,7 +44,8 @@ pub(in crate::node) async fn run(
             BatchItem::Write(key, value) => (key, Some(value)),
         };
         let route = coordinator.route(&key).ok().filter(|route| forward::can_coordinate(coordinator, route))?;
-        let (coordinator, batch) = (Arc::clone(coordinator), Some(Arc::clone(&batch)));
+        let coordinator = Arc::clone(coordinator);
+        let batch = Some(Arc::clone(&batch));
         let target = OperationContext { coordinator, route, key, options, started_at, batch };
         // The outer `Option` is `None` for a get, and the inner one for a delete.
         let Some(value) = value else {
@@ -51,7 +53,8 @@ pub(in crate::node) async fn run(
             return Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, &mut outbox)));
         };
         let intent = value.map(|value| write::to_stored_value(&target.coordinator, value)).transpose().ok()?;
-        let ((result_tx, result_rx), unknown) = (oneshot::channel(), failure::timed_out(&target.route, true));
+        let (result_tx, result_rx) = oneshot::channel();
+        let unknown = failure::timed_out(&target.route, true);
         write::start(target, WriteInput::New(intent), move |result| drop(result_tx.send(result)), &mut outbox);
         Some(PendingItem::Write(unknown, result_rx))
     };

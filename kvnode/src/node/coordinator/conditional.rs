@@ -82,11 +82,14 @@ struct Submission<'a> {
 impl Submission<'_> {
     /// Tries each replica once.
     async fn try_replicas(&mut self) -> Result<UpdateReceipt, FailedOperation> {
-        let (coordinator, key, options) = (self.coordinator, self.key, self.options);
+        let coordinator = self.coordinator;
+        let key = self.key;
+        let options = self.options;
         let route = coordinator.route(key)?;
         let proposers = self.proposers(&route);
 
-        let (mut attempts, mut last_failure) = (FuturesUnordered::new(), failure::unreachable_replicas(&route, false));
+        let mut attempts = FuturesUnordered::new();
+        let mut last_failure = failure::unreachable_replicas(&route, false);
         for (index, &(node, on_contention)) in proposers.iter().enumerate() {
             if self.may_be_applied {
                 self.mark_as_retry();

@@ -104,7 +104,8 @@ impl KeyActivities {
             table.swept_at = Some(now);
         }
         table.requests_started += 1;
-        let (sequence, activity) = (table.requests_started, table.keys.entry(checksum).or_default());
+        let sequence = table.requests_started;
+        let activity = table.keys.entry(checksum).or_default();
         if activity.last_entry_node.replace(entry_node).is_some_and(|last| last != entry_node) {
             activity.contended_until = Some(now + CONTENTION_DURATION);
         }

@@ -36,7 +36,8 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
     if let Some((own, record)) = first_voter(&target).zip(proposal.record.clone()) {
         match vote_locally(&target, RequestPayload::Proposal(ballot, &proposal)).await {
             Some(ReplicaReply::Accepted) => {
-                let (route, mut sends) = (&target.route, Sends::new());
+                let route = &target.route;
+                let mut sends = Sends::new();
                 let consistency = if Safeguard::DecidedRecordOnQuorum.is_on() {
                     target.options.consistency
                 } else {
@@ -80,8 +81,8 @@ async fn vote_locally(
     OperationContext { coordinator, route, key, options, started_at, .. }: &OperationContext,
     load: RequestPayload<'_>,
 ) -> Option<ReplicaReply> {
-    let (request, (done, reply)) =
-        (request::build_replica_request(ReplicaRequestKind::Accept, route, key, load), oneshot::channel());
+    let request = request::build_replica_request(ReplicaRequestKind::Accept, route, key, load);
+    let (done, reply) = oneshot::channel();
     fence::execute(&coordinator.replica, route.epoch_number(), request, WriteOrigin::Client, |it| drop(done.send(it)));
     if !Safeguard::OwnVoteFirst.is_on() {
         return Some(ReplicaReply::Accepted);
@@ -92,8 +93,9 @@ async fn vote_locally(
 }
 
 async fn run_flight(target: OperationContext, machine: DecidingFlight, sends: Sends) -> AcceptOutcome {
-    let ((respond, outcome), mut outbox, schedule) =
-        (oneshot::channel(), Outbox::new(), target.coordinator.schedule.clone());
+    let (respond, outcome) = oneshot::channel();
+    let mut outbox = Outbox::new();
+    let schedule = target.coordinator.schedule.clone();
     flight::start(
         target,
         DecidingFlight { respond: Some(respond), ..machine },
@@ -118,7 +120,8 @@ impl OperationMachine for DecidingFlight {
     const ORIGIN: WriteOrigin = WriteOrigin::Client;
 
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
-        let (give_up_at, route) = (request::outbid_deadline(&event, target), &target.route);
+        let give_up_at = request::outbid_deadline(&event, target);
+        let route = &target.route;
         let outcome = match (self.machine.on_event(event, sends), self.machine.chosen_write()) {
             (Some(DecidingOutcome::NotChosen(progress)), _) => Some(AcceptOutcome::Voted(progress, Voters::default())),
             (Some(DecidingOutcome::WriteFailed(failure)), _) => {

@@ -55,8 +55,8 @@ pub(in crate::node) async fn list(
     coordinator: &Arc<Coordinator>,
     query: ListQuery,
 ) -> Result<ListResult, FailedOperation> {
-    let (began, options) =
-        (clock::monotonic_now(), OperationOptions { consistency: query.consistency, deadline: query.deadline });
+    let began = clock::monotonic_now();
+    let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
     loop {
         let result = listing::list(coordinator, query.clone()).await;
         if !should_retry(coordinator, &result, began, options) {
@@ -103,7 +103,8 @@ pub(in crate::node) async fn read_once(
 ) -> Result<(EpochNumber, Option<Record>), FailedOperation> {
     let (epoch, is_replica, reading) = {
         let route = coordinator.route(&key)?;
-        let (epoch, is_replica) = (route.epoch_number(), route.includes_self());
+        let epoch = route.epoch_number();
+        let is_replica = route.includes_self();
         let is_direct = forward::can_coordinate(coordinator, &route);
         (epoch, is_replica, is_direct.then(|| request::read(coordinator, route, key.clone(), options)))
     };
@@ -186,7 +187,8 @@ pub(in crate::node) fn handle_forwarded(
         _ => return respond(PeerReply::Forward(ForwardReply::Failed(NOT_STARTED))),
     };
 
-    let (respond, owned) = (move |reply| respond(PeerReply::Forward(reply)), Arc::clone(coordinator));
+    let respond = move |reply| respond(PeerReply::Forward(reply));
+    let owned = Arc::clone(coordinator);
     let failed = |failed: FailedOperation| ForwardReply::Failed(failed.failure);
     match operation {
         ForwardedOperation::Get { consistency, .. } => coordinator.tasks.spawn_to_end("forwarded", async move {

@@ -97,7 +97,8 @@ async fn settle(
     }
 
     // A stamp from the votes that was searched for on all replicas. If that read did not find it, its record is lost.
-    let (mut sought, mut reads_of_all) = (Stamp::ZERO, 0);
+    let mut sought = Stamp::ZERO;
+    let mut reads_of_all = 0;
     let mut backoff = Backoff::new(clock::monotonic_now());
     loop {
         if purpose == SettleFor::Read && !is_unsettled(coordinator, key, version) {

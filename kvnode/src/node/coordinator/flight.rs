@@ -195,7 +195,8 @@ impl<M: OperationMachine> InFlightOperation<M> {
             return FlightAction::Event;
         }
 
-        let (mut has_stalled, mut next_check) = (false, now + hedging::MAX_HEDGE_DELAY);
+        let mut has_stalled = false;
+        let mut next_check = now + hedging::MAX_HEDGE_DELAY;
         for (node, since) in route.nodes().iter().zip(state.awaited_since) {
             match since.map(|since| since + hedging::MAX_HEDGE_DELAY) {
                 Some(stalls_at) if stalls_at <= now => {

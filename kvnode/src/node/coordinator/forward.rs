@@ -99,7 +99,8 @@ async fn forward_operation(
     deadline: Instant,
     idempotent: bool,
 ) -> Result<ForwardReply, FailedOperation> {
-    let (mut refused, mut pending) = (None, FuturesUnordered::new());
+    let mut refused = None;
+    let mut pending = FuturesUnordered::new();
     let replicas = route.preference().iter().map(|replica| route.node(*replica));
     let replicas: Vec<_> = replicas.filter(|node| coordinator.members.is_usable(*node)).collect();
     for node in &replicas {

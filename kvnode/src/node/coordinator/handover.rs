@@ -128,7 +128,8 @@ pub(super) async fn handle_forwarded(
         Ok(route) if route.includes_self() => route,
         _ => return PeerReply::Refused(ReplicaRefusal::NotReplica),
     };
-    let (activities, options) = (&coordinator.activities, OperationOptions { consistency, deadline });
+    let activities = &coordinator.activities;
+    let options = OperationOptions { consistency, deadline };
     let _active = activities.start(&key, from, clock::monotonic_now());
     match coordinate(coordinator, route, key.clone(), work, options, OnContention::Retry).await {
         Ok(UpdateReceipt { verdict, wrote }) if activities.is_contended(&key, clock::monotonic_now()) => {

@@ -58,11 +58,14 @@ const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Result<ListResult, FailedOperation> {
     let ring = coordinator.replica.ring().ok_or_else(no_ring)?;
 
-    let (mut items, mut value_bytes) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut value_bytes = 0;
     // One record beyond the page is its cursor.
     let wanted = query.limit.saturating_add(1);
     let mut round_query = RoundQuery { start: query.start.clone(), limit: wanted, is_live_only: true };
-    let (began, mut doubts, mut values) = (clock::monotonic_now(), 0, ValueSenders::OwnZone);
+    let began = clock::monotonic_now();
+    let mut doubts = 0;
+    let mut values = ValueSenders::OwnZone;
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
 
     for _ in 0..MAX_ROUNDS {
@@ -70,11 +73,14 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         let (plan, round) = read_round(coordinator, &ring, options, values, HashSet::new, request).await?;
 
         let now = clocks::time_lower_bound_micros(&coordinator.members);
-        let (mut next, mut is_in_doubt) = (round.next, false);
-        let (earlier, earlier_bytes) = (items.len(), value_bytes);
+        let mut next = round.next;
+        let mut is_in_doubt = false;
+        let earlier = items.len();
+        let earlier_bytes = value_bytes;
         items.reserve(round.records.len().min(query.limit - earlier));
         for (key, MergedRecord { record, holders, lacks_value }) in round.records {
-            let (bytes, is_live) = (record.value_bytes(), record.version().is_live(now));
+            let bytes = record.value_bytes();
+            let is_live = record.version().is_live(now);
             if items.len() == query.limit || (value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES) {
                 return Ok(ListResult { items, next: Some(key.to_bytes()), epoch: ring.number() });
             }
@@ -139,7 +145,8 @@ impl RoundQuery {
         let share = scan_plan::share_of_page(self.limit, partitions.len(), ring.partitioner().count().into());
         let items = if self.is_live_only { share } else { self.limit };
         let limit = ScanRequest::limit_of(items, ROUND_BYTES / nodes) | live_only;
-        let (start, end) = (self.start.clone(), query.end.clone());
+        let start = self.start.clone();
+        let end = query.end.clone();
         ScanRequest { epoch: ring.number(), partitions, start, end, limit, with_values: query.with_values }
     }
 }
@@ -200,9 +207,12 @@ pub(in crate::node) async fn read_round(
     excluded: impl Fn() -> HashSet<NodeId>,
     request: impl Fn(Vec<PartitionId>, usize) -> ScanRequest,
 ) -> Result<(ScanPlan, MergedPage), FailedOperation> {
-    let (mut failed, mut stalled, mut plans) = (HashSet::new(), HashSet::new(), Vec::<ScanPlan>::new());
+    let mut failed = HashSet::new();
+    let mut stalled = HashSet::new();
+    let mut plans = Vec::<ScanPlan>::new();
     let mut pages: BTreeMap<(NodeId, Vec<PartitionId>), Option<ReplicaPage>> = BTreeMap::new();
-    let (mut scans, mut hedge_delay) = (FuturesUnordered::new(), HEDGE_AFTER);
+    let mut scans = FuturesUnordered::new();
+    let mut hedge_delay = HEDGE_AFTER;
 
     loop {
         // The plan avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
@@ -219,7 +229,8 @@ pub(in crate::node) async fn read_round(
             // Plans share their identical scans. A page is `None` while its scan runs, and after it has failed.
             if let Entry::Vacant(entry) = pages.entry(scan.clone()) {
                 entry.insert(None);
-                let (request, only_confirms) = (request(scan.1.clone(), plan.len()), remote.contains(&scan.0));
+                let request = request(scan.1.clone(), plan.len());
+                let only_confirms = remote.contains(&scan.0);
                 scans.push(
                     async move { (scan_node(coordinator, scan.0, request, only_confirms, deadline).await, scan) },
                 );

@@ -234,7 +234,8 @@ impl ReplicaTransport {
                 continue;
             };
 
-            let (node, is_lookup) = (outgoing.node, outgoing.is_lookup());
+            let node = outgoing.node;
+            let is_lookup = outgoing.is_lookup();
             let last = messages.iter_mut().rfind(|message| message.node == node && message.is_lookup == is_lookup);
             match last
                 .filter(|last| last.requests.len() < MAX_SHARED_REQUESTS && last.bytes + bytes <= MAX_MESSAGE_BYTES)

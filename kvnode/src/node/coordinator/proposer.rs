@@ -170,7 +170,8 @@ impl Proposer {
 
     /// Configures the state machine, and returns the first step of a shortcut if there is one.
     fn configure(&self, cas: &mut Cas) -> Option<CasStep> {
-        let (coordinator, route) = (&self.coordinator, &self.route);
+        let coordinator = &self.coordinator;
+        let route = &self.route;
         let kept = coordinator.key_queues.take_kept_ballot(&self.key);
         RETRY_RULES.iter().filter(|(safeguard, _)| !safeguard.is_on()).for_each(|(_, rule)| cas.disable_rule(*rule));
         if Safeguard::ClusterInEtags.is_on() {
@@ -208,7 +209,8 @@ impl Proposer {
                 CasStep::Prepare(ballot) => self.prepare(cas, ballot).await,
                 CasStep::Accept(ballot, proposal) => self.accept(cas, ballot, proposal).await,
                 CasStep::Write(record) => {
-                    let (route, key) = (self.route.clone(), self.key.clone());
+                    let route = self.route.clone();
+                    let key = self.key.clone();
                     let written = write::coordinate_write(
                         &self.coordinator,
                         route,
@@ -302,7 +304,9 @@ impl Proposer {
     }
 
     async fn on_read(&mut self, cas: &mut Cas, (record, version): VersionedRecord) -> CasStep {
-        let (coordinator, route, deadline) = (&self.coordinator, &self.route, self.options.deadline);
+        let coordinator = &self.coordinator;
+        let route = &self.route;
+        let deadline = self.options.deadline;
         cas.set_record(record);
         let mut now = self.read_clock(cas);
         if cas.sought(now).is_some() {
@@ -321,7 +325,8 @@ impl Proposer {
     }
 
     async fn prepare(&mut self, cas: &mut Cas, ballot: Ballot) -> CasStep {
-        let (route, key) = (self.route.clone(), self.key.clone());
+        let route = self.route.clone();
+        let key = self.key.clone();
         let (progress, voters) =
             request::vote(&self.coordinator, route, key, RequestPayload::Ballot(ballot), self.options).await;
         let mut granted = match progress {
@@ -338,7 +343,8 @@ impl Proposer {
 
         granted.accepted.take_if(|_| !Safeguard::Reproposal.is_on());
         self.voters = voters.replicas;
-        let (newest, now) = (granted.newest, self.read_clock(cas));
+        let newest = granted.newest;
+        let now = self.read_clock(cas);
         let step = cas.on_prepared(granted, now);
 
         // Promises that all report the same version are also a quorum read of it, which saves a round trip.

@@ -46,7 +46,8 @@ pub(super) fn build_replica_request(
     key: &Key,
     payload: RequestPayload<'_>,
 ) -> ReplicaRequest {
-    let (partition, key) = (route.partition, key.clone());
+    let partition = route.partition;
+    let key = key.clone();
     match (ask, payload) {
         (ReplicaRequestKind::Write, RequestPayload::Record(Some(record))) => {
             ReplicaRequest::Write { partition, key, record: record.clone() }
@@ -90,9 +91,10 @@ impl ReadOperation {
         OperationContext { coordinator, route, key, options, .. }: &OperationContext,
         outbox: &mut Outbox,
     ) {
-        let (route, mut sends) = (route.preferring(|node| coordinator.replica.is_disk_full(node)), Sends::new());
-        let (machine, sharing) =
-            (QuorumRead::start(route.participants(), options.consistency, &mut sends), self.sharing);
+        let route = route.preferring(|node| coordinator.replica.is_disk_full(node));
+        let mut sends = Sends::new();
+        let machine = QuorumRead::start(route.participants(), options.consistency, &mut sends);
+        let sharing = self.sharing;
         let reader = Self { machine, progress: get::ReadProgress::Pending, is_repeated: true, ..self };
         flight::start(OperationContext::new(coordinator, route, key.clone(), *options), reader, sends, sharing, outbox);
     }
@@ -154,7 +156,8 @@ pub(super) fn start_read(
     sharing: MessageSharing,
     outbox: &mut Outbox,
 ) -> oneshot::Receiver<Result<VersionedRecord, FailedOperation>> {
-    let ((result_tx, result_rx), mut sends) = (oneshot::channel(), Sends::new());
+    let (result_tx, result_rx) = oneshot::channel();
+    let mut sends = Sends::new();
     let mut machine = QuorumRead::start(target.route.participants(), target.options.consistency, &mut sends);
     if Safeguard::ReadsSpareGc.is_on() {
         machine = machine.with_gc_horizon(target.route.epoch.floor());
@@ -172,7 +175,8 @@ pub(super) fn read(
     key: Key,
     options: OperationOptions,
 ) -> impl Future<Output = Result<VersionedRecord, FailedOperation>> + use<> {
-    let (stopped, mut outbox) = (failure::timed_out(&route, false), Outbox::new());
+    let stopped = failure::timed_out(&route, false);
+    let mut outbox = Outbox::new();
     let result_rx =
         start_read(OperationContext::new(coordinator, route, key, options), MessageSharing::Never, &mut outbox);
     coordinator.links.send(outbox);
@@ -273,9 +277,11 @@ pub(super) fn vote(
     } else {
         ReplicaRequestKind::Accept
     };
-    let ((result_tx, result_rx), mut sends, mut outbox) = (oneshot::channel(), Sends::new(), Outbox::new());
-    let (machine, request) =
-        (Vote::start(route.participants(), ask, &mut sends), build_replica_request(ask, &route, &key, payload));
+    let (result_tx, result_rx) = oneshot::channel();
+    let mut sends = Sends::new();
+    let mut outbox = Outbox::new();
+    let machine = Vote::start(route.participants(), ask, &mut sends);
+    let request = build_replica_request(ask, &route, &key, payload);
 
     let record = if let RequestPayload::Proposal(_, proposal) = payload { proposal.record.as_ref() } else { None };
     let value = record.filter(|record| record.version().is_value);

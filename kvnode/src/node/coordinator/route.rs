@@ -62,7 +62,8 @@ impl KeyRoute {
 
     /// Returns this route with the nodes that match `is_first` moved to the front.
     pub(super) fn preferring(&self, is_first: impl Fn(NodeId) -> bool) -> Self {
-        let (mut route, is_first) = (self.clone(), self.nodes.map(is_first));
+        let mut route = self.clone();
+        let is_first = self.nodes.map(is_first);
         route.order[..self.count].sort_by_key(|replica| !is_first[replica.index()]);
         route
     }

@@ -23,7 +23,8 @@ pub(super) fn plan(
     grouped: &PartitionGroups,
     required: usize,
 ) -> Result<ScanPlan, PartitionId> {
-    let (ranking, mut ranks) = (rank_nodes(nodes, candidates), vec![None; nodes.len()]);
+    let ranking = rank_nodes(nodes, candidates);
+    let mut ranks = vec![None; nodes.len()];
     ranking.iter().enumerate().for_each(|(rank, node)| ranks[*node] = Some(rank));
 
     // Each node, worst first, loses its rank, and gets it back only if a partition would have too few replicas.
@@ -34,7 +35,8 @@ pub(super) fn plan(
         }
     }
 
-    let (mut scans, mut replicas) = (vec![Vec::new(); nodes.len()], Vec::new());
+    let mut scans = vec![Vec::new(); nodes.len()];
+    let mut replicas = Vec::new();
     for group in &grouped.groups {
         replicas.clear();
         replicas.extend(ranked_replicas(group, &ranks));
@@ -69,7 +71,8 @@ struct ZoneRank {
 
 /// Returns the indexes of the nodes that may be asked, best first.
 fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Vec<usize> {
-    let (mut zones, mut own_zone) = (BTreeMap::<&ZoneName, ZoneRank>::new(), None);
+    let mut zones = BTreeMap::<&ZoneName, ZoneRank>::new();
+    let mut own_zone = None;
     for (node, candidate) in nodes.iter().zip(candidates) {
         let zone = zones.entry(&node.zone).or_default();
         zone.lacks_a_node |= !candidate.is_some_and(|it| it.usable);
@@ -93,7 +96,8 @@ fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Ve
 /// that zone cover all partitions.
 pub(super) fn nodes_that_only_confirm(plan: &ScanPlan, ring: &RingEpoch, coordinator: NodeId) -> Vec<NodeId> {
     let own_zone = ring.node(coordinator).map(|node| &node.zone);
-    let (mut is_covered, mut remote) = (vec![false; ring.partitioner().count().into()], Vec::new());
+    let mut is_covered = vec![false; ring.partitioner().count().into()];
+    let mut remote = Vec::new();
     for (node, partitions) in ring.nodes().iter().filter_map(|node| Some((node, plan.get(&node.id)?))) {
         if Some(&node.zone) == own_zone {
             partitions.iter().for_each(|partition| is_covered[usize::from(partition.0)] = true);

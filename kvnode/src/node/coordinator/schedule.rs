@@ -78,7 +78,8 @@ impl OperationSchedule {
         }
         state.sweep_at = Some(due.min(now + LONGEST_SLEEP));
         drop(state);
-        let (schedule, mut running) = (Arc::clone(self), ClearOnDrop(Some(Arc::clone(self))));
+        let schedule = Arc::clone(self);
+        let mut running = ClearOnDrop(Some(Arc::clone(self)));
         self.tasks.spawn_to_end("operations", async move {
             schedule.run().await;
             running.finish();

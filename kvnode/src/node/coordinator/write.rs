@@ -73,7 +73,8 @@ pub(super) fn coordinate_write(
     options: OperationOptions,
 ) -> impl Future<Output = Result<WriteReceipt, FailedOperation>> + use<> {
     // The channel closes without a result only when the process is going down.
-    let ((on_result, result_rx), unknown) = (oneshot::channel(), failure::timed_out(&route, true));
+    let (on_result, result_rx) = oneshot::channel();
+    let unknown = failure::timed_out(&route, true);
     write_with_callback(OperationContext::new(coordinator, route, key, options), writing, move |result| {
         drop(on_result.send(result));
     });
@@ -87,14 +88,17 @@ impl<F: FnOnce(Result<WriteReceipt, FailedOperation>) + Send + 'static> WriteCal
 
 /// Starts a write that shares its messages with the others of this turn of the event loop.
 pub(super) fn write_with_callback(target: OperationContext, writing: WriteInput, on_result: impl WriteCallback) {
-    let (schedule, mut outbox) = (Arc::clone(&target.coordinator.schedule), Outbox::new());
+    let schedule = Arc::clone(&target.coordinator.schedule);
+    let mut outbox = Outbox::new();
     start(target, writing, on_result, &mut outbox);
     schedule.defer(outbox);
 }
 
 /// Starts a write, and leaves its first requests in the outbox.
 pub(super) fn start(target: OperationContext, writing: WriteInput, on_result: impl WriteCallback, outbox: &mut Outbox) {
-    let (asked, zones, consistency) = (target.route.participants(), target.route.zones(), target.options.consistency);
+    let asked = target.route.participants();
+    let zones = target.route.zones();
+    let consistency = target.options.consistency;
     if matches!(writing, WriteInput::New(Some(_)))
         && let Some(failure) = target.coordinator.disk_full_failure(&target.route, consistency)
     {
@@ -119,7 +123,8 @@ pub(super) fn start(target: OperationContext, writing: WriteInput, on_result: im
         }
     };
 
-    let (is_chosen, on_result) = (content.is_none(), Some(on_result));
+    let is_chosen = content.is_none();
+    let on_result = Some(on_result);
     let writer = WriteOperation {
         machine,
         content,
@@ -229,7 +234,8 @@ impl<A: WriteCallback> WriteOperation<A> {
             return self.reply(Err(failure::timed_out(&before.route, true)));
         };
         let target = OperationContext::new(&before.coordinator, route, before.key.clone(), before.options);
-        let (target, mut sends) = (OperationContext { started_at: before.started_at, ..target }, Sends::new());
+        let target = OperationContext { started_at: before.started_at, ..target };
+        let mut sends = Sends::new();
         self.machine =
             QuorumWrite::of_chosen(target.route.participants(), target.route.zones(), target.options.consistency);
         (self.sent_before, self.ring_change_refusal) = (true, None);

@@ -94,7 +94,11 @@ impl StoredPeerProcess {
 
     fn process(&self) -> Option<(NodeId, ProcessIdentity)> {
         let Self { id, writer, start, batch, began_micros, address } = self;
-        let (writer, start, batch, began_micros, address) = (*writer, *start, *batch, *began_micros, *address);
+        let writer = *writer;
+        let start = *start;
+        let batch = *batch;
+        let began_micros = *began_micros;
+        let address = *address;
         Some((id.parse().ok()?, ProcessIdentity { writer, start, batch, began_micros, address }))
     }
 }

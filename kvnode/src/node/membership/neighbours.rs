@@ -25,7 +25,8 @@ pub(in crate::node) fn choose(own: NodeId, members: &[MemberRecord], ring: Optio
 
 /// `nodes` includes `own`, and has the same order on all nodes.
 fn successors(own: NodeId, nodes: &[(NodeId, &ZoneName)]) -> Vec<NodeId> {
-    let (mut zone_sizes, mut circle) = (BTreeMap::new(), Vec::new());
+    let mut zone_sizes = BTreeMap::new();
+    let mut circle = Vec::new();
     for (id, zone) in nodes {
         let rank = zone_sizes.entry(zone).or_insert(0_usize);
         circle.push((*rank, zone, *id));

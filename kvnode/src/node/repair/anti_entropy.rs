@@ -44,7 +44,8 @@ type PulledDifferences = HashMap<(NodeId, PartitionId), u64>;
 /// Runs anti-entropy rounds until shutdown.
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
     let in_force = || repair.replica.ring().as_ref().map(|ring| ring.floor().in_force);
-    let (mut examined, mut gc_horizon) = (PulledDifferences::new(), in_force());
+    let mut examined = PulledDifferences::new();
+    let mut gc_horizon = in_force();
 
     loop {
         clock::sleep(ROUND_INTERVAL).await;

@@ -20,7 +20,8 @@ pub(in crate::node) async fn reply_when_durable(repair: &Repair) -> Result<NextE
     if repair.is_dropping_tombstones() {
         return Err("the last tombstone GC has not finished".to_owned());
     }
-    let (number, compared) = (repair.replica.epoch_number(), repair.gc_progress.ready_epoch());
+    let number = repair.replica.epoch_number();
+    let compared = repair.gc_progress.ready_epoch();
     let (done, settled) = tokio::sync::oneshot::channel();
     repair.storage.settle(move |outcome| drop(done.send(outcome)));
     settled.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;

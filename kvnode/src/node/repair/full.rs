@@ -52,7 +52,8 @@ impl NextRepair {
 /// Runs scheduled and requested repairs until shutdown.
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
     let mut requests = repair.full_repair_requests.subscribe();
-    let (mut due, mut completed) = (NextRepair { epoch: EpochNumber(0), at: clock::monotonic_now() }, 0);
+    let mut due = NextRepair { epoch: EpochNumber(0), at: clock::monotonic_now() };
+    let mut completed = 0;
     let mut is_retry = false;
     loop {
         let _woken = clock::until(clock::monotonic_now() + POLL_INTERVAL, requests.changed()).await;

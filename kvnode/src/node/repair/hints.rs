@@ -97,9 +97,11 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
     let mut after = None;
     loop {
         let storage = repair.storage.clone();
-        let (from, began) = (after.take(), clock::monotonic_now());
+        let from = after.take();
+        let began = clock::monotonic_now();
         let Some(ring) = repair.replica.ring() else { return };
-        let (epoch, replica) = (ring.number(), Arc::clone(&repair.replica));
+        let epoch = ring.number();
+        let replica = Arc::clone(&repair.replica);
         // Runs on the blocking pool, because it may wait for the disk.
         let read = move || {
             let page = storage.hints(target, from.as_ref(), MAX_WRITE_MANY)?;
@@ -213,7 +215,8 @@ async fn push_partition(
     partition: PartitionId,
     skipped: &mut SkippedHints,
 ) -> PushResult {
-    let (mut start, mut pushed) = (Vec::new(), PushResult::Complete);
+    let mut start = Vec::new();
+    let mut pushed = PushResult::Complete;
     loop {
         let Some(ring) = repair.replica.ring() else { return PushResult::TargetUnavailable };
         match may_send_from(&repair.replica, &ring, partition) {
@@ -224,7 +227,9 @@ async fn push_partition(
             Err(_) => return PushResult::Partial,
         }
 
-        let (storage, epoch, began) = (repair.storage.clone(), ring.number(), clock::monotonic_now());
+        let storage = repair.storage.clone();
+        let epoch = ring.number();
+        let began = clock::monotonic_now();
         let scan = move || storage.scan_intact(partition, &start, MAX_WRITE_MANY);
         let Some(Ok(page)) = repair.tasks.run_blocking("partition push", scan).await else {
             return PushResult::Partial;

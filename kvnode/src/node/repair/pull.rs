@@ -124,7 +124,8 @@ impl PartitionPull<'_> {
     pub(in crate::node) async fn verify_readable(&self) -> Option<()> {
         let _memory = self.repair.capacity.reserve(TransferKind::Pull, PAGE_BYTES).await;
         for part in [PullDataKind::Records, PullDataKind::Votes] {
-            let (mut start, mut more) = (Bytes::new(), true);
+            let mut start = Bytes::new();
+            let mut more = true;
             while more {
                 let page = self.page(part, &start, None, true).await?;
                 self.pause(page.began).await;
@@ -148,7 +149,8 @@ impl PartitionPull<'_> {
     }
 
     async fn compare(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<usize> {
-        let (mut taken, mut is_complete) = (0, true);
+        let mut taken = 0;
+        let mut is_complete = true;
         loop {
             let PulledPage { items, more, next, began } = self.page(PullDataKind::Records, start, end, false).await?;
             let newer = self.newer_keys(&items).await?;
@@ -279,7 +281,8 @@ impl PartitionPull<'_> {
             after_key_sha256 = first.strip_suffix(&[0]).map(key_hash_for_log),
             "copied past an unreadable block; keys that only it held are lost, so compare this partition with a backup"
         );
-        let (storage, partitions) = (self.repair.storage.clone(), self.partitions.to_vec());
+        let storage = self.repair.storage.clone();
+        let partitions = self.partitions.to_vec();
         let end = successor_key(last.as_bytes());
         let known = move || storage.scan(&partitions, &first, &end, MAX_LOGGED, false);
         if let Some(Ok(known)) = self.repair.tasks.run_blocking("scan", known).await {

@@ -69,7 +69,8 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 
 async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     let began = clock::monotonic_now();
-    let (mut last_query, mut connected) = (began, None);
+    let mut last_query = began;
+    let mut connected = None;
 
     loop {
         let now = clock::monotonic_now();

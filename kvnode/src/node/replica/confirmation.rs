@@ -34,7 +34,8 @@ pub(in crate::node) async fn next_confirmed_page(
     let is_stopping = || replica.members.is_draining();
     let page =
         replica.feed.next_filtered((follower, filter), since, replica.epoch_number(), deadline, is_stopping).await;
-    let (confirmed, ring) = (confirm(replica, &page), replica.ring());
+    let confirmed = confirm(replica, &page);
+    let ring = replica.ring();
     let is_supplier = |key| ring.as_ref().and_then(|ring| supplier_for(ring, follower, key)) == Some(replica.id);
     let mut bytes = 0;
     let records = (0..=u8::MAX)

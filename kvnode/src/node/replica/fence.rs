@@ -36,7 +36,9 @@ impl Replica {
     }
 
     fn check_fence_for_each(&self, epoch: EpochNumber, partitions: &[PartitionId]) -> Result<(), ReplicaRefusal> {
-        let (ring, rebuilt, stale) = (self.epoch.load(), self.rebuilt.load(), self.stale.load());
+        let ring = self.epoch.load();
+        let rebuilt = self.rebuilt.load();
+        let stale = self.stale.load();
         let epoch = if Safeguard::Fence.is_on() { epoch } else { self.epoch_number() };
         partitions.iter().try_for_each(|partition| {
             match check_fence(ring.as_deref(), rebuilt.as_deref(), self.id, epoch, *partition) {
@@ -149,7 +151,9 @@ pub(in crate::node) fn merge_refused_write(replica: &Arc<Replica>, partition: Pa
     if (record.version().is_value && replica.storage.disk_full()) || replica.storage.has_lost_files() {
         return;
     }
-    let (later, written, stamp) = (Arc::clone(replica), key.clone(), record.stamp);
+    let later = Arc::clone(replica);
+    let written = key.clone();
+    let stamp = record.stamp;
     replica.storage.write(partition, key, record, WriteOrigin::Repair, move |result| match result {
         Ok(()) => later.feed.record_write(&written, stamp),
         Err(error) => tracing::warn!(%partition, %error, "this node missed a write that other replicas have"),

@@ -86,7 +86,8 @@ pub(super) fn scan(storage: &Storage, request: &ScanRequest, now: u64) -> PeerRe
     let scanned = if request.has(ScanRequest::MARK_CORRUPT) {
         storage.scan_marking_corrupt(partitions, start, end, scan_limit(request), *with_values)
     } else {
-        let (max_bytes, live_at) = (request.max_bytes(), request.has(ScanRequest::LIVE_ONLY).then_some(now));
+        let max_bytes = request.max_bytes();
+        let live_at = request.has(ScanRequest::LIVE_ONLY).then_some(now);
         let page = PageOptions { max_bytes, live_at, ..PageOptions::new(scan_limit(request), *with_values) };
         storage.scan_page(partitions, start, end, page)
     };

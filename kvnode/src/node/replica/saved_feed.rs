@@ -55,7 +55,8 @@ fn decode(mut bytes: Bytes) -> Option<FeedTail> {
     let first = FeedPosition { process: bytes.try_get_u64().ok()?, number: bytes.try_get_u64().ok()? };
     let mut hints = Vec::new();
     while bytes.has_remaining() {
-        let (time, writer) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
+        let time = bytes.try_get_u64().ok()?;
+        let writer = bytes.try_get_u64().ok()?;
         let stamp = Stamp { time, writer, rmw: bytes.try_get_u32().ok()? };
         let length = usize::from(bytes.try_get_u16().ok()?);
         (bytes.len() >= length).then_some(())?;

@@ -50,7 +50,9 @@ pub(in crate::node) struct ScanRunner {
 
 impl ScanRunner {
     pub(super) fn new(parts: &NodeParts, members: &Arc<Members>) -> Self {
-        let (storage, tasks, members) = (parts.storage.clone(), parts.tasks.clone(), Arc::clone(members));
+        let storage = parts.storage.clone();
+        let tasks = parts.tasks.clone();
+        let members = Arc::clone(members);
         Self { storage, tasks, members, permits: Arc::new(Semaphore::new(MAX_SCANS)), replica_sets: Arc::default() }
     }
 

@@ -43,7 +43,8 @@ where
 
     // The epoch must stay pinned from the first fence check until the changes are in the store's queue.
     let _same_ring = replica.pin_epoch();
-    let (mut changes, mut admitted) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut admitted = Vec::new();
     for (index, (epoch, request)) in requests.into_iter().enumerate() {
         let admission = match AdmittedRequest::check(replica, epoch, &request) {
             Ok(admission) => admission,
@@ -101,7 +102,8 @@ fn collect_replies<F: FnOnce(Vec<Option<ReplicaReply>>)>(
     let mut all = collected.lock();
     replies.into_iter().for_each(|(index, reply)| add_reply(&mut all, index, reply));
     if all.missing == 0 {
-        let (replies, done) = (std::mem::take(&mut all.replies), all.done.take());
+        let replies = std::mem::take(&mut all.replies);
+        let done = all.done.take();
         drop(all);
         if let Some(done) = done {
             done(replies);

@@ -127,7 +127,8 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
 fn refresh_peers(state: &Arc<RingState>) {
     let members = state.members.gossip.members();
     let this = state.id;
-    let (mut absent, mut draining) = (HashMap::new(), HashSet::new());
+    let mut absent = HashMap::new();
+    let mut draining = HashSet::new();
     let mut peers: Vec<PeerAddress> = Vec::new();
 
     let ring = state.replica.ring();

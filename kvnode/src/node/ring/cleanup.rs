@@ -70,7 +70,8 @@ pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Opti
     if current.is_some() {
         await_queued_writes(state).await?;
     }
-    let (storage, me) = (state.storage.clone(), state.id);
+    let storage = state.storage.clone();
+    let me = state.id;
     // A node that missed its own removal admits writes to its old partitions until the next epoch is installed.
     let admits_writes = move |partition| current.as_ref().is_some_and(|ring| ring.is_replica(partition, me));
     let left = move || arriving.into_iter().filter(|it| admits_writes(*it) || !storage.is_empty(*it)).collect();

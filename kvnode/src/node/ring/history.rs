@@ -126,7 +126,8 @@ fn encode(epochs: &[EpochView]) -> Bytes {
 }
 
 fn decode(stored: Bytes) -> Option<Vec<EpochView>> {
-    let (mut rest, mut epochs) = (stored, Vec::new());
+    let mut rest = stored;
+    let mut epochs = Vec::new();
     (rest.try_get_u8().ok()? == VERSION).then_some(())?;
     while rest.has_remaining() {
         let number = EpochNumber(rest.try_get_u64().ok()?);

@@ -78,7 +78,8 @@ fn resolve_options(
         named.max_by_key(|record| record.member_state() == MemberState::Alive)
     };
 
-    let (mut options, mut missing) = (RebalanceNodeChanges::default(), Vec::new());
+    let mut options = RebalanceNodeChanges::default();
+    let mut missing = Vec::new();
     for (names, wanted) in
         [(&change.add, NodeState::Active), (&change.drain, NodeState::Draining), (&change.remove, NodeState::Leaving)]
     {

@@ -90,13 +90,15 @@ pub(in crate::node) fn copy_progress(state: &RingState) -> Option<CopyProgress> 
 /// Returns the copy's starting epoch, its progress and the remaining partitions.
 pub(in crate::node) fn pending_copy(state: &RingState) -> Option<(EpochNumber, CopyProgress, Vec<PartitionId>)> {
     let task = CopyTask::of(state.replica.ring().as_deref()?, state.id)?;
-    let (all, missing) = (task.partitions.len(), task.missing(state));
+    let all = task.partitions.len();
+    let missing = task.missing(state);
     Some((task.since, CopyProgress { done: all - missing.len(), all, lost: task.lost }, missing))
 }
 
 /// Copies partitions whenever the ring requires it, until shutdown.
 pub(in crate::node) async fn run(state: Arc<RingState>) {
-    let (me, mut warned_at) = (state.id, clock::monotonic_now());
+    let me = state.id;
+    let mut warned_at = clock::monotonic_now();
     let cursors = PullCursors::default();
 
     loop {
@@ -113,7 +115,8 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         if !merge_all(&state, &ring, &task, &cursors).await {
             if warned_at.elapsed() >= WARN_INTERVAL {
                 warned_at = clock::monotonic_now();
-                let (left, all) = (task.missing(&state).len(), task.partitions.len());
+                let left = task.missing(&state).len();
+                let all = task.partitions.len();
                 let disk_full = state.storage.disk_full();
                 tracing::warn!(
                     left,
@@ -187,7 +190,8 @@ async fn merge_partition_group(
     sources.sort_by_key(|node| ring.rebuild_of(*node).is_some());
 
     let is_over = |merge: &PartitionMerge| merge.is_complete() || state.replica.epoch_number() != ring.number();
-    let (mut failed, all_sources) = (Vec::new(), merge.missing().count());
+    let mut failed = Vec::new();
+    let all_sources = merge.missing().count();
     for source in sources {
         if is_over(&merge) {
             return merge.is_complete();

@@ -142,7 +142,8 @@ pub(in crate::node) async fn give_up_store(state: &Arc<RingState>) -> Result<(),
     for partitions in group_by_sources(&ring, me, &ring.partitions_of(me).collect::<Vec<_>>()) {
         let Some(&first) = partitions.first() else { continue };
         for source in PartitionMerge::start(&ring, me, first).missing() {
-            let (known, least_rest) = (LocalCompleteness::Nothing, MIN_PAUSE_FACTOR);
+            let known = LocalCompleteness::Nothing;
+            let least_rest = MIN_PAUSE_FACTOR;
             let pull = PartitionPull {
                 repair: &state.repair,
                 ring: &ring,

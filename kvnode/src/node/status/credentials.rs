@@ -68,7 +68,8 @@ impl CredentialReports {
             );
         }
         // Counted after the fingerprints were read, so that new fingerprints never come with an older count.
-        let (help, count) = ("Peer connections that predate the credentials in force", peers.outdated_connections());
+        let help = "Peer connections that predate the credentials in force";
+        let count = peers.outdated_connections();
         samples.push(MetricSample::gauge("credentials_outdated_connections", help, count as f64));
         samples
     }

@@ -38,10 +38,12 @@ pub(in crate::node) async fn run(status: Arc<StatusState>) {
     loop {
         // Without jitter, the rounds could fall into step with a peer's periodic pauses and miss them all.
         clock::sleep(ROUND_INTERVAL.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
-        let (now, neighbours) = (clock::monotonic_now(), status.members.neighbours.load_full());
+        let now = clock::monotonic_now();
+        let neighbours = status.members.neighbours.load_full();
         let requests = plan_round(&status, &neighbours, now >= others_due_at);
         others_due_at = others_due_at.max(now + pause_after(requests.len()));
-        let (mut samples, statistics) = (collect_reports(&status, requests).await, status.storage.statistics());
+        let mut samples = collect_reports(&status, requests).await;
+        let statistics = status.storage.statistics();
         samples.retain(|peer, _| neighbours.contains(peer));
         {
             let mut detector = status.detector.lock();
@@ -108,7 +110,8 @@ fn assess_and_record(status: &Arc<StatusState>) -> HealthDocument {
 /// Assesses the current view and this node's current report with the peers' last reports. It has no events.
 pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocument {
     let view = view::build_cluster_view(status);
-    let (mut facts, own) = (view.facts(), report::local_report(status));
+    let mut facts = view.facts();
+    let own = report::local_report(status);
     let last = status.exchange.lock();
     for (node, member) in view.nodes.iter().zip(&mut facts.members) {
         if node.id == status.id {

@@ -122,7 +122,8 @@ fn store_samples(statistics: &Statistics) -> Vec<MetricSample> {
 fn gossip_samples(traffic: &GossipTraffic) -> Vec<MetricSample> {
     let (dropped, help) = ("gossip_packets_dropped", "Datagrams received and dropped, by reason");
     let drop_of = |reason, count| MetricSample::counter(dropped, help, to_f64(count)).with("reason", reason);
-    let (outcomes, outcome_help) = ("gossip_suspicions", "Suspicions, by outcome");
+    let outcomes = "gossip_suspicions";
+    let outcome_help = "Suspicions, by outcome";
     let members = &traffic.membership;
     vec![
         MetricSample::counter("gossip_packets_sent", "Datagrams sent", to_f64(traffic.sent)),
@@ -154,7 +155,8 @@ fn traffic_samples(transport: &'static str, traffic: &ZoneTraffic) -> Vec<Metric
 
 fn peer_samples(statistics: &PeerStatistics) -> Vec<MetricSample> {
     let name = statistics.name.as_str();
-    let (calls, help) = ("peer_calls", "Calls to a peer, by outcome");
+    let calls = "peer_calls";
+    let help = "Calls to a peer, by outcome";
     let outcome =
         |outcome, count| MetricSample::counter(calls, help, to_f64(count)).with("peer", name).with("outcome", outcome);
 

@@ -86,7 +86,8 @@ pub(in crate::node) fn encode_local_report(status: &StatusState, peer: NodeId) -
     if uptime.is_some_and(|uptime| uptime.as_secs() < EVENT_INHERITANCE_SECONDS) {
         message.events = status.journal.lock().events();
     }
-    let (bytes, fingerprint) = (message.encode(), message.into_fingerprint(clocks::own_is_trusted(&status.members)));
+    let bytes = message.encode();
+    let fingerprint = message.into_fingerprint(clocks::own_is_trusted(&status.members));
     status.exchange.lock().record_given(peer, fingerprint);
     bytes
 }
@@ -97,7 +98,8 @@ pub(super) fn local_fingerprint(status: &StatusState) -> u64 {
 
 fn local_message(status: &StatusState) -> ReportMessage {
     let slowness = status.detector.lock().slowness();
-    let (actors, credentials) = (status.actors.latest(), status.credentials.own(&status.members.local));
+    let actors = status.actors.latest();
+    let credentials = status.credentials.own(&status.members.local);
     let failures = local_failures(status);
     ReportMessage { report: local_report(status), actors, events: Vec::new(), slowness, credentials, failures }
         .with_failures_for_0_4_0(status.id)
@@ -111,8 +113,10 @@ pub(super) fn local_failures(status: &StatusState) -> WorkFailures {
 }
 
 pub(super) fn local_report(status: &StatusState) -> NodeReport {
-    let (storage, ring) = (&status.storage, status.replica.ring());
-    let (statistics, epoch) = (storage.statistics(), status.replica.epoch_number());
+    let storage = &status.storage;
+    let ring = status.replica.ring();
+    let statistics = storage.statistics();
+    let epoch = status.replica.epoch_number();
 
     let members = status.members.gossip.members();
     let is_behind =

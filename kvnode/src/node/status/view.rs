@@ -105,7 +105,8 @@ fn replicas_by_partition(ring: &RingEpoch) -> Vec<Vec<NodeId>> {
 fn change_under_way(ring: &RingEpoch) -> Option<RingChangeView> {
     let change = ring.change()?;
     let on_its_way = |number| {
-        let (partition, moving) = (PartitionId(number), ring.move_of(PartitionId(number))?);
+        let partition = PartitionId(number);
+        let moving = ring.move_of(PartitionId(number))?;
         let from = ring.replicas(partition).nth(usize::from(moving.position))?;
         Some((partition, from.id, ring.arriving(partition)?.id))
     };
@@ -178,7 +179,8 @@ pub(super) fn quarantine_notice(status: &StatusState) -> Option<String> {
     let quarantined = status.storage.quarantined().filter(|_| !rebuilt)?;
     let means = status.ring_state.former.load().as_ref().and_then(|ring| describe_redundancy(status, ring));
     let means = means.map(|means| format!("; {means}")).unwrap_or_default();
-    let (at, reason) = (&quarantined.at, &quarantined.reason);
+    let at = &quarantined.at;
+    let reason = &quarantined.reason;
     Some(format!(
         "the store was quarantined at {at} ({reason}); until it is rebuilt, this node holds no data and does not \
          count towards quorums{means}"
@@ -200,7 +202,8 @@ fn describe_redundancy(status: &StatusState, ring: &RingEpoch) -> Option<String>
 
 fn format_redundancy(replicas: usize, partitions: impl Iterator<Item = (bool, usize)>) -> Option<String> {
     let left: Vec<usize> = partitions.filter_map(|(concerned, left)| concerned.then_some(left)).collect();
-    let (count, fewest) = (left.len(), *left.iter().min()?);
+    let count = left.len();
+    let fewest = *left.iter().min()?;
     let spare = fewest.checked_sub(Consistency::Quorum.required(replicas));
     let next = match spare {
         None => "their reads and writes fail".to_owned(),

@@ -253,7 +253,8 @@ impl FollowSession {
     }
 
     fn on_poll_end(&mut self, poll: &Poll, page: Option<ConfirmedPage>) {
-        let (hub, node) = (Arc::clone(&self.hub), poll.node);
+        let hub = Arc::clone(&self.hub);
+        let node = poll.node;
         let mut follower = hub.follower.lock();
         if !follower.end_poll(poll) {
             return;
@@ -288,7 +289,8 @@ impl FollowSession {
     /// Passes a page to the follower, and returns the pause before the next poll.
     fn on_page(&mut self, follower: &mut FeedFollower, poll: &Poll, reply: ConfirmedPage) -> Duration {
         let ConfirmedPage { page, confirmed, records } = reply;
-        let (now, unwatched) = (self.hub.now(), Cell::new(0));
+        let now = self.hub.now();
+        let unwatched = Cell::new(0);
         let is_watched = |key: &Key| {
             let is_watched = self.hub.subscriptions.is_watched(key);
             unwatched.set(unwatched.get() + usize::from(!is_watched));
@@ -392,7 +394,9 @@ async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Option<Option
 
 /// Executes one of the follower's polls; `None` on failure.
 async fn send_poll(hub: &WatchHub, poll: &Poll) -> Option<ConfirmedPage> {
-    let (node, since, wait) = (poll.node, poll.since, if poll.may_wait { POLL_WAIT } else { Duration::ZERO });
+    let node = poll.node;
+    let since = poll.since;
+    let wait = if poll.may_wait { POLL_WAIT } else { Duration::ZERO };
     let Some(filter) = poll.filter.clone() else { return poll_feed(hub, node, since, wait).await.map(Into::into) };
     if node == hub.id {
         let deadline = clock::monotonic_now() + wait;
@@ -406,7 +410,8 @@ async fn send_poll(hub: &WatchHub, poll: &Poll) -> Option<ConfirmedPage> {
 /// Polls one page of a node's feed, without a filter or confirmations; `None` on failure.
 pub(super) async fn poll_feed(hub: &WatchHub, node: NodeId, since: FeedStart, wait: Duration) -> Option<FeedPage> {
     if node == hub.id {
-        let (deadline, is_stopping) = (clock::monotonic_now() + wait, || hub.members.is_draining());
+        let deadline = clock::monotonic_now() + wait;
+        let is_stopping = || hub.members.is_draining();
         return Some(hub.replica.feed.next(since, hub.replica.epoch_number(), deadline, is_stopping).await);
     }
     let request = |wait_millis| PeerRequest::Changes { since, wait_millis };
@@ -449,7 +454,8 @@ pub(super) fn to_watched_change(hub: &WatchHub, key: &Key, record: Option<Record
         Content::Value(value) => Some(Value { bytes: Bytes::copy_from_slice(&value.bytes), ..value }),
         Content::Tombstone => None,
     });
-    let (expires_at, text) = (version.expires_at, OnceLock::new());
+    let expires_at = version.expires_at;
+    let text = OnceLock::new();
     WatchedChange { key: key.detached(), seen, value, expires_at, text, _ticket: None }
 }
 

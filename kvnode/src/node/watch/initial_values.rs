@@ -45,7 +45,8 @@ pub(super) type ChangePage = (Vec<WatchedChange>, Option<Bytes>);
 pub(super) async fn read_page(hub: &Arc<WatchHub>, range: &ListingRange<'_>) -> Option<ChangePage> {
     let ring = hub.replica.ring()?;
     let (plan, round) = scan(hub, &ring, range).await?;
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for (key, held) in round.records {
         if bytes >= PAGE_BYTES {
             return Some((found, Some(key.detached().to_bytes())));
@@ -103,7 +104,8 @@ impl ListingRange<'_> {
     /// Builds the scan for one of `nodes` nodes. It includes tombstones, because one on a single replica must be
     /// resolved.
     fn scan_of(&self, epoch: EpochNumber, partitions: Vec<PartitionId>, nodes: usize) -> ScanRequest {
-        let (limit, with_values) = (ScanRequest::limit_of(PAGE_KEYS, PAGE_BYTES / nodes), self.expired_since.is_none());
+        let limit = ScanRequest::limit_of(PAGE_KEYS, PAGE_BYTES / nodes);
+        let with_values = self.expired_since.is_none();
         ScanRequest { epoch, partitions, start: self.start.clone(), end: self.end.clone(), limit, with_values }
     }
 

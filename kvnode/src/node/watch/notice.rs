@@ -88,7 +88,9 @@ impl WatchedChange {
 
     /// Returns a copy that is charged to `ticket`. It shares the value, but not the encoded event.
     pub(super) fn charged_to(&self, ticket: &Arc<AdmissionTicket>) -> Arc<Self> {
-        let (key, value, _ticket) = (self.key.clone(), self.value.clone(), Some(Arc::clone(ticket)));
+        let key = self.key.clone();
+        let value = self.value.clone();
+        let _ticket = Some(Arc::clone(ticket));
         Arc::new(Self { key, seen: self.seen, value, expires_at: self.expires_at, text: OnceLock::new(), _ticket })
     }
 

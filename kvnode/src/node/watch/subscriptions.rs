@@ -99,8 +99,10 @@ impl Subscriptions {
         joined_during_drain: bool,
     ) -> Option<(Arc<Subscription>, SlotHandle)> {
         let prefix = viewer.prefix().clone();
-        let (viewer, keys) = (Mutex::new(viewer), Mutex::new(AdmissionTicket::for_watch(Arc::clone(&account))));
-        let (woken, is_closed) = (Notify::new(), AtomicBool::new(false));
+        let viewer = Mutex::new(viewer);
+        let keys = Mutex::new(AdmissionTicket::for_watch(Arc::clone(&account)));
+        let woken = Notify::new();
+        let is_closed = AtomicBool::new(false);
         let subscription = Arc::new(Subscription {
             account,
             viewer,

@@ -110,7 +110,8 @@ pub(in crate::node) async fn watch(
         WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
         _ => clocks::now_micros(&hub.members),
     };
-    let (hub, (retry_step, cursors, key_feeds)) = (Arc::clone(hub), Default::default());
+    let hub = Arc::clone(hub);
+    let (retry_step, cursors, key_feeds) = Default::default();
     let mut watcher =
         Watcher { hub, subscription, seat, expired_since, retry_step, owes_cursor: true, cursors, key_view, key_feeds };
 

@@ -187,7 +187,8 @@ impl Lane {
         }
 
         queue.state.last_call = now;
-        let (id, queued) = (queue.state.pending.next_id(), queue.outgoing.len());
+        let id = queue.state.pending.next_id();
+        let queued = queue.outgoing.len();
         codec::put_request(&mut queue.outgoing, id, remaining, class, request).map_err(|_| CallError::TooLarge)?;
         // The size of a call is known only once it is encoded, so a large one is taken out again.
         if is_full && queue.outgoing.len() - queued > SMALL_CALL_BYTES {
@@ -342,7 +343,8 @@ impl Lane {
         loop {
             let DialedConnection { stream, session, mut generation } = dialed;
             let mut caller = ClientHandler::new(self);
-            let (purpose, port) = (self.purpose, self.port.load_full());
+            let purpose = self.purpose;
+            let port = self.port.load_full();
             let mut running = Box::pin(async move { connection::drive(stream, purpose, &port, &mut caller).await });
             let replacement = tokio::select! {
                 biased;

@@ -228,7 +228,9 @@ impl PeerPool {
         limits: PoolLimits,
         listening: Option<IpAddr>,
     ) -> Self {
-        let (events, clock_reference, peer_count) = (Mutex::new(None), ClockReference::new(), AtomicUsize::new(0));
+        let events = Mutex::new(None);
+        let clock_reference = ClockReference::new();
+        let peer_count = AtomicUsize::new(0);
         let shared = Arc::new(PoolShared { tls, local, listening, tasks, limits, events, clock_reference, peer_count });
         Self { shared, peers: Arc::default(), changing: Arc::default() }
     }

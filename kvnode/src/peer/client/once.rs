@@ -92,7 +92,8 @@ pub(super) async fn request(
 
 /// Returns the reply and the number of bytes read.
 async fn read_reply(stream: &mut PeerStream) -> Result<(PeerReply, usize), RequestAddressError> {
-    let (mut incoming, mut bytes) = (BytesMut::new(), 0);
+    let mut incoming = BytesMut::new();
+    let mut bytes = 0;
     loop {
         while let Some(frame) = codec::take_frame(&mut incoming)? {
             match frame {

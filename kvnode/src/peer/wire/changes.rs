@@ -67,7 +67,9 @@ pub(super) fn put_page(out: &mut BytesMut, page: &FeedPage) -> Result<(), TooLar
 
 pub(super) fn decode_page(reader: &mut Reader) -> Result<FeedPage, Malformed> {
     let what = "feed page";
-    let (after, first, continues) = (reader.u64(what)?, decode_position(reader)?, reader.bool(what)?);
+    let after = reader.u64(what)?;
+    let first = decode_position(reader)?;
+    let continues = reader.bool(what)?;
     let count = usize::from(reader.u16(what)?);
     let hints = reader.items(count, STAMP_BYTES + MIN_KEY_BYTES, what, |reader| {
         Ok(FeedEntry { stamp: decode_stamp(reader)?, key: decode_key(reader)? })

@@ -215,8 +215,10 @@ fn put_process(out: &mut BytesMut, process: &ProcessIdentity) {
 
 fn decode_process(reader: &mut Reader) -> Result<ProcessIdentity, Malformed> {
     let what = "process";
-    let (writer, start, batch, began_micros) =
-        (reader.u64(what)?, reader.u64(what)?, reader.u64(what)?, reader.u64(what)?);
+    let writer = reader.u64(what)?;
+    let start = reader.u64(what)?;
+    let batch = reader.u64(what)?;
+    let began_micros = reader.u64(what)?;
     let ip: IpAddr = match reader.u8(what)? {
         4 => Ipv4Addr::from_bits(reader.u32(what)?).into(),
         6 => Ipv6Addr::from_bits(reader.u128(what)?).into(),

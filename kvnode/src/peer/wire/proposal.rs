@@ -47,14 +47,17 @@ pub(super) fn put_proposal(out: &mut BytesMut, proposal: &Proposal) -> Result<()
 
 pub(super) fn decode_proposal(reader: &mut Reader) -> Result<Proposal, Malformed> {
     let what = "proposal";
-    let (stamp, count, length) = (decode_stamp(reader)?, reader.u64(what)?, reader.u8(what)?);
+    let stamp = decode_stamp(reader)?;
+    let count = reader.u64(what)?;
+    let length = reader.u8(what)?;
     let decided = reader.items(usize::from(length), OUTCOME_BYTES, what, decode_outcome)?;
     Ok(Proposal { stamp, count, decided, record: decode_optional_record(reader)? })
 }
 
 fn decode_outcome(reader: &mut Reader) -> Result<RecordedOutcome, Malformed> {
     let what = "outcome";
-    let (id, took_place) = (OperationId(reader.u128(what)?), reader.bool(what)?);
+    let id = OperationId(reader.u128(what)?);
+    let took_place = reader.bool(what)?;
     Ok(RecordedOutcome { id, took_place, stamp: decode_stamp(reader)?, found_value: reader.bool(what)? })
 }
 

@@ -253,7 +253,8 @@ fn put_forward(out: &mut BytesMut, reply: &ForwardReply) -> Result<(), TooLarge>
         }
         ForwardReply::Wrote { stamp, replaced, acked } => put_write_reply(out, *stamp, *replaced, acked),
         ForwardReply::Failed(failure) => {
-            let (number, may_be_applied) = (failure_number(failure.kind), u8::from(failure.may_be_applied));
+            let number = failure_number(failure.kind);
+            let may_be_applied = u8::from(failure.may_be_applied);
             out.put_slice(&[FORWARD_FAILED, number, may_be_applied, failure.required, failure.received]);
             Ok(())
         }

@@ -119,7 +119,8 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
             decode_forward(reader, tag).map(|(epoch, operation)| PeerRequest::Forward { epoch, operation })
         }
         FORWARD_UNTIL => {
-            let (until, tag) = (reader.u64("time")?, reader.u8("request tag")?);
+            let until = reader.u64("time")?;
+            let tag = reader.u8("request tag")?;
             let (epoch, operation) = decode_forward(reader, tag)?;
             Ok(PeerRequest::ForwardUntil { until, epoch, operation })
         }
@@ -128,7 +129,8 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         SCAN_VOTES => decode_scan(reader).map(PeerRequest::ScanVotes),
         CHANGES => Ok(PeerRequest::Changes { since: decode_feed_start(reader)?, wait_millis: reader.u32("wait")? }),
         CONFIRMED_CHANGES => {
-            let (since, wait_millis) = (decode_feed_start(reader)?, reader.u32("wait")?);
+            let since = decode_feed_start(reader)?;
+            let wait_millis = reader.u32("wait")?;
             Ok(PeerRequest::ConfirmedChanges { since, wait_millis, filter: decode_filter(reader)? })
         }
         DIGESTS => Ok(PeerRequest::Digests { epoch: decode_epoch(reader)?, roots: decode_roots(reader)? }),

@@ -158,7 +158,8 @@ impl UpdateMessage {
             tag @ (RUN | TIMED_RUN) => {
                 let (until, epoch) = decode_pair(reader)?;
                 let consistency = if reader.bool(what)? { Consistency::All } else { Consistency::Quorum };
-                let (key, mut work) = (decode_key(reader)?, decode_queued_write(reader)?);
+                let key = decode_key(reader)?;
+                let mut work = decode_queued_write(reader)?;
                 if tag == TIMED_RUN {
                     read_retry_fields(reader, &mut work)?;
                 }
@@ -171,12 +172,15 @@ impl UpdateMessage {
                 Ok(if tag == DONE { Self::Done(verdict, acked) } else { Self::ContendedDone(verdict, acked) })
             }
             tag @ (LEARN | MARKED_LEARN) => {
-                let (lineage, covers, entries) = (reader.u64(what)?, decode_pair(reader)?, decode_entries(reader)?);
+                let lineage = reader.u64(what)?;
+                let covers = decode_pair(reader)?;
+                let entries = decode_entries(reader)?;
                 let mark = (tag == MARKED_LEARN).then(|| reader.u32(what)).transpose()?;
                 Ok(Self::Learn(EvictedResults { lineage, covers, entries, mark }))
             }
             RECALL => {
-                let (lineage, range) = (reader.u64(what)?, decode_pair(reader)?);
+                let lineage = reader.u64(what)?;
+                let range = decode_pair(reader)?;
                 Ok(Self::Recall(ResultQuery {
                     lineage,
                     range,
@@ -184,7 +188,8 @@ impl UpdateMessage {
                 }))
             }
             tag @ (RECALLED | MARKED_RECALLED) => {
-                let (covered, entries) = (decode_list(reader, 16, decode_pair)?, decode_entries(reader)?);
+                let covered = decode_list(reader, 16, decode_pair)?;
+                let entries = decode_entries(reader)?;
                 let mark = |reader: &mut Reader| Ok((reader.u64(what)?, reader.u32(what)?));
                 let marks = if tag == MARKED_RECALLED { decode_list(reader, 12, mark)? } else { Vec::new() };
                 Ok(Self::Recalled(CachedResults { covered, entries, marks }))
@@ -253,7 +258,8 @@ fn put_retry_fields(out: &mut BytesMut, work: &QueuedWrite) {
 
 fn read_retry_fields(reader: &mut Reader, work: &mut QueuedWrite) -> Result<(), Malformed> {
     let what = "issue time";
-    let (seconds, code) = (reader.u32(what)?, reader.u8(what)?);
+    let seconds = reader.u32(what)?;
+    let code = reader.u8(what)?;
     let issuer = Issuer::ALL.into_iter().find(|issuer| *issuer as u8 == code).ok_or(Malformed { what })?;
     work.set_issued(Some(IssueTime { seconds, issuer }));
     if let QueuedWrite::Change(change) = work {

@@ -229,7 +229,9 @@ impl<'a> BatchBuilder<'a> {
             return Ok(self.mark_dirty(target, partition));
         }
 
-        let (limits, now, size) = (self.limits, self.now_micros, hint.size() as u64);
+        let limits = self.limits;
+        let now = self.now_micros;
+        let size = hint.size() as u64;
         let count = self.target(target);
         let mut after = count.clone();
         before.iter().for_each(|stored| after.subtract(stored.size));
@@ -348,7 +350,9 @@ impl<'a> BatchBuilder<'a> {
         }
         self.batch.put(with.row.clone(), with.head.clone());
         with.chunks.iter().for_each(|(row, chunk)| self.batch.put(row.clone(), chunk.clone()));
-        let (version, chunked_bytes, size) = (with.version, with.chunked_bytes, with.size() as u64);
+        let version = with.version;
+        let chunked_bytes = with.chunked_bytes;
+        let size = with.size() as u64;
         let stored = HeadSummary { version, chunked_bytes, size, fingerprint: with.fingerprint };
         self.record_change(&with.row, before, Some(stored));
     }

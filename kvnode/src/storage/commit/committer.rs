@@ -265,8 +265,8 @@ impl Committer {
         );
         builder.reserve(operations.iter().map(|it| it.mutation.operations()).sum());
 
-        let (mut completions, mut durable) =
-            (PendingCompletions::with_capacity(operations.len()), PendingCompletions::new());
+        let mut completions = PendingCompletions::with_capacity(operations.len());
+        let mut durable = PendingCompletions::new();
         for operation in operations {
             match builder.add(&operation.mutation) {
                 Ok(MutationOutcome::InBatch) => completions.push((operation, Ok(()))),
@@ -382,7 +382,8 @@ impl Committer {
     /// Removes the operations from the in-flight table and the queue's accounting, then runs their callbacks.
     fn complete(&self, completions: PendingCompletions) {
         let mut woken: Vec<(Waiter, Result<(), Arc<str>>)> = Vec::new();
-        let (mut writes, mut bytes) = (0, 0);
+        let mut writes = 0;
+        let mut bytes = 0;
         for (operation, outcome) in &completions {
             let weight = operation.mutation.weight();
             writes += weight.0;

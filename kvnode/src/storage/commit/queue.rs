@@ -109,7 +109,8 @@ impl CommitQueue {
             self.ready.wait(&mut state);
         }
         state.committer_idle = false;
-        let (mut operations, mut bytes) = (0, 0);
+        let mut operations = 0;
+        let mut bytes = 0;
         let mut taken = Vec::with_capacity(state.waiting.len().min(MAX_BATCH_OPERATIONS));
         while operations < MAX_BATCH_OPERATIONS && bytes < MAX_BATCH_BYTES {
             let Some(operation) = state.waiting.pop_front() else { break };

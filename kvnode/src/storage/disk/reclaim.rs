@@ -70,7 +70,8 @@ impl Storage {
         if !state.progress.running && !state.is_stopped {
             let bytes_before = shared.store.size_on_disk();
             let outcome = shared.disk.as_ref().map_or(Some(Ok(bytes_before)), |disk| {
-                let (wal, engine) = (Arc::clone(&disk.wal), Arc::clone(&disk.engine));
+                let wal = Arc::clone(&disk.wal);
+                let engine = Arc::clone(&disk.engine);
                 let job = ReclaimJob { alarm: FailOnPanic(Arc::clone(shared)), wal, engine, limit: None, loan: None };
                 let spawned = worker::spawn("storage-reclaim", job).map(|thread| state.thread = Some(thread));
                 spawned.err().map(|error| Err(format!("cannot start a thread: {error}")))
@@ -172,7 +173,8 @@ impl Worker for ReclaimJob {
     }
 
     fn step(&mut self) -> bool {
-        let (shared, began) = (Arc::clone(&self.alarm.0), clock::monotonic_now());
+        let shared = Arc::clone(&self.alarm.0);
+        let began = clock::monotonic_now();
         let outcome = match self.advance(&shared) {
             Ok(RewriteStep::More(bytes)) => {
                 shared.reclaim.0.lock().progress.bytes_copied += bytes;

@@ -179,7 +179,8 @@ impl DiskReserve {
 
     /// Shrinks the reserve file, and returns the bytes released.
     fn shrink(&self, bytes: u64) -> u64 {
-        let (held, bytes) = (self.held(), bytes.min(self.held()));
+        let held = self.held();
+        let bytes = bytes.min(self.held());
         if bytes > 0 {
             self.held.store(held - bytes, Ordering::SeqCst);
             // ext4 reuses freed blocks only after a commit of its journal.
@@ -189,8 +190,8 @@ impl DiskReserve {
     }
 
     fn grow(&self, loans: &mut Loans, most_bytes: u64, left_free: u64) {
-        let (held, bytes) =
-            (self.held(), most_bytes.min(self.deficit()).min(self.free_bytes().saturating_sub(left_free)));
+        let held = self.held();
+        let bytes = most_bytes.min(self.deficit()).min(self.free_bytes().saturating_sub(left_free));
         if bytes == 0 {
             return;
         }

@@ -109,7 +109,8 @@ fn decode_stamp(bytes: &mut Bytes) -> Option<Stamp> {
 }
 
 fn decode_proposal(bytes: &mut Bytes) -> Option<Proposal> {
-    let (stamp, count) = (decode_stamp(bytes)?, bytes.try_get_u64().ok()?);
+    let stamp = decode_stamp(bytes)?;
+    let count = bytes.try_get_u64().ok()?;
     let length = usize::from(bytes.try_get_u8().ok()?);
     if length * OUTCOME_BYTES > bytes.len() {
         return None;

@@ -47,7 +47,8 @@ impl Storage {
             start = [&keyspace::hint_row(target, *partition, key)[..], &[0]].concat();
         }
 
-        let (mut page, mut bytes) = (HintPage::default(), 0);
+        let mut page = HintPage::default();
+        let mut bytes = 0;
         for row in shared.store.scan(&start, &end) {
             if page.hints.len() >= limit || bytes >= scan::MAX_PAGE_BYTES {
                 break;
@@ -97,7 +98,8 @@ impl Storage {
     pub fn hint_counts(&self) -> BTreeMap<NodeId, HintCount> {
         let (ledger, damaged) = (self.shared().ledger.lock(), self.shared().corrupt_hints.lock());
         let counts = ledger.iter().map(|(target, kept)| {
-            let (known, count) = (damaged.get(target).map_or(0, |rows| rows.len() as u64), kept.count());
+            let known = damaged.get(target).map_or(0, |rows| rows.len() as u64);
+            let count = kept.count();
             (*target, HintCount { count: count.count.saturating_sub(known), ..count })
         });
         counts.filter(|(_, count)| count.count > 0 || !count.dirty.is_empty()).collect()

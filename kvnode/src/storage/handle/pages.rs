@@ -43,14 +43,17 @@ impl Storage {
         end: &[u8],
         page: PageOptions,
     ) -> Result<ScanPage, ReadError> {
-        let (rows, on_corrupt) = (RowKind::Records, OnCorrupt::Fail);
+        let rows = RowKind::Records;
+        let on_corrupt = OnCorrupt::Fail;
         scan::read_page(self.shared(), &ScanQuery { rows, partitions, start, end, page, on_corrupt })
     }
 
     /// Returns one page of a partition, with values, for repairing another replica. Corrupt records are counted and
     /// skipped, so that they do not block the records after them.
     pub fn scan_intact(&self, partition: PartitionId, start: &[u8], limit: usize) -> Result<ScanPage, ReadError> {
-        let (rows, partitions, end) = (RowKind::Records, &[partition][..], &b""[..]);
+        let rows = RowKind::Records;
+        let partitions = &[partition][..];
+        let end = &b""[..];
         let query = ScanQuery {
             rows,
             partitions,
@@ -64,7 +67,8 @@ impl Storage {
 
     /// Returns one page of votes, encoded as records, for [`Storage::take_over_votes`].
     pub fn scan_votes(&self, partitions: &[PartitionId], start: &[u8], limit: usize) -> Result<ScanPage, ReadError> {
-        let (rows, end) = (RowKind::Votes, &b""[..]);
+        let rows = RowKind::Votes;
+        let end = &b""[..];
         let query = ScanQuery {
             rows,
             partitions,
@@ -87,7 +91,8 @@ impl Storage {
         limit: usize,
         with_values: bool,
     ) -> Result<ScanPage, ReadError> {
-        let (rows, on_corrupt) = (RowKind::Records, OnCorrupt::Mark);
+        let rows = RowKind::Records;
+        let on_corrupt = OnCorrupt::Mark;
         let page = PageOptions::new(limit, with_values);
         scan::read_page(self.shared(), &ScanQuery { rows, partitions, start, end, page, on_corrupt })
     }
@@ -99,7 +104,9 @@ impl Storage {
         start: &[u8],
         limit: usize,
     ) -> Result<ScanPage, ReadError> {
-        let (rows, end, on_corrupt) = (RowKind::Votes, &b""[..], OnCorrupt::Mark);
+        let rows = RowKind::Votes;
+        let end = &b""[..];
+        let on_corrupt = OnCorrupt::Mark;
         scan::read_page(
             self.shared(),
             &ScanQuery { rows, partitions, start, end, page: PageOptions::new(limit, true), on_corrupt },

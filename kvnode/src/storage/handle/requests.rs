@@ -65,9 +65,11 @@ impl Storage {
             let head = if let KeyChange::Write(record) = change { EncodedRecord::shared_bytes(record) } else { 0 };
             keyspace::KEY_OFFSET + key.as_bytes().len() + head
         };
-        let (mut buffer, is_full) = (BytesMut::with_capacity(changes.iter().map(buffered).sum()), self.disk_full());
+        let mut buffer = BytesMut::with_capacity(changes.iter().map(buffered).sum());
+        let is_full = self.disk_full();
 
-        let (mut parts, mut refused) = (Vec::with_capacity(changes.len()), Vec::new());
+        let mut parts = Vec::with_capacity(changes.len());
+        let mut refused = Vec::new();
         for (index, (partition, key, change)) in changes.into_iter().enumerate() {
             let row = keyspace::record_row_in(&mut buffer, partition, &key);
             let part = match change {
@@ -95,7 +97,8 @@ impl Storage {
             }
         }
 
-        let (count, replies) = (parts.len(), Replies::default());
+        let count = parts.len();
+        let replies = Replies::default();
         let left = Arc::clone(&replies);
         let done = move |outcome: Result<(), WriteError>| {
             let mut all = outcome.map_or_else(|error| vec![Err(error); count], |()| std::mem::take(&mut *left.lock()));

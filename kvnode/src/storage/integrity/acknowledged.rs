@@ -66,7 +66,8 @@ fn checksum(number: [u8; 8]) -> [u8; 4] {
 }
 
 fn encode(number: u64) -> [u8; BYTES] {
-    let (number, mut out) = (number.to_be_bytes(), [0; BYTES]);
+    let number = number.to_be_bytes();
+    let mut out = [0; BYTES];
     out[..8].copy_from_slice(&number);
     out[8..].copy_from_slice(&checksum(number));
     out

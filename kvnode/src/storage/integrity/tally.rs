@@ -174,7 +174,8 @@ pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, V
     let intact = stored.get(2..HEADER_BYTES)? == record::checksum(row, stored).to_be_bytes();
     (intact && stored[0] == FORMAT).then_some(())?;
     let mut rest = stored.slice(HEADER_BYTES..);
-    let (batch, writer) = (rest.try_get_u64().ok()?, rest.try_get_u64().ok()?);
+    let batch = rest.try_get_u64().ok()?;
+    let writer = rest.try_get_u64().ok()?;
     let sums = HeadSums { heads: rest.try_get_u64().ok()?, xor: rest.try_get_u64().ok()? };
     let mut changes = Vec::new();
     while rest.has_remaining() {

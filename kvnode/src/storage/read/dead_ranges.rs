@@ -55,7 +55,8 @@ impl DeadRanges {
 
     /// Records that `start..end` has no live value from `dead_from` on, and merges it with the ranges that it touches.
     pub(in crate::storage) fn record(&mut self, start: &[u8], end: &[u8], dead_from: u64) {
-        let (mut first, mut merged) = (start.to_vec(), DeadRange { end: end.to_vec(), dead_from });
+        let mut first = start.to_vec();
+        let mut merged = DeadRange { end: end.to_vec(), dead_from };
         while let Some((other, _)) = self.last_from(end).filter(|(_, range)| start <= range.end.as_slice()) {
             let other = other.clone();
             if let Some(range) = self.remove(&other) {

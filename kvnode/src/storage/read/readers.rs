@@ -129,7 +129,8 @@ impl SharedStore {
         if pending.rmw == 0 || self.busy_for().is_some_and(|busy| busy > MAX_AWAITED_SYNC) {
             return self.read_row(row, read, then);
         }
-        let (shared, owned_row) = (Arc::clone(self), row.clone());
+        let shared = Arc::clone(self);
+        let owned_row = row.clone();
         let waiter = Box::new(move |_| shared.read_row(owned_row, read, then));
         if let Err(waiter) = self.in_flight.wait_for(&row, pending, waiter) {
             waiter(Ok(()));

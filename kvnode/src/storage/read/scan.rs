@@ -134,7 +134,9 @@ pub(in crate::storage) fn await_durable<'a>(
 
 fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<PageWithRows, ReadError> {
     let mut merged = MergedScan::new(shared, query)?;
-    let (mut page, mut rows, mut bytes) = (ScanPage::default(), Vec::new(), 0);
+    let mut page = ScanPage::default();
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     while let Some((key, row, stored)) = merged.next()? {
         if page.items.len() >= query.page.limit {
             page.more = true;
@@ -215,8 +217,8 @@ impl<'a> MergedScan<'a> {
             }
         }
         let skipping = query.page.live_at.map(DeadRowSkipper::at);
-        let (heads, passes_unreadable) =
-            (BinaryHeap::with_capacity(sources.len()), query.on_corrupt == OnCorrupt::Mark);
+        let heads = BinaryHeap::with_capacity(sources.len());
+        let passes_unreadable = query.on_corrupt == OnCorrupt::Mark;
         let mut merge = Self { shared, sources, skipping, passes_unreadable, heads };
         (0..merge.sources.len()).try_for_each(|index| merge.advance(index))?;
         Ok(merge)

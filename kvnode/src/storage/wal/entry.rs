@@ -87,7 +87,8 @@ pub(super) fn decode(file: &[u8], start: usize) -> Option<WalEntry> {
 pub(super) fn decode_changes(mut rest: &[u8]) -> Option<Vec<RowChange>> {
     let mut changes = Vec::new();
     while !rest.is_empty() {
-        let (row, value) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
+        let row = rest.try_get_u32().ok()?;
+        let value = rest.try_get_u32().ok()?;
         let mut take = |length: u32| rest.split_off(..usize::try_from(length).ok()?).map(Bytes::copy_from_slice);
         changes.push((take(row)?, if value == 0 { None } else { Some(take(value - 1)?) }));
     }

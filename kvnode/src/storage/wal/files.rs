@@ -43,7 +43,9 @@ pub(super) fn replay(
     mark: u64,
     store_files: Arc<StoreFiles>,
 ) -> Result<(WalFiles, [WalTable; 2]), Error> {
-    let (mut runs, mut lengths, mut highest) = (Vec::new(), [0; 2], 0);
+    let mut runs = Vec::new();
+    let mut lengths = [0; 2];
+    let mut highest = 0;
     for (half, name) in NAMES.iter().enumerate() {
         let bytes = ignore_not_found(std::fs::read(directory.join(name))).map_err(|error| from_io(&error))?;
         lengths[half] = bytes.len() as u64;
@@ -60,7 +62,9 @@ pub(super) fn replay(
         older.retain(|entry| entry.number < *first);
     }
 
-    let (mut half, mut position, mut number) = (0, 0, mark);
+    let mut half = 0;
+    let mut position = 0;
+    let mut number = mark;
     let mut tables = <[WalTable; 2]>::default();
     for (first, in_half, run) in runs {
         if first != number + 1 {

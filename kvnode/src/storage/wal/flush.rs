@@ -160,7 +160,9 @@ impl Wal {
     /// Syncs the engine outside a flush. If it has grown, it gets a loan so that it can preallocate space again.
     fn sync_idle_engine(&self, progress: &mut FlushProgress) -> Result<(), Error> {
         self.engine.sync()?;
-        let (bytes, reserve, mut loan) = (self.engine.size_on_disk(), &self.guard.reserve, None);
+        let bytes = self.engine.size_on_disk();
+        let reserve = &self.guard.reserve;
+        let mut loan = None;
         let has_grown = std::mem::replace(&mut progress.idle_bytes, bytes) < bytes;
         if has_grown && reserve.has_room_for_deletes() && reserve.lend_to_flush(&mut loan, true) {
             self.engine.sync()?;
@@ -180,7 +182,8 @@ impl Wal {
         }
 
         // The mark says that the log need not be replayed, so it is written only in a step after all rows are synced.
-        let (is_last, mark_row) = (std::mem::take(&mut progress.unsynced_bytes) == 0, keyspace::tally_row());
+        let is_last = std::mem::take(&mut progress.unsynced_bytes) == 0;
+        let mark_row = keyspace::tally_row();
         if is_last && let Some(Some(mark)) = table.get(&mark_row) {
             let mut batch = Batch::default();
             batch.put(mark_row, mark);
@@ -201,7 +204,8 @@ impl Wal {
 
     /// Advances by one step, and returns the rows of it that the engine needs; `None` at the end of the table.
     fn next_rows(&self, progress: &mut FlushProgress, table: &WalTable) -> Option<Batch> {
-        let (mut batch, mark_row) = (Batch::default(), keyspace::tally_row());
+        let mut batch = Batch::default();
+        let mark_row = keyspace::tally_row();
         // A crash can lose an unsynced entry, and then the frozen row is the newest again.
         let (active, synced) = (Arc::clone(&self.tables.read().active), self.synced.load(Ordering::Acquire));
         let (changes, bytes) =

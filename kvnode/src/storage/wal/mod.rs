@@ -325,7 +325,8 @@ impl Store for Arc<Wal> {
             Err(Error::Full) if self.guard.is_full() => {}
             outcome => outcome?,
         }
-        let (number, changes) = (files.number + 1, batch.into_changes());
+        let number = files.number + 1;
+        let changes = batch.into_changes();
         if changes.first().and_then(|(row, value)| tally::decode_batch_number(row, value.as_ref()?)) != Some(number) {
             return Err(self.end(Error::Failed { reason: format!("batch {number} lacks its tally").into() }));
         }

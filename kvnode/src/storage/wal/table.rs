@@ -130,7 +130,8 @@ impl Contents {
                 known.into_mut()
             }
             Entry::Vacant(place) => {
-                let (row, room) = (values.arena.push(&row), Span::default());
+                let row = values.arena.push(&row);
+                let room = Span::default();
                 order.get_mut().insert(&values.arena, row);
                 place
                     .insert(Slot { row, hash, first: number, value: SlotValue::Removed, room, abandoned: 0 })

@@ -102,7 +102,8 @@ impl AwsClients {
     /// # Errors
     /// See [`ConnectError`].
     pub async fn connect(options: &AwsOptions) -> Result<Self, ConnectError> {
-        let (log, rate_limiter) = (CallLog::default(), Arc::new(CallRateLimiter::new(options.rate)));
+        let log = CallLog::default();
+        let rate_limiter = Arc::new(CallRateLimiter::new(options.rate));
         let http = connector::build_client(
             Arc::clone(&rate_limiter),
             log.clone(),

@@ -128,7 +128,8 @@ impl HttpConnector for GatedConnector {
             let host = request.uri().split('/').nth(2).unwrap_or_default().to_owned();
             return HttpConnectorFuture::ready(Err(ConnectorError::user(NotLoopback { host }.into())));
         }
-        let (inner, gate) = (self.inner.clone(), Arc::clone(&self.gate));
+        let inner = self.inner.clone();
+        let gate = Arc::clone(&self.gate);
         HttpConnectorFuture::new(async move {
             gate.rate_limiter.admit().await;
             gate.log.add(LoggedCall { at: gate.rate_limiter.elapsed(), action: action_name(&request) });

@@ -33,7 +33,8 @@ impl AwsClients {
         E: ProvideErrorMetadata + std::error::Error + 'static,
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
-        let (call, split) = (&call, &split);
+        let call = &call;
+        let split = &split;
         collect_pages(action, |token| async move {
             let response = self.read(action, || call(token.clone())).await?;
             let (items, next) = split(response);
@@ -48,7 +49,8 @@ async fn collect_pages<T, F>(action: &str, mut page: impl FnMut(Option<String>) 
 where
     F: Future<Output = Result<(Vec<T>, Option<String>), CloudFailure>>,
 {
-    let (mut all, mut token) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut token = None;
     for _ in 0..MAX_PAGES {
         let (items, next) = page(token.take()).await?;
         all.extend(items);

@@ -54,7 +54,8 @@ pub async fn probe_addresses(
 
     // Interfaces that an interrupted probe left in the group are deleted with the new ones.
     let mut made = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
-    let (mut addresses, mut outcome) = (Vec::new(), Ok(()));
+    let mut addresses = Vec::new();
+    let mut outcome = Ok(());
     // No interface is deleted until all exist, so that EC2 cannot pick an address twice.
     for subnet in subnets {
         let call = clients

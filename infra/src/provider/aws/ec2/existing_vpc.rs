@@ -50,7 +50,8 @@ pub async fn vpc_layout(
     cluster: &str,
     desired: &[DesiredResource],
 ) -> Result<Option<VpcLayout>, CloudFailure> {
-    let (clients, inside) = (aws.clients(), [filter("vpc-id", id)]);
+    let clients = aws.clients();
+    let inside = [filter("vpc-id", id)];
     let Some(vpc) = vpc::list(clients, &inside).await?.pop() else { return Ok(None) };
     let is_own = from_ec2_tags(vpc.tags()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
     let Some(cidr) = vpc.cidr_block().and_then(|cidr| cidr.parse().ok()).filter(|_| !is_own) else { return Ok(None) };
@@ -162,7 +163,8 @@ pub(crate) async fn observe_owner_resources(
 
     let subnets: Vec<ObservedResource> =
         subnet::list(clients, &inside).await?.iter().filter_map(subnet::to_observed).collect();
-    let (tables, reference) = (route_table::list(clients, &inside).await?, |id: &str| Reference::Id(id.to_owned()));
+    let tables = route_table::list(clients, &inside).await?;
+    let reference = |id: &str| Reference::Id(id.to_owned());
     for subnet in &subnets {
         let Some(table) = subnet_route_table(&tables, &subnet.id).and_then(RouteTable::route_table_id) else {
             continue;
@@ -231,7 +233,8 @@ async fn observe_routes(
         let (Some(table), Some(destination)) = (table.route_table_id(), route::route_destination(one)) else {
             continue;
         };
-        let (mut destinations, target) = (vec![destination.to_owned()], route::route_target(one));
+        let mut destinations = vec![destination.to_owned()];
+        let target = route::route_target(one);
         if let (Some(list), RouteTarget::Other(endpoint)) =
             (s3.filter(|list| list.prefix_list_id() == Some(destination)), &target)
             && endpoint.starts_with("vpce-")

@@ -131,7 +131,8 @@ fn parse_log_group_name(destination: &str) -> &str {
 /// Returns the first per-item error, which these calls report inside a successful response.
 fn check_items(action: &str, effect: CallEffect, items: &[UnsuccessfulItem]) -> Result<(), CloudFailure> {
     let Some(error) = items.first().and_then(UnsuccessfulItem::error) else { return Ok(()) };
-    let (code, message) = (error.code().unwrap_or("unknown error"), error.message().unwrap_or("no message"));
+    let code = error.code().unwrap_or("unknown error");
+    let message = error.message().unwrap_or("no message");
     // The HTTP status was 200, but the item's error is classified like a 400.
     let class = classify(code, message, 400, effect);
     Err(CloudFailure { action: action.to_owned(), code: code.to_owned(), message: message.to_owned(), class })

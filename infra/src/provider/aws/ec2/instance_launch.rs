@@ -55,7 +55,8 @@ fn encrypted_root_mapping(image: &Image) -> Option<BlockDeviceMapping> {
 
 /// Only the instance gets the role tag. With it, the root volume would be mistaken for the data volume.
 fn launch_tag_specifications(resource: &DesiredResource, spec: &Instance) -> Vec<TagSpecification> {
-    let (mut instance, mut part) = (resource.tags.clone(), resource.tags.clone());
+    let mut instance = resource.tags.clone();
+    let mut part = resource.tags.clone();
     instance.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
     part.remove(ROLE_TAG);
     let of = |resource_type, tags| {

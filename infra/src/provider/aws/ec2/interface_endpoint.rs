@@ -100,8 +100,9 @@ pub(crate) async fn configure(
         let only_in = |one: &[String], other: &[String]| {
             Some(one.iter().filter(|id| !other.contains(id)).cloned().collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
         };
-        let (subnets, desired, attached) =
-            (resolve_all(cx, &spec.subnets)?, resolve_all(cx, &spec.groups)?, attached_group_ids(&now));
+        let subnets = resolve_all(cx, &spec.subnets)?;
+        let desired = resolve_all(cx, &spec.groups)?;
+        let attached = attached_group_ids(&now);
 
         let call = cx
             .clients

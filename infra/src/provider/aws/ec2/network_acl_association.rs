@@ -112,7 +112,8 @@ async fn switch_acl(
     spec: &NetworkAclAssociation,
     ids: &ResourceIds,
 ) -> Result<String, CloudFailure> {
-    let (subnet, acl) = (resolve_reference(REPLACE, &spec.subnet, ids)?, resolve_reference(REPLACE, &spec.acl, ids)?);
+    let subnet = resolve_reference(REPLACE, &spec.subnet, ids)?;
+    let acl = resolve_reference(REPLACE, &spec.acl, ids)?;
     let current =
         find_by_subnet(clients, subnet).await?.ok_or_else(|| not_visible_yet(DESCRIBE, &format_id(subnet)))?;
     if current.acl != acl {
@@ -129,7 +130,8 @@ fn replace_request(clients: &AwsClients, association: &str, acl: &str) -> Replac
 
 /// Finds the association only if the subnet uses the desired ACL.
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &NetworkAclAssociation) -> Result<Vec<String>, CloudFailure> {
-    let (subnet, acl) = (cx.resolve(DESCRIBE, &spec.subnet)?, cx.resolve(DESCRIBE, &spec.acl)?);
+    let subnet = cx.resolve(DESCRIBE, &spec.subnet)?;
+    let acl = cx.resolve(DESCRIBE, &spec.acl)?;
     let current = find_by_subnet(cx.clients, subnet).await?.filter(|current| current.acl == acl);
     Ok(current.map(|current| format_id(&current.subnet)).into_iter().collect())
 }
@@ -174,7 +176,8 @@ pub(crate) fn may_create<'a>(
     cx: ResourceContext<'a>,
     spec: &NetworkAclAssociation,
 ) -> Result<Vec<DryRun<'a>>, CloudFailure> {
-    let (subnet, acl) = (cx.resolve(REPLACE, &spec.subnet)?.to_owned(), cx.resolve(REPLACE, &spec.acl)?.to_owned());
+    let subnet = cx.resolve(REPLACE, &spec.subnet)?.to_owned();
+    let acl = cx.resolve(REPLACE, &spec.acl)?.to_owned();
     let call = async move {
         let current = if is_placeholder(&subnet) { None } else { find_by_subnet(cx.clients, &subnet).await? };
         let association = current.map_or_else(|| placeholder_id("aclassoc"), |current| current.association);

@@ -88,7 +88,8 @@ fn create_request(
     cx: ResourceContext<'_>,
     spec: &RouteTableAssociation,
 ) -> Result<AssociateRouteTableFluentBuilder, CloudFailure> {
-    let (table, subnet) = (cx.resolve(CREATE, &spec.table)?, cx.resolve(CREATE, &spec.subnet)?);
+    let table = cx.resolve(CREATE, &spec.table)?;
+    let subnet = cx.resolve(CREATE, &spec.subnet)?;
     Ok(cx.clients.ec2.associate_route_table().route_table_id(table).subnet_id(subnet))
 }
 

@@ -311,7 +311,8 @@ pub(crate) fn may_create<'a>(
 }
 
 pub(crate) fn may_delete<'a>(clients: &'a AwsClients, id: &str, spec: &SecurityGroupRule) -> Vec<DryRun<'a>> {
-    let (group, rules) = (spec.group.to_string(), vec![id.to_owned()]);
+    let group = spec.group.to_string();
+    let rules = vec![id.to_owned()];
     vec![match spec.direction {
         Direction::In => probe!(clients, REVOKE_IN, revoke_ingress_request(clients, &group, rules)),
         Direction::Out => probe!(clients, REVOKE_OUT, revoke_egress_request(clients, &group, rules)),

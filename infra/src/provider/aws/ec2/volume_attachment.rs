@@ -86,7 +86,8 @@ pub(crate) async fn create(
     spec: &VolumeAttachment,
     _token: &str,
 ) -> Result<String, CloudFailure> {
-    let (volume, instance) = (cx.resolve(ATTACH, &spec.volume)?, cx.resolve(ATTACH, &spec.instance)?);
+    let volume = cx.resolve(ATTACH, &spec.volume)?;
+    let instance = cx.resolve(ATTACH, &spec.instance)?;
     match attach(cx.clients, volume, instance, &spec.device).await {
         // An earlier attempt may have succeeded and lost its response.
         Err(failure) if failure.class == FailureClass::InUse => {
@@ -100,7 +101,8 @@ pub(crate) async fn create(
 }
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &VolumeAttachment) -> Result<Vec<String>, CloudFailure> {
-    let (volume, instance) = (cx.resolve(ATTACH, &spec.volume)?, cx.resolve(ATTACH, &spec.instance)?);
+    let volume = cx.resolve(ATTACH, &spec.volume)?;
+    let instance = cx.resolve(ATTACH, &spec.instance)?;
     let attached = find_current_attachment(cx.clients, volume)
         .await?
         .is_some_and(|attached| attached.instance_id() == Some(instance));
@@ -166,7 +168,8 @@ pub(crate) fn may_create<'a>(
     cx: ResourceContext<'a>,
     spec: &VolumeAttachment,
 ) -> Result<Vec<DryRun<'a>>, CloudFailure> {
-    let (volume, instance) = (cx.resolve(ATTACH, &spec.volume)?, cx.resolve(ATTACH, &spec.instance)?);
+    let volume = cx.resolve(ATTACH, &spec.volume)?;
+    let instance = cx.resolve(ATTACH, &spec.instance)?;
     Ok(vec![probe!(cx.clients, ATTACH, attach_request(cx.clients, volume, instance, &spec.device))])
 }
 

@@ -63,7 +63,8 @@ async fn read_attribute(clients: &AwsClients, id: &str, name: &VpcAttributeName)
 /// Reads a VPC's DNS attributes and converts it. Returns `None` if it was deleted after the listing.
 pub(crate) async fn describe(clients: &AwsClients, vpc: &types::Vpc) -> Result<Option<ObservedResource>, CloudFailure> {
     let id = vpc.vpc_id().ok_or_else(|| incomplete_response(DESCRIBE, "vpc id", FailureClass::Transient))?;
-    let (support, hostnames) = (VpcAttributeName::EnableDnsSupport, VpcAttributeName::EnableDnsHostnames);
+    let support = VpcAttributeName::EnableDnsSupport;
+    let hostnames = VpcAttributeName::EnableDnsHostnames;
     match try_join(read_attribute(clients, id, &support), read_attribute(clients, id, &hostnames)).await {
         Ok(dns) => to_observed(vpc, dns)
             .map(Some)

@@ -38,7 +38,8 @@ pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
-    let (names, networks) = (scope.names(Kind::TargetGroup), scope.vpc_ids(clients).await?);
+    let names = scope.names(Kind::TargetGroup);
+    let networks = scope.vpc_ids(clients).await?;
     let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
     let groups = clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await?;
 

@@ -119,7 +119,8 @@ pub(crate) async fn create(
     _token: &str,
 ) -> Result<String, CloudFailure> {
     let action = "elasticloadbalancing:RegisterTargets";
-    let (group, instance) = (cx.resolve(action, &spec.target_group)?, cx.resolve(action, &spec.instance)?);
+    let group = cx.resolve(action, &spec.target_group)?;
+    let instance = cx.resolve(action, &spec.instance)?;
     let call =
         cx.clients.elb.register_targets().target_group_arn(group).targets(target(instance, spec.port.into())).send();
     // ELB can lag behind EC2 in seeing that an instance is running.
@@ -134,7 +135,8 @@ fn reclassify_invalid_target(failure: CloudFailure, class: FailureClass) -> Clou
 }
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &TargetRegistration) -> Result<Vec<String>, CloudFailure> {
-    let (group, instance) = (cx.resolve(DESCRIBE, &spec.target_group)?, cx.resolve(DESCRIBE, &spec.instance)?);
+    let group = cx.resolve(DESCRIBE, &spec.target_group)?;
+    let instance = cx.resolve(DESCRIBE, &spec.instance)?;
     let id = format_id(group, instance, spec.port.into());
     Ok(match condition(cx.clients, &id).await? {
         ResourceStatus::Gone | ResourceStatus::Deleting { .. } => Vec::new(),

@@ -33,7 +33,8 @@ struct RawHolder {
 impl RawHolder {
     fn new(noun: &str, id: Option<&str>, state: &str) -> Self {
         let id = id.unwrap_or("unknown");
-        let (owners, balancer) = (Vec::new(), None);
+        let owners = Vec::new();
+        let balancer = None;
         Self { id: id.to_owned(), what: format!("{noun} {id}"), state: state.to_owned(), owners, balancer }
     }
 }

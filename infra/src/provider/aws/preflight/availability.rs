@@ -167,7 +167,8 @@ fn evaluate_image(desired: &str, image: Option<&Image>) -> PreflightReport {
             fix,
         );
     };
-    let (id, name) = (image.image_id().unwrap_or(desired), image.name().unwrap_or("nameless"));
+    let id = image.image_id().unwrap_or(desired);
+    let name = image.name().unwrap_or("nameless");
     match image.state().map_or("available", |state| state.as_str()) {
         "available" => PreflightReport {
             facts: vec![format!("image {desired} is {id} ({name})")],
@@ -233,7 +234,8 @@ fn evaluate_overlaps(desired: &BTreeSet<Ipv4Net>, existing: &[Vpc], cluster: &st
         if tags.get(CLUSTER_TAG).map(String::as_str) == Some(cluster) {
             continue;
         }
-        let (id, name) = (vpc.vpc_id().unwrap_or_default(), tags.get("Name").map_or("nameless", String::as_str));
+        let id = vpc.vpc_id().unwrap_or_default();
+        let name = tags.get("Name").map_or("nameless", String::as_str);
         for theirs in vpc_ipv4_blocks(vpc) {
             for ours in desired.iter().filter(|ours| ours.contains(&theirs) || theirs.contains(*ours)) {
                 report.warnings.push(format!(

@@ -68,7 +68,8 @@ async fn check_vpc(
     id: &str,
 ) -> Result<PreflightReport, CloudFailure> {
     let owners = crate::provider::aws::ec2::existing_vpc::observe_owner_resources(clients, id).await?;
-    let (mut report, obstacles) = (PreflightReport::default(), (named.obstacles)(&owners));
+    let mut report = PreflightReport::default();
+    let obstacles = (named.obstacles)(&owners);
     if obstacles.is_empty() {
         report.add(PreflightReport::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
     }

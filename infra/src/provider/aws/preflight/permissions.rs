@@ -117,8 +117,9 @@ fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
     };
     let plain = |desired: DryRunResult| of(&|verdict| (*verdict == desired).then(String::new));
 
-    let (allowed, missing, done) =
-        (plain(DryRunResult::Allowed), plain(DryRunResult::Denied), plain(DryRunResult::Executed));
+    let allowed = plain(DryRunResult::Allowed);
+    let missing = plain(DryRunResult::Denied);
+    let done = plain(DryRunResult::Executed);
     let open = of(&|verdict| match verdict {
         DryRunResult::Inconclusive(code) => Some(format!(" ({code})")),
         DryRunResult::Allowed | DryRunResult::Denied | DryRunResult::DeniedForPlaceholder | DryRunResult::Executed => {

@@ -29,7 +29,8 @@ const NAT_GATEWAY_QUOTA: ServiceQuota = ServiceQuota { service: "vpc", code: "L-
 
 pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> PreflightReport {
     let mut report = PreflightReport::default();
-    let (addresses, networks) = (needs.count(Kind::ElasticIp), needs.count(Kind::Vpc));
+    let addresses = needs.count(Kind::ElasticIp);
+    let networks = needs.count(Kind::Vpc);
     let (of_addresses, of_networks, of_gateways) = tokio::join!(
         async { if addresses == 0 { PreflightReport::default() } else { check_addresses(clients, addresses).await } },
         async { if networks == 0 { PreflightReport::default() } else { check_networks(clients, networks).await } },

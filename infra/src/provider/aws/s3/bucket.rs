@@ -107,7 +107,8 @@ pub(crate) async fn observe(
             }
         };
 
-        let (id, name) = (name.clone(), name.clone());
+        let id = name.clone();
+        let name = name.clone();
         all.push(ObservedResource { id, name, tags, spec: Spec::Bucket(spec), condition: ResourceStatus::Ready });
     }
     Ok(all)

@@ -90,7 +90,8 @@ impl Upload {
     async fn send_part(&mut self, objects: &BucketClient) -> Result<(), CloudFailure> {
         let BucketClient { clients, bucket } = objects;
         if self.parts.len() == MAX_PARTS {
-            let (code, message) = ("too large".to_owned(), format!("an object has at most {MAX_PARTS} parts"));
+            let code = "too large".to_owned();
+            let message = format!("an object has at most {MAX_PARTS} parts");
             return Err(CloudFailure { action: PUT.to_owned(), code, message, class: FailureClass::Invalid });
         }
 
@@ -103,7 +104,8 @@ impl Upload {
                 Some(created.upload_id.ok_or_else(|| incomplete_response(PUT, "upload id", FailureClass::Transient))?);
         }
 
-        let (number, sum) = (i32::try_from(self.parts.len() + 1).unwrap_or(i32::MAX), checksum(&self.buffer));
+        let number = i32::try_from(self.parts.len() + 1).unwrap_or(i32::MAX);
+        let sum = checksum(&self.buffer);
         let send = || {
             let part = clients.s3.upload_part().bucket(bucket).key(&self.key).set_upload_id(self.id.clone());
             let part = part.part_number(number).checksum_sha256(&sum).body(ByteStream::from(self.buffer.clone()));

@@ -115,7 +115,8 @@ pub(crate) async fn observe(
         well_tagged.remove(&special.name);
     }
 
-    let (well_tagged, common) = (&well_tagged, &common);
+    let well_tagged = &well_tagged;
+    let common = &common;
     let found = all.iter().map(|parameter| async move {
         let name = parameter.name().ok_or_else(|| incomplete_response(DESCRIBE, "name", FailureClass::Transient))?;
         let tags = match well_tagged.contains(name) {

@@ -152,7 +152,8 @@ impl AwsClients {
     }
 
     async fn await_command(&self, command: &str, instance: &str, script: SsmScript<'_>) -> Result<String, ScriptError> {
-        let (began, mut wait) = (self.elapsed(), FIRST_POLL_INTERVAL);
+        let began = self.elapsed();
+        let mut wait = FIRST_POLL_INTERVAL;
         loop {
             pause(wait).await;
             let spent = self.elapsed().saturating_sub(began);

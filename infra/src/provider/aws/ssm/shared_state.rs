@@ -78,7 +78,8 @@ impl<'a> SharedStateStore<'a> {
     /// # Errors
     /// A call failed. Either the old or the new revision is current, and it is complete.
     pub async fn write(&self, document: &Secret, key: Option<&str>) -> Result<(), CloudFailure> {
-        let (revision, existing) = (Self::revision(document), self.names().await?);
+        let revision = Self::revision(document);
+        let existing = self.names().await?;
         for (index, chunk) in document.expose().as_bytes().chunks(CHUNK_BYTES).enumerate() {
             let name = format!("{revision}-{index}");
             // SSM allows few writes per second, so a retry skips the chunks that were already written.

@@ -62,7 +62,8 @@ async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGrou
     let mut uses: BTreeMap<Option<&str>, usize> = BTreeMap::new();
     all.iter().for_each(|one| *uses.entry(one.group_name()).or_default() += 1);
     let group = |one: &SecurityGroup| {
-        let (id, name) = (one.group_id()?.to_owned(), one.group_name().unwrap_or_default().to_owned());
+        let id = one.group_id()?.to_owned();
+        let name = one.group_name().unwrap_or_default().to_owned();
         // A name is unique only within its VPC.
         let is_shared = uses.get(&one.group_name()).is_some_and(|count| *count > 1);
         let label = if is_shared { format!("{}/{name}", one.vpc_id().unwrap_or_default()) } else { name.clone() };

@@ -139,7 +139,8 @@ pub(super) fn check_redundant_rules(check: &Check, context: &CheckContext<'_>) -
                 if isolation::has_finding(context, |one| one.because.iter().any(|id| id == rule.id)) {
                     continue;
                 }
-                let (ports, peer) = (&rule.ports_label(), &peer_label(rule));
+                let ports = &rule.ports_label();
+                let peer = &peer_label(rule);
                 let defect =
                     GroupDefect::Redundant { group, direction, ports: &rule.describe_ports(), peer, rule: rule.id };
                 let finding =

@@ -43,7 +43,8 @@ fn find_masked_missing_rules(
     unit: &AttachedGroups<'_>,
     direction: Direction,
 ) -> Vec<Finding> {
-    let (together, locals) = (blocked_rules(analysis, unit, direction), unit.local_addresses());
+    let together = blocked_rules(analysis, unit, direction);
+    let locals = unit.local_addresses();
     let mut all = Vec::new();
     for (group, id) in &unit.ids {
         let rules = analysis.groups.rules_of(&[*id], direction);
@@ -93,7 +94,8 @@ fn find_dormant_extra_rules(
                 continue;
             }
 
-            let (group, peer) = (*group, &peer_label(rule));
+            let group = *group;
+            let peer = &peer_label(rule);
             let because = vec![rule.id.to_owned()];
             let desired =
                 extra::masked_missing_rules(analysis, unit, &[group], direction, &form.packets(direction, &locals));

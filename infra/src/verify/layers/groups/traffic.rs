@@ -85,7 +85,8 @@ impl RuleTraffic {
     /// Identifies the protocol and ports in fingerprints, for example `tcp/7946`, `udp/all` or `all`. It never changes,
     /// because baselines store it.
     pub(crate) fn ports_label(&self) -> String {
-        let (first, last) = (*self.ports.start(), *self.ports.end());
+        let first = *self.ports.start();
+        let last = *self.ports.end();
         let protocol = match (*self.protocols.start(), *self.protocols.end()) {
             (0, 255) => return "all".to_owned(),
             (TCP, TCP) => "tcp".to_owned(),
@@ -105,7 +106,8 @@ impl RuleTraffic {
 /// Describes the protocol and ports for people, with ICMP messages by type, code and name.
 impl std::fmt::Display for RuleTraffic {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (first, last) = (*self.protocols.start(), *self.protocols.end());
+        let first = *self.protocols.start();
+        let last = *self.protocols.end();
         if first != last && (first, last) != (0, u8::MAX) {
             return write!(f, "protocols {first}-{last}");
         }
@@ -113,7 +115,8 @@ impl std::fmt::Display for RuleTraffic {
             return f.write_str(&self.ports_label());
         }
         f.write_str(if first == ICMP { "icmp " } else { "icmpv6 " })?;
-        let ([kind, code], [last_kind, last_code]) = (self.ports.start().to_be_bytes(), self.ports.end().to_be_bytes());
+        let [kind, code] = self.ports.start().to_be_bytes();
+        let [last_kind, last_code] = self.ports.end().to_be_bytes();
         match (kind == last_kind, code, last_code) {
             (false, 0, u8::MAX) => return write!(f, "types {kind}-{last_kind}"),
             (false, ..) => return write!(f, "type {kind} code {code} to type {last_kind} code {last_code}"),
@@ -162,7 +165,8 @@ pub(super) fn parse_ports(protocols: &RangeInclusive<u8>, ports: Option<PortRang
     }
     match *protocols.start() {
         TCP | UDP => {
-            let (from, to) = (u16::try_from(from).ok()?, u16::try_from(to).ok()?);
+            let from = u16::try_from(from).ok()?;
+            let to = u16::try_from(to).ok()?;
             (from <= to).then_some(from..=to)
         }
         ICMP | ICMP_V6 => {

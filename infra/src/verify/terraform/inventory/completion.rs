@@ -122,7 +122,8 @@ impl RuleCompletion<'_> {
     fn name_placeholder(&mut self, value: &PartialValue) -> Option<String> {
         let (number, attribute, suffix) = value.as_placeholder()?;
         let item = self.evaluator?.resource(number)?;
-        let (name, is_network) = (format!("{}.{attribute}", item.address), NETWORK_TYPES.contains(&item.kind.as_str()));
+        let name = format!("{}.{attribute}", item.address);
+        let is_network = NETWORK_TYPES.contains(&item.kind.as_str());
         let (is_public, is_v4) = match (attribute, suffix) {
             ("id", "") => return Some(item.address.clone()),
             ("default_security_group_id", "") => return Some(name),

@@ -100,7 +100,8 @@ pub(super) fn read<'a>(
     undecided: &'a [TerraformResource],
     notes: &mut Vec<String>,
 ) -> Inventory {
-    let (document, leaving) = (reader.document(), reader.document().superseded_state());
+    let document = reader.document();
+    let leaving = reader.document().superseded_state();
     let mut completion = RuleCompletion { evaluator: reader.evaluator(), own_addresses: BTreeMap::new() };
     let lists = prefix_lists::read(reader, &mut completion, undecided);
 
@@ -113,7 +114,8 @@ pub(super) fn read<'a>(
     let repeated = identities(&separate);
 
     let mut locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
-    let (mut groups, mut declared) = (BTreeMap::new(), Vec::new());
+    let mut groups = BTreeMap::new();
+    let mut declared = Vec::new();
     for item in &document.items {
         let is_group = GROUP.contains(&item.kind.as_str());
         let Some(group) = is_group.then(|| managed_group(reader, item)).or_else(|| implicit::read(reader, item)) else {
@@ -155,7 +157,8 @@ pub(super) fn read<'a>(
     let prefix_lists = lists.into_iter().filter(|(_, list)| list.is_read && !list.has_unknown);
     let prefix_lists = prefix_lists
         .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)));
-    let (groups, own_addresses) = (groups.into_values().collect(), completion.own_addresses);
+    let groups = groups.into_values().collect();
+    let own_addresses = completion.own_addresses;
     let names = looked_up.into_iter().filter_map(|(id, data)| Some((id.to_owned(), data.text("name")?.to_owned())));
     Inventory {
         groups,
@@ -268,9 +271,11 @@ fn add_rules(
     lists: &BTreeMap<String, PrefixListEntries>,
     completion: &RuleCompletion<'_>,
 ) {
-    let (place, [v4, v6, prefix_lists, _]) = (rules.place(), rules.style.peers);
-    let (mut known, mut unknown, mut is_sensitive) =
-        (Vec::new(), rules.unknown.clone(), rules.is_sensitive(&rules.style.peers));
+    let place = rules.place();
+    let [v4, v6, prefix_lists, _] = rules.style.peers;
+    let mut known = Vec::new();
+    let mut unknown = rules.unknown.clone();
+    let mut is_sensitive = rules.is_sensitive(&rules.style.peers);
 
     for peer in &rules.peers {
         match (peer, if let Peer::PrefixList(id) = peer { lists.get(id) } else { None }) {
@@ -327,8 +332,10 @@ fn inline_rules<'a>(
         let changed = old.and_then(|old| edits::changed_in_block(planned, blocks, old));
         let (completed, offset) = completion.inline_rule(planned, &written, changed);
         for values in completed {
-            let (block, group, peers, unknown) =
-                (vec![name.to_owned(), number.to_string()], reader.id(item), Vec::new(), Vec::new());
+            let block = vec![name.to_owned(), number.to_string()];
+            let group = reader.id(item);
+            let peers = Vec::new();
+            let unknown = Vec::new();
             let rules = DeclaredRules { item, block, offset, style: &INLINE, group, direction, values, peers, unknown };
             all.push(with_peers(reader, rules, &is_only));
         }
@@ -429,7 +436,8 @@ fn with_peers<'a>(
     rules: DeclaredRules<'a>,
     can_follow: &dyn Fn(&str) -> bool,
 ) -> DeclaredRules<'a> {
-    let ([v4, v6, lists, groups], values) = (rules.style.peers, &rules.values);
+    let [v4, v6, lists, groups] = rules.style.peers;
+    let values = &rules.values;
     let is_unknown = |name: &str| reader.document().is_plan && is_omitted(values, name);
     let texts = |name: &str| {
         let all = values[name].as_array().map_or(std::slice::from_ref(&values[name]), Vec::as_slice);

@@ -90,7 +90,9 @@ impl<'a> Evaluator<'a> {
                 .push(at);
         }
         let steps_left = Cell::new(MAX_STEPS.0 + MAX_STEPS.1 * document.items.len());
-        let (cache, lowest_binding, depth) = (RefCell::default(), Cell::new(usize::MAX), Cell::new(0));
+        let cache = RefCell::default();
+        let lowest_binding = Cell::new(usize::MAX);
+        let depth = Cell::new(0);
         Self { document, source, instances, cache, lowest_binding, depth, steps_left }
     }
 
@@ -190,8 +192,8 @@ impl<'a> Evaluator<'a> {
                 add(&scope, &block.body, true);
             } else if block.has_ident("dynamic") && block.labels.first()?.as_str() == name {
                 let iterator = expression_of(&block.body, "iterator").and_then(Expression::as_variable);
-                let (iterator, content) =
-                    (iterator.map_or(name, hcl_edit::Ident::as_str), block.body.get_blocks("content").next()?);
+                let iterator = iterator.map_or(name, hcl_edit::Ident::as_str);
+                let content = block.body.get_blocks("content").next()?;
                 let entries = self.evaluate(&scope, expression_of(&block.body, "for_each")?).entries();
                 let exists = entries.is_some();
                 for (key, value) in entries.map_or_else(|| vec![(Unknown, Unknown)], |(entries, _)| entries) {
@@ -329,7 +331,8 @@ impl<'a> Evaluator<'a> {
     fn for_expression(&self, scope: &EvaluationScope<'_>, each: &ForExpr) -> Option<PartialValue> {
         let (entries, order) =
             self.evaluate(scope, &each.intro.collection_expr).entries().filter(|_| !each.grouping)?;
-        let (mut items, mut keyed) = (Vec::new(), BTreeMap::new());
+        let mut items = Vec::new();
+        let mut keyed = BTreeMap::new();
         for (key, value) in entries {
             let key_name = each.intro.key_var.as_ref().map_or("", |name| name.as_str());
             let scope = scope.clone().with(key_name, key).with(each.intro.value_var.as_str(), value);
@@ -346,7 +349,8 @@ impl<'a> Evaluator<'a> {
     }
 
     fn traversal(&self, scope: &EvaluationScope<'_>, traversal: &Traversal) -> Option<PartialValue> {
-        let (path, operators) = (scope.path, traversal.operators.as_slice());
+        let path = scope.path;
+        let operators = traversal.operators.as_slice();
         let root = traversal.expr.as_variable().map(hcl_edit::Ident::as_str);
         // Only an unbound name, such as `var` or a resource type, starts a reference. Any other root is evaluated.
         let Some(root) = root.filter(|root| self.binding(scope, root).is_none()) else {
@@ -357,7 +361,8 @@ impl<'a> Evaluator<'a> {
             TraversalOperator::GetAttr(name) => Some(name.as_str()),
             _ => None,
         };
-        let (name, module) = (name_at(0)?, self.source.module(path)?);
+        let name = name_at(0)?;
+        let module = self.source.module(path)?;
         let (key, used) = match root {
             "var" => (format!("variable.{name}"), 1),
             "local" | "module" => (format!("{root}.{name}"), 1),

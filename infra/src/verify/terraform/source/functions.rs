@@ -142,7 +142,8 @@ fn build_text(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
 
 fn format(pattern: &PartialValue, values: &[PartialValue]) -> Option<PartialValue> {
     let pattern = pattern.known_text()?;
-    let (mut pieces, mut values) = (pattern.split('%'), values.iter());
+    let mut pieces = pattern.split('%');
+    let mut values = values.iter();
     let mut text = pieces.next()?.to_owned();
     for piece in pieces {
         text.push_str(&values.next()?.to_text()?);

@@ -139,7 +139,8 @@ fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Ve
 /// have. Such a break is replaced by a space, so all offsets stay the same.
 fn parse_file(original: &str) -> Result<Body, usize> {
     const OPERATORS: [char; 5] = ['?', ':', '&', '|', '+'];
-    let (mut text, mut offset) = (original.to_owned(), 0);
+    let mut text = original.to_owned();
+    let mut offset = 0;
     for _ in 0..MAX_JOINED_LINES {
         match hcl_edit::parser::parse_body(&text) {
             Ok(body) => return Ok(body),

@@ -35,7 +35,8 @@ impl DirectClient {
     }
 
     async fn locate(&mut self, key: &str) -> Result<Option<usize>, LoadFailure> {
-        let (path, header) = (format!("/v1/kv/{key}"), (KV_LOCATE, HeaderValue::from_static("true")));
+        let path = format!("/v1/kv/{key}");
+        let header = (KV_LOCATE, HeaderValue::from_static("true"));
         let (_, headers, _) = self.entry.exchange_with(Method::GET, &path, Some(header), Bytes::new()).await?;
         let Some(address) = headers.get(KV_REPLICA) else { return Ok(None) };
         let nodes = NODES.get().ok_or(LoadFailure::Connect)?;

@@ -50,7 +50,8 @@ impl EtcdClient {
     async fn call(&mut self, method: &str, message: &[u8]) -> Result<Vec<u8>, LoadFailure> {
         let (response, _stream) = self.start(method, message, true)?;
         let exchange = async {
-            let (mut body, mut bytes) = (response.await.map_err(to_load_failure)?.into_body(), Vec::new());
+            let mut body = response.await.map_err(to_load_failure)?.into_body();
+            let mut bytes = Vec::new();
             while read_more(&mut body, &mut bytes).await? {}
             let trailers = body.trailers().await.map_err(to_load_failure)?.unwrap_or_default();
             let is_ok = trailers.get("grpc-status").is_some_and(|status| status == "0");

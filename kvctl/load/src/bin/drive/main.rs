@@ -155,7 +155,8 @@ fn summary_json(job: &BenchmarkJob, latencies: &Histogram<u64>, cpu_micros: u64)
 
 async fn drive_stalls(job: &BenchmarkJob, targets: &[LoadTarget]) -> Value {
     let begin = clock::monotonic_now() + Duration::from_secs_f64(job.warmup);
-    let (end, requests) = (begin + Duration::from_secs_f64(job.seconds), RefCell::new(Vec::new()));
+    let end = begin + Duration::from_secs_f64(job.seconds);
+    let requests = RefCell::new(Vec::new());
     let load = StallLoad {
         targets,
         clients: job.connections,
@@ -173,7 +174,8 @@ async fn drive_task<C: CoordinationClient>(
     task: BenchmarkTask,
     targets: &[LoadTarget],
 ) -> Result<Value, Error> {
-    let (plan, mut latencies) = (build_load_plan(job)?, Histogram::new(3)?);
+    let plan = build_load_plan(job)?;
+    let mut latencies = Histogram::new(3)?;
     let (measured, cpu_micros) = tokio::join!(tasks::run::<C>(task, targets, &plan), cpu_time(job, &plan));
     for nanos in measured.map_err(LoadFailure::name)? {
         latencies.record(nanos)?;

@@ -52,14 +52,17 @@ pub(crate) async fn run<C: CoordinationClient>(
     targets: &[LoadTarget],
     plan: &LoadPlan,
 ) -> Result<Vec<u64>, LoadFailure> {
-    let (mut observer, counter) = (C::open(&targets[0]).await?, format!("tasks/{:x}", plan.seed));
+    let mut observer = C::open(&targets[0]).await?;
+    let counter = format!("tasks/{:x}", plan.seed);
     observer.put(&counter, "0".into()).await?;
 
     let begin = clock::monotonic_now() + plan.warmup;
-    let (end, counter) = (begin + plan.duration, &counter);
+    let end = begin + plan.duration;
+    let counter = &counter;
     let workers = (0..plan.connections).map(|number| async move {
         let mut worker = TaskWorker::<C>::open(task, targets, plan, format!("{counter}/{number:03}"), number).await?;
-        let (mut latencies, mut now) = (Vec::new(), clock::monotonic_now());
+        let mut latencies = Vec::new();
+        let mut now = clock::monotonic_now();
         while now < end {
             worker.perform(task, counter).await?;
             let began = std::mem::replace(&mut now, clock::monotonic_now());
@@ -130,7 +133,8 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
 
     /// Lists the keys that differ from a random one only in their last digits.
     async fn list(&mut self, digits: u8, with_values: bool) -> Result<(), LoadFailure> {
-        let (key, expected) = (self.plan.key(rand::random_range(0..self.plan.keys)), 10_u64.pow(digits.into()));
+        let key = self.plan.key(rand::random_range(0..self.plan.keys));
+        let expected = 10_u64.pow(digits.into());
         let listed = self.client.list(&key[..key.len() - usize::from(digits)], expected, with_values).await?;
         check(listed as u64 == expected)
     }

@@ -118,7 +118,8 @@ pub(crate) fn record_binary(target: &AwsTarget, sha256: Option<&str>) -> Result<
     if recorded_digest(target)?.as_deref() == sha256 {
         return Ok(());
     }
-    let (sha256, is_arm) = (sha256.map(str::to_owned), target.network.has_arm_processors());
+    let sha256 = sha256.map(str::to_owned);
+    let is_arm = target.network.has_arm_processors();
     save_json(&target.dir, DAEMON_FILE, &DaemonRecord { sha256, is_arm, ..load(target)? })
 }
 
@@ -308,7 +309,8 @@ pub(crate) fn record_roll(
     change: &RollChange,
     rolled: &[NodeName],
 ) -> Result<(), CommandError> {
-    let (mut record, network) = (load(target)?, &target.network);
+    let mut record = load(target)?;
+    let network = &target.network;
     let note_partial =
         |what: &str| session.ui.note(format!("new instances get {what} once all nodes have been rolled"));
     if let Some(binary) = &change.program {

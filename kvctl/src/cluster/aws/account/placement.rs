@@ -114,7 +114,8 @@ pub(crate) async fn place_in_vpc(
                 &format!("To find free addresses, this creates and deletes network interfaces in {id}"),
                 target.name.as_str(),
             )?;
-            let (name, tags) = (requested.name("sg-address-probe"), requested.draft().tags.clone());
+            let name = requested.name("sg-address-probe");
+            let tags = requested.draft().tags.clone();
             let free =
                 Box::pin(probe_addresses(connected.cloud.clients(), requested.cluster(), id, &name, tags, &subnets))
                     .await;

@@ -200,6 +200,8 @@ fn describe_missing_quorum(observation: &ClusterObservation, nodes: &[NodeName])
     }
     let impact =
         compute_quorum_impact(observation, nodes, &NodeHealthSets::of(observation), SafetyExceptions::default());
-    let (left, of, needed) = (impact.left.len(), impact.of, impact.needed);
+    let left = impact.left.len();
+    let of = impact.of;
+    let needed = impact.needed;
     (left < needed).then(|| format!("some keys would have {left} of {of} replicas left, and need {needed}"))
 }

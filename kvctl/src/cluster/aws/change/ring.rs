@@ -85,7 +85,8 @@ pub(super) async fn converge(
         return Err(failure::from_unresponsive(Exit::Partial, &silent).hint(DURING_UP.hint()));
     }
 
-    let (clients, progress) = (tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?, session.ui.progress());
+    let clients = tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?;
+    let progress = session.ui.progress();
     let deadline = Some(clock::monotonic_now() + timeout);
     let reshaping = RingResizer {
         desired_ring: desired_ring(target, &clients, leaving).with_accepted_risk(session),

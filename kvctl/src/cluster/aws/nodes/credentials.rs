@@ -131,7 +131,8 @@ impl<'a> CredentialDelivery<'a> {
 
     /// Fetches the nodes' credential metrics through their instances' agents.
     pub(crate) async fn fetch_metrics(&self) -> Result<NodeMetrics, CommandError> {
-        let (network, AwsConnection { cloud, desired, .. }) = (&self.command.target.network, &self.connected);
+        let network = &self.command.target.network;
+        let AwsConnection { cloud, desired, .. } = &self.connected;
         let found = InstanceList::find(cloud, network, desired, self.command.session.settings.aws.haste).await;
         Ok(found.map_err(|failure| failure::from_call(&failure, network, DURING_UP))?.fetch_metrics().await)
     }
@@ -181,7 +182,8 @@ pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConne
 async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<Vec<String>, CommandError> {
     let AwsCommand { session, target, transaction } = command;
     transaction.checkpoint().await?;
-    let (network, mut pending) = (&target.network, PendingItems::load(&target.dir)?);
+    let network = &target.network;
+    let mut pending = PendingItems::load(&target.dir)?;
     pending.drop_retired_nodes(&target.dir, network);
     let failed = |failure: CloudFailure| failure::from_call(&failure, network, DURING_UP);
 
@@ -201,7 +203,9 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     let time_scale = session.settings.aws.haste;
     let instances =
         InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await.map_err(failed)?;
-    let (nodes, mut running, mut missed) = (pending.nodes(), BTreeSet::new(), Vec::new());
+    let nodes = pending.nodes();
+    let mut running = BTreeSet::new();
+    let mut missed = Vec::new();
     let mut taken = Vec::new();
     // A reload of the trust files includes every node's certificate.
     if pending.0.contains(TRUST_ENTRY) {
@@ -238,7 +242,8 @@ pub(crate) async fn with_retries<T>(
     session: &Session,
     call: impl AsyncFn() -> Result<T, CloudFailure>,
 ) -> Result<T, CloudFailure> {
-    let (clock, mut wait) = (RunClock::start(session.settings.aws.haste), FIRST_RETRY_DELAY);
+    let clock = RunClock::start(session.settings.aws.haste);
+    let mut wait = FIRST_RETRY_DELAY;
     for _ in 1..MAX_ATTEMPTS {
         match call().await {
             Err(failure) if matches!(failure.class, FailureClass::Throttled | FailureClass::Transient) => {

@@ -50,7 +50,8 @@ async fn fetch_journals(
     let instances =
         instances.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
 
-    let (mut reported, mut silent) = (Vec::new(), Vec::new());
+    let mut reported = Vec::new();
+    let mut silent = Vec::new();
     let containing = if logs.audit { audit::TARGET } else { "" };
     for (node, text) in instances.search_journals(nodes, logs.tail, containing).await {
         match text {

@@ -185,7 +185,8 @@ pub(crate) async fn tunnel_to_each_node(session: &Session, cluster: &str) -> Res
     let target = resolve(session, &ClusterRequest::recorded(cluster))?;
     let starter = SessionStarter::connect(session, &target).await?;
     let instances = starter.find_instances().await?;
-    let (mut all, mut silent) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut silent = Vec::new();
     for nodes in target.network.nodes().iter().collect::<Vec<_>>().chunks(MAX_TUNNELS) {
         let (tunnels, failed) = open(&starter, &instances, nodes, target.network.ports().api).await;
         all.extend(tunnels.open);
@@ -254,7 +255,8 @@ async fn open(
         let relay = TunnelRelay::start(0, tunnel, opener).await;
         relay.map_err(|error| InstanceError { why: format!("cannot open a local port: {error}"), agentless: false })
     });
-    let (mut open, mut silent) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut silent = Vec::new();
     for (node, opened) in nodes.iter().zip(join_all(opened).await) {
         match opened {
             Ok(tunnel) => open.push((node.name.clone(), tunnel)),

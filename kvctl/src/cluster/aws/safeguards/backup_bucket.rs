@@ -72,7 +72,8 @@ impl BackupBucket {
     pub(crate) async fn download(&self, key: &str, limit: u64, out: &mut dyn Write) -> Result<bool, CommandError> {
         let failed = |failure| self.command_error("read", key, &failure);
         let Some(object) = self.objects.find(key).await.map_err(failed)? else { return Ok(false) };
-        let (mut start, end) = (0, object.size.min(limit));
+        let mut start = 0;
+        let end = object.size.min(limit);
         while start < end {
             let bytes =
                 self.objects.read(&object, start..end.min(start + DOWNLOAD_CHUNK_BYTES)).await.map_err(failed)?;

@@ -55,7 +55,8 @@ impl SafeguardReport {
             format!("\n  confirm   {email} gets no alerts until somebody follows the link in the email from AWS")
         });
         let off = (!self.switched_off.is_empty()).then(|| {
-            let (keys, lines) = (self.switched_off.join(", "), self.suggestions.join(", "));
+            let keys = self.switched_off.join(", ");
+            let lines = self.suggestions.join(", ");
             format!("\n  off       {keys}      (to switch on, set {lines} in cluster.yaml)")
         });
         let notices = self.alerts.notices.iter().map(|notice| format!("\n{notice}"));

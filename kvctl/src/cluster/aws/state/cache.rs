@@ -109,7 +109,9 @@ pub(super) fn write_config(
     let spec = NetworkSpec { profile: own.draft().profile.clone(), ..config.network.clone() };
     let network = Network::parse_with(spec, config.existing.clone()).map_err(|all| invalid_spec_error(&all))?;
     if (network.cluster(), network.region()) != (target.network.cluster(), target.network.region()) {
-        let (name, other, region) = (&target.name, network.cluster(), network.region());
+        let name = &target.name;
+        let other = network.cluster();
+        let region = network.region();
         return Err(CommandError::failed(format!("the state of {name} in AWS describes {other} in {region}"))
             .hint("nothing was changed; restore the previous version of the state in S3"));
     }

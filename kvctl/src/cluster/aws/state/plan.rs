@@ -28,7 +28,8 @@ impl StatePlan {
         connected: &AwsConnection,
         observed: &ObservedCluster,
     ) -> Result<Self, CommandError> {
-        let (cached, wanted) = (CachedVersions::load(&target.dir)?, target.network.draft().share_secrets);
+        let cached = CachedVersions::load(&target.dir)?;
+        let wanted = target.network.draft().share_secrets;
         let has_data = [Kind::Parameter, Kind::Volume].into_iter().any(|kind| observed.of(kind).next().is_some());
         // Without `share_secrets`, only a new cluster starts to share. An existing one gets the advice below.
         let shares_secrets = !cached.is_shared && wanted.unwrap_or(!has_data && cached.config.is_none());

@@ -49,7 +49,8 @@ impl RemoteState {
         if !self.has_current_secrets {
             return Ok(None);
         }
-        let (files, cached) = (FileSet::Secret.read(&self.target.dir)?, CachedVersions::load(&self.target.dir)?);
+        let files = FileSet::Secret.read(&self.target.dir)?;
+        let cached = CachedVersions::load(&self.target.dir)?;
         let is_published = self.record.secrets_digest.is_some() && cached.local_secrets == Some(digest(&files));
         Ok((!is_published && !files.is_empty()).then_some(files))
     }
@@ -80,7 +81,8 @@ impl RemoteState {
     /// Keeps the copy in Parameter Store current until the cluster is migrated, so that 0.3.0 can still use it.
     async fn publish_shared_parameters(&mut self, config: &ClusterConfig) -> Result<(), CommandError> {
         let Some(seen) = &self.parameters else { return Ok(()) };
-        let (before, key) = (seen.revision.clone(), seen.key.clone());
+        let before = seen.revision.clone();
+        let key = seen.key.clone();
         let text = StateBundle::new(config, &self.target.dir, key.clone())?.to_json();
         let next = ParameterRevision { revision: SharedStateStore::revision(&text), key };
         if next.revision == before {
@@ -88,7 +90,8 @@ impl RemoteState {
         }
         self.require_all_secrets()?;
         self.lock().await?;
-        let (store, failed) = (self.parameter_store(), |failure| self.call_error(&failure));
+        let store = self.parameter_store();
+        let failed = |failure| self.call_error(&failure);
         if store.current().await.map_err(failed)?.is_some_and(|now| now != before && now != next.revision) {
             let message = format!("an operator with kvctl 0.3.0 has changed {} at the same time", self.target.name);
             return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
@@ -116,7 +119,8 @@ impl RemoteState {
         let key_name = format!("{}{:016x}", self.key_prefix(), rand::random::<u64>());
         self.write(|record| record.key_names.push(key_name.clone())).await?;
         let key: [u8; 32] = rand::random();
-        let (value, mut tags) = (Secret::new(hex::encode(key)), self.store.bucket.tags.clone());
+        let value = Secret::new(hex::encode(key));
+        let mut tags = self.store.bucket.tags.clone();
         tags.insert("Name".to_owned(), key_name.clone());
         let created = Box::pin(self.clients().create_secret(&key_name, &value, kms_key.as_deref(), &tags)).await;
         if let Err(failure) = created {
@@ -181,7 +185,8 @@ impl RemoteState {
 
     /// Deletes what 0.3.0 shared, or replaces it with a notice.
     async fn clear_shared_parameters(&self, notice: Option<&str>) -> Result<(), CommandError> {
-        let (store, failed) = (self.parameter_store(), |failure| self.call_error(&failure));
+        let store = self.parameter_store();
+        let failed = |failure| self.call_error(&failure);
         match notice {
             Some(notice) if store.exists().await.map_err(failed)? => {
                 store.write(&Secret::new(notice.to_owned()), None).await.map_err(failed)?;

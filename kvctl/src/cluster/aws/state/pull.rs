@@ -180,7 +180,8 @@ impl RemoteState {
     }
 
     fn replace_secrets(&self, files: &StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
-        let (dir, ui) = (&self.target.dir, &self.session.ui);
+        let dir = &self.target.dir;
+        let ui = &self.session.ui;
         let local = FileSet::Secret.read(dir)?;
         if local == *files {
             return Ok(());
@@ -200,7 +201,8 @@ impl RemoteState {
     /// Fetches what 0.3.0 shared. Returns `None` if there is nothing, or nothing for this operator.
     async fn pull_shared_parameters(&self, cached: &CachedVersions) -> Result<Option<ParameterRevision>, CommandError> {
         let Self { session, target, connected, .. } = self;
-        let (store, seen) = (self.parameter_store(), load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?);
+        let store = self.parameter_store();
+        let seen = load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?;
         let read = async { if seen.is_some() || store.exists().await? { store.read().await } else { Ok(None) } };
         let text = match read.await {
             Err(failure) if failure.class == FailureClass::Denied && seen.is_none() => None,
@@ -233,7 +235,8 @@ impl RemoteState {
 
     /// Fetches the secrets that the nodes read, for a cluster that is not shared.
     async fn pull_node_parameters(&self, cached: &CachedVersions) -> Result<(), CommandError> {
-        let (target, is_recorded) = (&self.target, self.record.secrets_digest.is_some());
+        let target = &self.target;
+        let is_recorded = self.record.secrets_digest.is_some();
         let local = FileSet::Secret.read(&target.dir)?;
         // Without a record, only an unfinished delivery shows that the directory is ahead of the parameters.
         let is_ahead = !is_recorded && local.get(UNDELIVERED_FILE).is_some_and(|items| !items.is_empty());
@@ -257,7 +260,8 @@ impl RemoteState {
 
         if target.pinned.is_none() && self.record.config.is_none() {
             // Claim the directory, so that a cluster of the same name in another region does not get these secrets.
-            let (account, region) = (self.store.account.clone(), target.network.region().to_owned());
+            let account = self.store.account.clone();
+            let region = target.network.region().to_owned();
             state_dir::save_location(&target.state_entry, &AwsLocation { account, region, engine: AwsEngine::Sdk })?;
         }
 
@@ -319,7 +323,8 @@ impl RemoteState {
     }
 
     fn outdated_secrets_error(&self) -> CommandError {
-        let (name, root) = (&self.target.name, self.target.dir.root().display());
+        let name = &self.target.name;
+        let root = self.target.dir.root().display();
         CommandError::new(Exit::Refused, format!("the secrets in {root} are not the current ones of {name}"))
             .hint("nothing was changed; on the machine of the last change, run: kvctl cluster share")
             .hint("if that machine is lost, move this directory away")

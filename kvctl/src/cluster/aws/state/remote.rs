@@ -65,7 +65,8 @@ pub(super) fn now_seconds() -> u64 {
 }
 
 fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
-    let (draft, name) = (target.network.draft(), target.network.record_bucket(account));
+    let draft = target.network.draft();
+    let name = target.network.record_bucket(account);
     let own = [
         ("Environment", draft.environment.as_str()),
         ("Project", &draft.project),
@@ -205,8 +206,8 @@ impl RemoteState {
         if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
             save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
         }
-        let (owner, holder) =
-            (self.owner()?, format!("{} as {}", journal_file::process_name(), self.connected.caller.arn));
+        let owner = self.owner()?;
+        let holder = format!("{} as {}", journal_file::process_name(), self.connected.caller.arn);
         // Callers have already refused a live lock of another owner, so this one has expired.
         if let Some(expired) = self.record.lock.as_ref().filter(|lock| lock.owner != owner) {
             let holder = expired.holder.escape_debug();

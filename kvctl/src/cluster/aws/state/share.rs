@@ -36,7 +36,8 @@ pub(crate) async fn run(
         remote.unlock().await;
     }
 
-    let (text, name) = (done?, target.name.as_str());
+    let text = done?;
+    let name = target.name.as_str();
     let path = if remote.parameters.is_some() { target.network.shared_path() } else { remote.store.url() };
     match session.is_machine_readable() {
         true => session.ui.json(&serde_json::json!({ "cluster": name, "path": path, "shared": !options.stop }))?,

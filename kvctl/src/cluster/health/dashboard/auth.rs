@@ -82,7 +82,8 @@ impl DashboardAuth {
 
     /// Authorises a request. `age` is the time since the link was created. The ticket's first use invalidates it.
     pub(super) fn authorize<B>(&self, request: &Request<B>, age: Duration) -> Result<DashboardRoute, RejectedRequest> {
-        let (uri, headers) = (request.uri(), request.headers());
+        let uri = request.uri();
+        let headers = request.headers();
         if !has_loopback_host(headers) {
             return Err(WRONG_HOST);
         }

@@ -53,7 +53,8 @@ pub(crate) async fn run(
         CommandError::failed(format!("cannot listen on {desired}")).because(&error).hint("choose another --port")
     })?;
 
-    let (gate, began) = (DashboardAuth::new(address.port()), clock::monotonic_now());
+    let gate = DashboardAuth::new(address.port());
+    let began = clock::monotonic_now();
     ready(cluster.name(), &gate.link())?;
 
     session.interruption.end_orderly();

@@ -78,8 +78,10 @@ impl LocalUpRun<'_> {
         clients: &mut NodeClients,
         started: &mut Vec<StartedNode>,
     ) -> Result<(), CommandError> {
-        let (dir, name) = (&self.target.dir, node.name.as_str());
-        let (task, begun) = (self.task(node), clock::monotonic_now());
+        let dir = &self.target.dir;
+        let name = node.name.as_str();
+        let task = self.task(node);
+        let begun = clock::monotonic_now();
         if let Some(record) = ProcessRecord::load(&dir.process_file(&node.name))? {
             match launch::stop(name, &record, RESTART_GRACE, |what| task.waiting(what)).await {
                 // Killing is safe, because acknowledged writes are on disk.

@@ -88,8 +88,12 @@ pub async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, Comma
 fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&RestorePreview>) -> Result<(), CommandError> {
     let VerifiedBackup { location: file, head, end, selection } = verified;
     if session.is_machine_readable() {
-        let (cluster, cluster_id, prefix) = (&head.cluster, head.id.as_deref(), &head.prefix);
-        let (begun, ended, keys) = (&head.at, &end.at, end.keys);
+        let cluster = &head.cluster;
+        let cluster_id = head.id.as_deref();
+        let prefix = &head.prefix;
+        let begun = &head.at;
+        let ended = &end.at;
+        let keys = end.keys;
         return session.ui.json(&RestorePreviewJson { file, cluster, cluster_id, prefix, begun, ended, keys, preview });
     }
     let Some(RestorePreview { created, kept, overwritten, differing, expired }) = preview else {

@@ -30,7 +30,8 @@ impl DrillWorkload {
         let targets: Vec<_> = others.map(|(target, _)| target.clone()).collect();
         let requests = RefCell::new(Vec::new());
         let record = |request: TimedRequest| {
-            let (at, failure) = (self.elapsed(), request.failure.map(LoadFailure::name));
+            let at = self.elapsed();
+            let failure = request.failure.map(LoadFailure::name);
             self.samples.borrow_mut().push(RequestSample { at, took: request.took, hit: false, failure });
             requests.borrow_mut().push((at, request));
         };

@@ -71,7 +71,8 @@ impl UpdateBatch {
         may_be_applied: bool,
         now: Option<u32>,
     ) -> (Vec<UpdateResult>, Vec<(UpdateId, usize)>) {
-        let (mut verdicts, mut named) = (Vec::<UpdateResult>::new(), Vec::<(UpdateId, usize)>::new());
+        let mut verdicts = Vec::<UpdateResult>::new();
+        let mut named = Vec::<(UpdateId, usize)>::new();
         for (position, update) in self.updates.iter().enumerate() {
             let Some(name) = update.name else {
                 // Without an idempotency key, the history cannot show whether an earlier attempt was applied.

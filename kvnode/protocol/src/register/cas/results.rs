@@ -80,7 +80,8 @@ impl Cas {
     #[must_use]
     pub fn sought(&self, now_micros: u64) -> Option<ResultQuery> {
         let history = self.history_of(self.latest.as_ref()?, now_micros);
-        let (range, known) = (history.recently_evicted()?, self.known_results(&history));
+        let range = history.recently_evicted()?;
+        let known = self.known_results(&history);
         let updates = self.batch.iter().flat_map(|batch| &batch.updates).map(|update| (update.name, update.issued));
         let requests = updates.chain([(self.change.history_name(), self.change.issued)]);
         let named: Vec<_> = requests.filter_map(|(name, issued)| Some((name?, issued))).collect();

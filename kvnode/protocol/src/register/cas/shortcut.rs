@@ -45,7 +45,8 @@ impl KeptBallot {
     pub fn rules_out(&self, change: &CasWrite) -> bool {
         let (CasCondition::OneOf(stamps), latest) = (&change.condition, &self.proposal) else { return false };
         let is_new = |name| {
-            let (history, recalled) = (&UpdateHistory::from_proposal(latest, 0), &CachedResults::default());
+            let history = &UpdateHistory::from_proposal(latest, 0);
+            let recalled = &CachedResults::default();
             let known = KnownResults { history, recalled, collected_until: self.collected_until, disabled_rule: None };
             known.look_up(name, change.issued) == Lookup::New
         };

@@ -134,7 +134,8 @@ fn check_voters(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
 }
 
 fn check_table(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
-    let (count, found) = (draft.table.replicas(), draft.table.partitions());
+    let count = draft.table.replicas();
+    let found = draft.table.partitions();
     if count > MAX_REPLICAS {
         problems.push(EpochProblem::ReplicaCount { count });
         return;

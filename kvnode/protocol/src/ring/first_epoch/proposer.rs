@@ -180,7 +180,8 @@ impl FirstEpochProposer {
     /// Handles a reply from a node that has a ring, from either this run or an earlier one.
     fn on_committed(&mut self, from: NodeId, epoch: Arc<RingEpoch>) -> FirstEpochStep {
         if !self.has_same_nodes(&epoch) {
-            let (cluster, number) = (epoch.cluster(), epoch.number());
+            let cluster = epoch.cluster();
+            let number = epoch.number();
             return self.fail(FirstEpochFailure::OtherRing { node: from, cluster, number, nodes: node_names(&epoch) });
         }
         if epoch.number() != EpochNumber(1) {
@@ -191,7 +192,8 @@ impl FirstEpochProposer {
             return self.commit(epoch, BTreeSet::from([from]));
         };
         stored_by.insert(from);
-        let (epoch, complete) = (Arc::clone(decided), stored_by.len() == self.acceptors.len());
+        let epoch = Arc::clone(decided);
+        let complete = stored_by.len() == self.acceptors.len();
         if complete { self.finish(epoch) } else { FirstEpochStep::Wait }
     }
 

@@ -77,7 +77,8 @@ impl NextEpochProposer {
         above: Ballot,
         required: usize,
     ) -> (Self, NextEpochStep) {
-        let (voters, deciding) = (ring.voters().to_vec(), proposal.number());
+        let voters = ring.voters().to_vec();
+        let deciding = proposal.number();
         let mut proposer = Self { voters, deciding, rounds: Rounds::new(me, proposal, above, required) };
         let step = proposer.retry();
         (proposer, step)

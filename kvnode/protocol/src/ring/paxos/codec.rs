@@ -28,7 +28,8 @@ pub(in crate::ring) fn decode<T>(
     if bytes.len() > MAX_MESSAGE_BYTES {
         return Err(DecodeError::TooLarge { what: "ring message", found: bytes.len(), max: MAX_MESSAGE_BYTES });
     }
-    let (mut input, what) = (Reader::new(bytes), "version of a ring message");
+    let mut input = Reader::new(bytes);
+    let what = "version of a ring message";
     let found = input.u8(what)?;
     if found != version {
         return Err(DecodeError::Unknown { what, found });

@@ -158,7 +158,8 @@ impl World {
     fn new(seed: u64, weakness: InjectedBug, epochs: &[Arc<RingEpoch>]) -> Self {
         let mut replicas: [Replica; 4] = Default::default();
         replicas[..3].iter_mut().for_each(|replica| replica.ring = Some(Arc::clone(&epochs[0])));
-        let (operations, network) = (Vec::new(), Vec::new());
+        let operations = Vec::new();
+        let network = Vec::new();
         let random = StdRng::seed_from_u64(seed);
         Self {
             random,
@@ -207,8 +208,10 @@ impl World {
     }
 
     fn adopt(&mut self) {
-        let (index, to) = (self.random.random_range(0..4), self.random.random_range(0..self.decided));
-        let (replica, epoch) = (&mut self.replicas[index], &self.epochs[to]);
+        let index = self.random.random_range(0..4);
+        let to = self.random.random_range(0..self.decided);
+        let replica = &mut self.replicas[index];
+        let epoch = &self.epochs[to];
         let own = replica.ring.as_ref().map_or(EpochNumber(0), |ring| ring.number());
         if epoch.number() > own && (own.0 > 0 || epoch.node(id(index)).is_some()) {
             replica.ring = Some(Arc::clone(epoch));
@@ -217,7 +220,8 @@ impl World {
 
     fn admits(&self, index: usize, epoch: EpochNumber) -> Result<(), ReplicaRefusal> {
         let replica = &self.replicas[index];
-        let (ring, mut progress) = (replica.ring.as_deref(), replica.progress.clone());
+        let ring = replica.ring.as_deref();
+        let mut progress = replica.progress.clone();
         let rebuild = ring.and_then(|ring| ring.rebuild_of(id(index)));
         if let Some(rebuild) = rebuild.filter(|_| self.weakness == InjectedBug::VotesBeforeMerge) {
             progress = Some(RebuildProgress::new(rebuild.since, 4).with(PARTITION));
@@ -269,7 +273,8 @@ impl World {
         let epoch = Arc::clone(&self.epochs[self.random.random_range(0..self.decided)]);
         let (mut preference, moving) = self.asked(&epoch);
         preference.shuffle(&mut self.random);
-        let (mut out, asked) = (Vec::new(), Participants { preference: &preference, moving });
+        let mut out = Vec::new();
+        let asked = Participants { preference: &preference, moving };
         let machine = if self.random.random_bool(0.6) {
             Machine::Get(QuorumRead::start(asked, Consistency::Quorum, &mut out))
         } else {
@@ -303,7 +308,8 @@ impl World {
             Machine::Get(get) => get.record().cloned(),
             Machine::Put(put) => put.record().cloned(),
         };
-        let (attempt, epoch) = (it.attempt, it.epoch.number());
+        let attempt = it.attempt;
+        let epoch = it.epoch.number();
         let message = |send: SendRequest| {
             let sender = RequestOrigin { operation, attempt, epoch, to: send.to };
             Message::Request { sender, ask: send.ask, record: record.clone() }
@@ -378,7 +384,8 @@ impl World {
     }
 
     fn feed_event(&mut self, operation: usize, event: QuorumEvent) {
-        let (mut out, now) = (Vec::new(), self.now());
+        let mut out = Vec::new();
+        let now = self.now();
         let it = &mut self.operations[operation];
         match &mut it.machine {
             Machine::Get(machine) => {
@@ -450,7 +457,8 @@ fn assert_model_detects(scenario: RingScenario, weakness: InjectedBug) {
 fn assert_invariant_holds(scenario: RingScenario) {
     assert_eq!(first_violation(scenario, InjectedBug::None, 20_000), None);
     let epochs = epochs(scenario);
-    let (mut answered, mut finished) = (0, 0);
+    let mut answered = 0;
+    let mut finished = 0;
     for seed in 0..500 {
         let world = World::new(seed, InjectedBug::None, &epochs).run();
         answered += world.operations.iter().filter(|operation| operation.completed.is_some()).count();

@@ -40,7 +40,9 @@ impl LargeCluster {
         seed: u64,
         scenario: impl AsyncFnOnce(&Self) -> Result<T, String> + 'static,
     ) -> Result<T, String> {
-        let (members, partitions, hosts) = (size.nodes, size.partitions, size.nodes + SPARE_NODES);
+        let members = size.nodes;
+        let partitions = size.partitions;
+        let hosts = size.nodes + SPARE_NODES;
         let plan = Plan { members, hosts, partitions, replicas: 3, has_short_hints: false, ..Plan::random(seed) };
         let sim = Sim::new(plan, TraceDetail::Nothing);
         let cluster = Self { sim: Rc::clone(&sim) };
@@ -98,7 +100,9 @@ impl LargeCluster {
         what: &str,
         holds: impl Fn(&str) -> bool,
     ) -> Result<Duration, String> {
-        let (began, request, mut pending) = (time::now(), SimRequest::new(line), Vec::from_iter(nodes));
+        let began = time::now();
+        let request = SimRequest::new(line);
+        let mut pending = Vec::from_iter(nodes);
         let if_pending = async |node: usize| {
             let is_ready = request.send(&self.sim, node).await.is_ok_and(|response| holds(&response.body));
             (!is_ready).then_some(node)

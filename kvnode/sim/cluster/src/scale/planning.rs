@@ -20,7 +20,8 @@ pub(super) fn measure(
     stopwatch: &dyn Fn() -> Duration,
 ) -> Result<(Duration, usize), Box<dyn Error>> {
     let node = |number: u32| samples::node(number, ["a", "b", "c"][number as usize % 3]);
-    let (nodes, partitioner) = (u32::try_from(size.nodes)?, Partitioner::new([0; 16], size.partitions)?);
+    let nodes = u32::try_from(size.nodes)?;
+    let partitioner = Partitioner::new([0; 16], size.partitions)?;
     let ring = RingEpoch::first(ClusterId::from_bits(1), (0..nodes).map(node).collect(), 3, partitioner, 1)?;
     let changes = RebalanceNodeChanges { join: (nodes..nodes + 3).map(node).collect(), states: Vec::new() };
     let started = stopwatch();

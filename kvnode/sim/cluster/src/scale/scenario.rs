@@ -75,7 +75,8 @@ pub(crate) async fn measure_idle(cluster: &LargeCluster) -> Result<IdleCost, Str
     sleep_millis(1000 * SETTLING_SECONDS).await;
     net::take_traffic();
     sleep_millis(1000 * IDLE_SECONDS).await;
-    let (traffic, nodes) = (net::take_traffic(), cluster.members().len());
+    let traffic = net::take_traffic();
+    let nodes = cluster.members().len();
     let node_seconds = nodes as u64 * IDLE_SECONDS;
     Ok(IdleCost {
         bytes_per_second: traffic.bytes / node_seconds,

@@ -97,7 +97,8 @@ impl TcpNetwork {
 
     fn deliver(&mut self, id: u64) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
-        let (is_open, mut is_refused) = (!super::is_stream_cut(pipe.from, pipe.to), false);
+        let is_open = !super::is_stream_cut(pipe.from, pipe.to);
+        let mut is_refused = false;
         while let Some((_, segment)) = pipe.in_flight.pop_front_if(|(arrival, _)| is_open && *arrival <= time::now()) {
             match segment {
                 Segment::Data(_) if pipe.is_reader_closed => is_refused = true,
@@ -166,7 +167,8 @@ impl TcpStream {
     /// Connects to `ip:port`. It waits while the link is cut in either direction.
     pub async fn connect(address: &str) -> io::Result<Self> {
         let address: SocketAddr = address.parse().map_err(io::Error::other)?;
-        let (own, peer) = (Host::current(), Host::from_ip(address.ip()).ok_or(ErrorKind::HostUnreachable)?);
+        let own = Host::current();
+        let peer = Host::from_ip(address.ip()).ok_or(ErrorKind::HostUnreachable)?;
         time::sleep(super::delay()).await;
         while super::is_stream_cut(own, peer) || super::is_stream_cut(peer, own) {
             time::sleep(Duration::from_secs(1)).await;

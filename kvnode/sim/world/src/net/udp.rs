@@ -69,7 +69,8 @@ impl UdpSocket {
 
     /// Sends a datagram. A lossy network also duplicates datagrams, at the rate of its losses.
     pub fn try_send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
-        let (host, from) = (Host::current(), self.0.0);
+        let host = Host::current();
+        let from = self.0.0;
         let target = Host::from_ip(to.ip())
             .filter(|target| !host.is_dying() && !super::is_cut(host, *target) && !super::is_lost(host, *target));
         traffic::record(1, datagram.len() + traffic::DATAGRAM_OVERHEAD);

@@ -67,7 +67,8 @@ impl BatchRetries {
 /// False only if the whole body arrived in time and has no idempotency key.
 pub(super) async fn may_have_idempotency_key(body: RequestBody<'_>) -> bool {
     let search = async {
-        let (mut tail, mut length) = (Vec::new(), 0);
+        let mut tail = Vec::new();
+        let mut length = 0;
         while let Some(frame) = body.frame().await {
             let Ok(frame) = frame else { return true };
             let Some(data) = frame.data_ref() else { continue };

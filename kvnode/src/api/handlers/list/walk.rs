@@ -186,7 +186,8 @@ impl<'a> DelimiterWalk<'a> {
     }
 
     fn add_page(&mut self, page: ListResult) {
-        let (run_end, room) = (self.run_end.take(), self.room());
+        let run_end = self.run_end.take();
+        let room = self.room();
         let lacks_values = self.query.with_values && run_end.is_none();
         let mut next = page.next.or(run_end);
         let mut items = page.items.into_iter().peekable();

@@ -49,7 +49,8 @@ pub(super) fn state_length(value: &[u8]) -> Result<usize, ApiError> {
 
 /// Decompresses a value into exactly `length` bytes, for which the caller has reserved memory.
 pub(super) async fn decompress(value: &[u8], length: usize) -> Result<Bytes, ApiError> {
-    let (mut decoder, mut state) = (GzDecoder::new(value), vec![0; length]);
+    let mut decoder = GzDecoder::new(value);
+    let mut state = vec![0; length];
     for (number, slice) in state.chunks_mut(SLICE_BYTES).enumerate() {
         if number > 0 {
             yield_to_other_requests().await;

@@ -55,8 +55,10 @@ async fn compress(
         return Err(too_large_error(MAX_STATE_BYTES, "before"));
     }
 
-    let (mut encoder, mut digest) = (GzEncoder::new(Vec::new(), Compression::default()), Md5::new());
-    let (mut beginning, mut length) = (Vec::new(), 0);
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    let mut digest = Md5::new();
+    let mut beginning = Vec::new();
+    let mut length = 0;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| ApiError::new(INVALID_BODY, format!("the upload failed: {error}")))?;
         let data = frame.into_data().unwrap_or_default();

@@ -77,7 +77,8 @@ impl BatchBuilder<'_> {
         &mut self,
         DecidingVote { ballot, proposal, record }: &DecidingVote,
     ) -> Result<(ReplicaReply, MutationOutcome), WriteError> {
-        let (before, row) = (self.stored(&record.row)?, keyspace::proposal_row(&record.row));
+        let before = self.stored(&record.row)?;
+        let row = keyspace::proposal_row(&record.row);
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
         let was_orphaned = before.is_none() && acceptor != Acceptor::NEW;
 

@@ -146,7 +146,8 @@ impl<D: Database> DiskEngine<D> {
 
     /// The tally and the last row are copied unchanged: one marks where a replay begins, and both are compared.
     fn rows_after(&self, last: &mut Bytes, latest: LatestChange<'_>) -> Result<Batch, Error> {
-        let (mut batch, mut read_bytes) = (Batch::default(), 0);
+        let mut batch = Batch::default();
+        let mut read_bytes = 0;
         let mut rows = self.scan(&[&last[..], &[0]].concat(), &[u8::MAX]).peekable();
         while let Some((row, value)) = rows.next().transpose()? {
             read_bytes += row.len() + value.len();

@@ -100,7 +100,9 @@ impl<'a> PageCollector<'a> {
         let mut is_wanted = vec![false; partitions.iter().max().map_or(0, |last| usize::from(last.0) + 1)];
         partitions.iter().for_each(|partition| is_wanted[usize::from(partition.0)] = true);
         let options = PageOptions { max_bytes: options.max_bytes.min(MAX_PAGE_BYTES), ..options };
-        let (position, keys, found) = ((start.to_vec(), PartitionId(0)), Vec::new(), Vec::new());
+        let position = (start.to_vec(), PartitionId(0));
+        let keys = Vec::new();
+        let found = Vec::new();
         let end = exclusive_end(end);
         Self { partitions, is_wanted, position, end, options, is_short, keys, found, passed: 0, visits: 0, more: false }
     }
@@ -164,8 +166,10 @@ impl<'a> PageCollector<'a> {
     }
 
     fn visit(&mut self, tables: &IndexTables, expired: &mut Vec<(Vec<u8>, PartitionId, Version)>) -> Option<bool> {
-        let (from, live_at) = ((&self.position.0[..], self.position.1), self.options.live_at);
-        let (mut values, mut dead) = (tables.values.seek(from), live_at.is_none().then(|| tables.dead.seek(from)));
+        let from = (&self.position.0[..], self.position.1);
+        let live_at = self.options.live_at;
+        let mut values = tables.values.seek(from);
+        let mut dead = live_at.is_none().then(|| tables.dead.seek(from));
         loop {
             let cursor = match &mut dead {
                 Some(dead) if is_before(dead, &values) => dead,
@@ -198,7 +202,8 @@ impl<'a> PageCollector<'a> {
 
     /// Adds an entry; false if it does not fit, none if the index cannot serve it.
     fn add(&mut self, (key, partition): (&[u8], PartitionId), version: Version) -> Option<bool> {
-        let (count, bytes) = (self.found.len(), self.keys.len() + key.len());
+        let count = self.found.len();
+        let bytes = self.keys.len() + key.len();
         if count >= self.options.limit || (count > 0 && bytes > self.options.max_bytes) {
             return Some(false);
         }
@@ -214,7 +219,9 @@ impl<'a> PageCollector<'a> {
     /// Turns the entries into records.
     fn read(self, shared: &SharedStore) -> Option<ScanPage> {
         let mut page = ScanPage { items: Vec::with_capacity(self.found.len()), more: self.more, damaged: 0 };
-        let (keys, mut bytes, mut in_flight) = (Bytes::from(self.keys), 0, Vec::new());
+        let keys = Bytes::from(self.keys);
+        let mut bytes = 0;
+        let mut in_flight = Vec::new();
         for (range, partition, version) in self.found {
             let key = Key::parse(keys.slice(range)).ok()?;
             let record = if self.options.with_values && version.is_value {

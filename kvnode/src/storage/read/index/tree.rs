@@ -167,11 +167,14 @@ impl<'a> BlockReader<'a> {
             return;
         }
         let rest = &mut self.rest;
-        let (head, length) = (rest.get_u16(), usize::from(rest.get_u16()));
+        let head = rest.get_u16();
+        let length = usize::from(rest.get_u16());
         self.key.truncate(usize::from(head & LENGTH_MASK));
         self.key.extend_from_slice(&rest[..length]);
         *rest = &rest[length..];
-        let (partition, time, writer) = (PartitionId(rest.get_u16()), rest.get_u64(), rest.get_u64());
+        let partition = PartitionId(rest.get_u16());
+        let time = rest.get_u64();
+        let writer = rest.get_u64();
         let stamp = Stamp { time, writer, rmw: if head & HAS_RMW == 0 { 0 } else { rest.get_u32() } };
         let expires_at = (head & EXPIRES != 0).then(|| rest.get_u64());
         self.current = Some((partition, Version { stamp, is_value: head & IS_VALUE != 0, expires_at }));
@@ -205,7 +208,9 @@ fn common_prefix_len(one: &[u8], other: &[u8]) -> usize {
 
 /// The block with one entry set or removed, and whether it had that entry; none if there is nothing to remove.
 fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>) -> Option<(Box<[u8]>, bool)> {
-    let (mut reader, mut kept, mut shared) = (BlockReader::new(block), 0, 0);
+    let mut reader = BlockReader::new(block);
+    let mut kept = 0;
+    let mut shared = 0;
     reader.advance();
     while reader.entry().is_some_and(|(found, _)| found < index_key) {
         kept = block.len() - reader.rest.len();
@@ -237,7 +242,8 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
 
 /// The first half of a block, a bound between the halves, and the second half.
 fn split_block(block: &[u8]) -> Option<[Box<[u8]>; 3]> {
-    let (mut reader, mut before) = (BlockReader::new(block), Vec::new());
+    let mut reader = BlockReader::new(block);
+    let mut before = Vec::new();
     let mut count = 0;
     loop {
         let offset = block.len() - reader.rest.len();

@@ -153,7 +153,9 @@ impl<'a> PartitionScan<'a> {
         if self.position >= self.end {
             return Ok(false);
         }
-        let (start, mut passed, mut dead_from) = (self.position.clone(), 0, 0);
+        let start = self.position.clone();
+        let mut passed = 0;
+        let mut dead_from = 0;
         for found in shared.store.scan(&start, &self.end).take(ROWS_PER_STEP) {
             let (row, stored) = found?;
             let Some(from) = skipping.pass(shared, &row, &stored) else { break };

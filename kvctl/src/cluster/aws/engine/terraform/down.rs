@@ -195,7 +195,9 @@ async fn plan_destroy(
     delete_data: bool,
     remote: bool,
 ) -> Result<DestroyPlan, CommandError> {
-    let (mut changes, mut detached, mut known) = (TerraformChanges::default(), Vec::new(), BTreeSet::new());
+    let mut changes = TerraformChanges::default();
+    let mut detached = Vec::new();
+    let mut known = BTreeSet::new();
     if remote {
         driver.write_variables_to_destroy()?;
         driver.init(true).await?;

@@ -34,7 +34,8 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(900);
 /// # Errors
 /// Terraform is missing, or the plan fails.
 pub(crate) async fn plan(session: &Session, target: &AwsTarget, named: Option<&Path>) -> Result<String, CommandError> {
-    let (draft, settings) = (target.network.draft(), &session.settings);
+    let draft = target.network.draft();
+    let settings = &session.settings;
     let named = named.or(settings.terraform.as_deref());
     let found = TerraformBinary::find(named, &settings.search_path, draft.profile.as_deref()).await;
     let binary = found.map_err(|error| plan_error(&error))?;

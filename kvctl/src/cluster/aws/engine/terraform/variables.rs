@@ -69,7 +69,8 @@ pub(super) fn build(
     connected: &AwsConnection,
     missing: MissingSecrets<'_>,
 ) -> Result<Value, CommandError> {
-    let (dir, network) = (&target.dir, &target.network);
+    let dir = &target.dir;
+    let network = &target.network;
     if let MissingSecrets::Create { exists } = missing {
         ClusterDir::ensure_dir(dir.root())?;
         if exists {

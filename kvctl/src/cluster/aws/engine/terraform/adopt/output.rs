@@ -48,7 +48,8 @@ pub(super) fn takeover_text(
     takeover: &Takeover,
     bucket_status: &StateBucketStatus,
 ) -> String {
-    let (imported, changed) = (takeover.imported, takeover.changed.len());
+    let imported = takeover.imported;
+    let changed = takeover.changed.len();
     let idle = takeover.is_empty() && bucket_status == &StateBucketStatus::Complete;
     let (word, tone) = if idle { ("NO CHANGES", Tone::Good) } else { ("TAKE OVER", Tone::Warning) };
     let mut text = format!(
