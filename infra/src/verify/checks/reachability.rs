@@ -67,10 +67,13 @@ fn check_blocked_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
     let rows = required_rows(context);
     let blocked: Vec<(&ReachabilityRow, &FlowBlockage)> =
         rows.iter().filter_map(|row| Some((row, row.stop.as_ref()?))).collect();
+
+    // Drift has its finding in one of these topics. A flow that the specification itself blocks has none.
     let topics = [Topic::SgRules, Topic::Nacls, Topic::Network, Topic::Cluster, Topic::Instances, Topic::LoadBalancer];
-    let blamed = blocked.iter().any(|(_, stop)| !stop.by_design) && has_findings_in(context, &topics);
+    let is_drift_reported = blocked.iter().any(|(_, stop)| !stop.by_design) && has_findings_in(context, &topics);
+
     let mut reported: BTreeSet<&str> = BTreeSet::new();
-    let unexplained = blocked.into_iter().filter(|(_, stop)| stop.by_design || !blamed);
+    let unexplained = blocked.into_iter().filter(|(_, stop)| stop.by_design || !is_drift_reported);
     // A rule has one row per pair of endpoints. One blocked row is enough to report it.
     unexplained.filter(|(row, _)| reported.insert(&row.reason)).map(|(row, stop)| finding(check, row, stop)).collect()
 }

@@ -156,9 +156,10 @@ impl PathEvaluator<'_> {
             let _first = stops.entry(blockage.flow).or_insert(blockage.stop);
         }
 
-        let guards = self.security_group_blockages();
+        // The rule's own security group is named in preference to a gate on the way.
+        let group_stops = self.security_group_blockages();
         for (number, flow) in flows.iter().enumerate() {
-            if let Some(stop) = flow.rule.and_then(|rule| guards.get(&rule)) {
+            if let Some(stop) = flow.rule.and_then(|rule| group_stops.get(&rule)) {
                 let _later = stops.insert(number, stop.clone());
             }
         }
@@ -173,25 +174,25 @@ impl PathEvaluator<'_> {
     }
 
     fn gate_blockages(&self, flows: &[IntendedFlow]) -> Vec<GateBlockage> {
-        let mut needs: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
+        let mut required: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
         for (number, flow) in flows.iter().enumerate() {
             for (gate, block) in self.gates(flow) {
-                needs.entry(gate).or_default().push((number, block));
+                required.entry(gate).or_default().push((number, block));
             }
         }
 
         let mut blockages = Vec::new();
-        for (gate, blocks) in &needs {
-            let Some(opening) = self.evaluate_gate(gate) else { continue };
+        for (gate, blocks) in &required {
+            let Some(allowed) = self.evaluate_gate(gate) else { continue };
             let all: Vec<PacketBlock> = blocks.iter().map(|(_, block)| block.clone()).collect();
-            if PacketSet::of(&all).difference(&opening.passes).is_empty() {
+            if PacketSet::of(&all).difference(&allowed.passes).is_empty() {
                 continue;
             }
             for (number, block) in blocks {
-                let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&opening.passes);
+                let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&allowed.passes);
                 let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
-                let by_design = !opening.desired.contains(&packet);
-                let stop = FlowBlockage { layer: opening.layer, id: opening.id.clone(), packet, by_design };
+                let by_design = !allowed.desired.contains(&packet);
+                let stop = FlowBlockage { layer: allowed.layer, id: allowed.id.clone(), packet, by_design };
                 let requests = failing_requests(&flows[*number], block, blocked);
                 blockages.push(GateBlockage { flow: *number, requests, stop });
             }
@@ -225,8 +226,8 @@ impl PathEvaluator<'_> {
 
     /// Returns every gate that a flow and its replies must pass, with their packets.
     fn gates(&self, flow: &IntendedFlow) -> Vec<(PathGate, PacketBlock)> {
-        let first = flow.request.clone();
-        let back = reply_block(&flow.request);
+        let request = flow.request.clone();
+        let reply = reply_block(&flow.request);
         let mut gates = Vec::new();
         if flow.from.place == flow.to.place {
             return gates;
@@ -238,17 +239,17 @@ impl PathEvaluator<'_> {
         {
             gates.push((
                 PathGate::SecurityGroup(group_or_default(flow.from.group, side), Direction::Out),
-                first.clone(),
+                request.clone(),
             ));
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::Out), first.clone()));
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::In), back.clone()));
+            gates.push((PathGate::NetworkAcl(side, zone, Direction::Out), request.clone()));
+            gates.push((PathGate::NetworkAcl(side, zone, Direction::In), reply.clone()));
             match flow.to.place {
                 FlowLocation::Subnet(..) | FlowLocation::Elsewhere => {
-                    gates.push((PathGate::LocalRoute(side, zone), first.clone()));
+                    gates.push((PathGate::LocalRoute(side, zone), request.clone()));
                 }
                 // The route of the S3 endpoint has its own check.
                 FlowLocation::Outside if flow.rule.is_none() && self.network.is_offline() => {}
-                FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), first.clone())),
+                FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), request.clone())),
             }
         }
 
@@ -256,15 +257,15 @@ impl PathEvaluator<'_> {
         if let FlowLocation::Subnet(side, zone) = flow.to.place
             && flow.only_direction != Some(Direction::Out)
         {
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::In), first.clone()));
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::Out), back.clone()));
+            gates.push((PathGate::NetworkAcl(side, zone, Direction::In), request.clone()));
+            gates.push((PathGate::NetworkAcl(side, zone, Direction::Out), reply.clone()));
             match flow.from.place {
                 FlowLocation::Subnet(..) | FlowLocation::Elsewhere => {
-                    gates.push((PathGate::LocalRoute(side, zone), back));
+                    gates.push((PathGate::LocalRoute(side, zone), reply));
                 }
                 // External routes to private subnets (peering, tunnels) are not the cluster's responsibility.
                 FlowLocation::Outside if side == SubnetTier::Private || !self.network.needs_internet_gateway() => {}
-                FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), back)),
+                FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), reply)),
             }
         }
 
@@ -276,15 +277,15 @@ impl PathEvaluator<'_> {
 
     /// Returns the gates of the round trip through the public subnet and its NAT gateway.
     fn through_gateway(&self, flow: &IntendedFlow, zone: usize) -> Vec<(PathGate, PacketBlock)> {
-        let Some(of) = self.network.zones().get(zone) else { return Vec::new() };
-        let translated = flow.after_nat(of);
-        let list = |direction| PathGate::NetworkAcl(SubnetTier::Public, zone, direction);
+        let Some(nat_zone) = self.network.zones().get(zone) else { return Vec::new() };
+        let translated = flow.after_nat(nat_zone);
+        let acl = |direction| PathGate::NetworkAcl(SubnetTier::Public, zone, direction);
         vec![
-            (list(Direction::In), flow.request.clone()),
-            (list(Direction::Out), translated.clone()),
+            (acl(Direction::In), flow.request.clone()),
+            (acl(Direction::Out), translated.clone()),
             (PathGate::InternetRoute(SubnetTier::Public, zone), translated.clone()),
-            (list(Direction::In), reply_block(&translated)),
-            (list(Direction::Out), reply_block(&flow.request)),
+            (acl(Direction::In), reply_block(&translated)),
+            (acl(Direction::Out), reply_block(&flow.request)),
             (PathGate::LocalRoute(SubnetTier::Public, zone), reply_block(&flow.request)),
         ]
     }
@@ -371,7 +372,8 @@ impl PathEvaluator<'_> {
             let extra = admitted.difference(&PacketSet::union_of(&intended));
 
             let side = if *group == ClusterGroup::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
-            let delivered = if extra.is_empty() { extra } else { extra.intersection(&self.deliverable_packets(side)) };
+            let delivered =
+                if extra.is_empty() { extra } else { extra.intersection(&self.deliverable_packets(side, &locals)) };
 
             for (from, sources) in [("the internet", &outside), ("the network", &inside)] {
                 let from_there = PacketSet::of(&[PacketBlock::between(sources.clone(), locals.clone())]);
@@ -391,31 +393,49 @@ impl PathEvaluator<'_> {
         rows
     }
 
-    /// Returns the packets that ACLs and routes deliver to the subnets of `side`.
-    pub(crate) fn deliverable_packets(&self, side: SubnetTier) -> PacketSet {
-        let mut balancers = self.snapshot.observed.of(Kind::LoadBalancer).map(|found| &found.spec);
-        let is_internal = side == SubnetTier::Public
-            && balancers.any(|spec| matches!(spec, Spec::LoadBalancer(one) if !one.internet_facing));
+    /// Returns the packets from other hosts that ACLs and routes deliver to the `receivers` in the subnets of `side`.
+    pub(crate) fn deliverable_packets(&self, side: SubnetTier, receivers: &[IpNet]) -> PacketSet {
+        // A packet from a host to itself crosses no network, so it proves nothing.
+        let to_itself: Vec<PacketBlock> =
+            receivers.iter().map(|host| PacketBlock::between(vec![*host], vec![*host])).collect();
+
+        // The routes and ACLs of an existing VPC are followed only for intended traffic.
+        let entering = if self.network.vpc_id().is_some() { PacketSet::all() } else { self.entering_packets(side) };
+        entering.difference(&PacketSet::of(&to_itself))
+    }
+
+    /// Returns the packets that the ACLs let into the subnets of `side`, and whose replies have a route.
+    fn entering_packets(&self, side: SubnetTier) -> PacketSet {
+        let is_internal = side == SubnetTier::Public && internal_load_balancer(self.snapshot).is_some();
         let leads_in = |target: &NextHop| match target {
             NextHop::InternetGateway(_) => !is_internal,
             NextHop::Local | NextHop::Other(_) => true,
             NextHop::NatGateway(_) | NextHop::Blackhole => false,
         };
 
-        let mut all = PacketSet::none();
+        let mut entering = PacketSet::none();
         for (number, zone) in self.network.zones().iter().enumerate() {
-            let block = vec![IpNet::V4(side.block(zone))];
-            let Some(list) = self.evaluate_gate(&PathGate::NetworkAcl(side, number, Direction::In)) else { continue };
+            let subnet = vec![IpNet::V4(side.block(zone))];
+            let Some(acl) = self.evaluate_gate(&PathGate::NetworkAcl(side, number, Direction::In)) else { continue };
             let Some(routing) = self.routing(side, number) else { continue };
-            let ways =
+
+            let routed_out =
                 routed_packets(&routing, |route| leads_in(&route.target) && can_target_forward(&self.lookup, route));
             // Traffic within a subnet bypasses the ACL.
-            let near = PacketSet::of(&[PacketBlock::between(block.clone(), block.clone())]);
-            let let_in = list.passes.union(&near).intersection(&packets_to(block));
-            all = all.union(&let_in.intersection(&ways.replies()));
+            let within_subnet = PacketSet::of(&[PacketBlock::between(subnet.clone(), subnet.clone())]);
+            let admitted = acl.passes.union(&within_subnet).intersection(&packets_to(subnet));
+            entering = entering.union(&admitted.intersection(&routed_out.replies()));
         }
-        all
+        entering
     }
+}
+
+/// Returns the load balancer's id if it is internal. It then has no public address for an internet gateway to deliver to.
+pub(super) fn internal_load_balancer(snapshot: &Snapshot) -> Option<&str> {
+    snapshot.observed.of(Kind::LoadBalancer).find_map(|found| match &found.spec {
+        Spec::LoadBalancer(balancer) if !balancer.internet_facing => Some(found.id.as_str()),
+        _ => None,
+    })
 }
 
 /// Returns the requests of a flow that fail if a gate drops the `blocked` part of `block`.

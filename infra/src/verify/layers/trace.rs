@@ -12,15 +12,16 @@ use super::acls::{AccessList, acl_of_subnet};
 use super::flows::{FlowLocation, SubnetTier};
 use super::groups::ResolvedGroups;
 use super::lookup::ResourceIndex;
+use super::paths::internal_load_balancer;
 use super::routes::{NextHop, ResolvedRoute, resolve_subnet_routes};
 use super::subnet_acls::sample_subnet_address;
 use super::subnet_routes::can_target_forward;
-use crate::network::AwsZone;
+use crate::network::{AwsZone, ClusterGroup};
 use crate::resource::{Direction, Kind};
 use crate::verify::check::CheckContext;
 use packets::Packet;
 
-/// `Err` holds the id of the group, ACL, entry, route or table that drops the packet.
+/// `Err` holds the id of the group, ACL, entry, route, table or internal load balancer that drops the packet.
 type TraceResult = Result<(), String>;
 
 /// Traces packets through the observed network.
@@ -46,11 +47,14 @@ impl<'a> PacketTracer<'a> {
     fn locate(&self, address: IpAddr) -> Option<FlowLocation> {
         let IpAddr::V4(address) = address else { return None };
         let network = self.context.network;
-        let subnets =
-            network.zones().iter().enumerate().flat_map(|(at, zone)| SubnetTier::BOTH.map(|side| (side, at, zone)));
-        let mut here = subnets.filter(|(side, _, zone)| side.block(zone).contains(&address));
-        let outside = if network.vpc().contains(&address) { FlowLocation::Elsewhere } else { FlowLocation::Outside };
-        Some(here.next().map_or(outside, |(side, at, _)| FlowLocation::Subnet(side, at)))
+        for (index, zone) in network.zones().iter().enumerate() {
+            for side in SubnetTier::BOTH {
+                if side.block(zone).contains(&address) {
+                    return Some(FlowLocation::Subnet(side, index));
+                }
+            }
+        }
+        Some(if network.vpc().contains(&address) { FlowLocation::Elsewhere } else { FlowLocation::Outside })
     }
 
     fn trace_egress(&self, from: FlowLocation, to: FlowLocation, packet: &Packet) -> TraceResult {
@@ -60,15 +64,15 @@ impl<'a> PacketTracer<'a> {
             return Ok(());
         }
         self.apply_acl(side, zone, Direction::Out, packet)?;
-        let lane = self.route(side, zone, packet)?;
-        if let Some(NextHop::NatGateway(_)) = lane.map(|lane| lane.target) {
+        let route = self.route(side, zone, packet)?;
+        if let Some(NextHop::NatGateway(_)) = route.map(|route| route.target) {
             // The NAT gateway forwards the packet with its own source address.
             let zone = self.context.network.gateway_zone(zone);
             let source = IpAddr::V4(sample_subnet_address(self.context.network, SubnetTier::Public, zone));
             let forwarded = Packet { source, ..*packet };
             self.apply_acl(SubnetTier::Public, zone, Direction::In, packet)?;
             self.apply_acl(SubnetTier::Public, zone, Direction::Out, &forwarded)?;
-            let _lane = self.route(SubnetTier::Public, zone, &forwarded)?;
+            let _route = self.route(SubnetTier::Public, zone, &forwarded)?;
         }
         Ok(())
     }
@@ -82,12 +86,25 @@ impl<'a> PacketTracer<'a> {
             // An external packet enters by the route that its reply would take. A NAT gateway admits no inbound
             // connections.
             let back = Packet { source: packet.destination, destination: packet.source, ..*packet };
-            let lane = self.route(side, zone, &back)?;
-            if let Some(ResolvedRoute { id, target: NextHop::NatGateway(_) | NextHop::Local, .. }) = lane {
-                return Err(id);
+            match self.route(side, zone, &back)? {
+                Some(ResolvedRoute { id, target: NextHop::NatGateway(_) | NextHop::Local, .. }) => return Err(id),
+                Some(ResolvedRoute { target: NextHop::InternetGateway(_), .. }) => {
+                    self.apply_load_balancer_scheme(packet.destination)?;
+                }
+                _ => {}
             }
         }
         self.apply_security_groups(packet.destination, Direction::In, packet)
+    }
+
+    /// Drops a packet from the internet if its destination is an internal load balancer.
+    fn apply_load_balancer_scheme(&self, destination: IpAddr) -> TraceResult {
+        let attached = self.groups.attached_to(destination);
+        let is_to_balancer = self.groups.id(ClusterGroup::LoadBalancer).is_some_and(|id| attached.contains(&id));
+        match internal_load_balancer(self.context.snapshot) {
+            Some(id) if is_to_balancer => Err(id.to_owned()),
+            _ => Ok(()),
+        }
     }
 
     fn subnet(&self, place: FlowLocation) -> Option<(SubnetTier, &'a AwsZone)> {
@@ -124,10 +141,10 @@ impl<'a> PacketTracer<'a> {
     fn route(&self, side: SubnetTier, zone: &AwsZone, packet: &Packet) -> Result<Option<ResolvedRoute>, String> {
         let Some(subnet) = self.lookup.by_role(Kind::Subnet, &side.subnet_role(zone)) else { return Ok(None) };
         let routing = resolve_subnet_routes(self.context.snapshot, IpNet::V4(self.context.network.vpc()), &subnet.id);
-        match routing.routes.into_iter().find(|lane| lane.packets.contains(packet)) {
+        match routing.routes.into_iter().find(|route| route.packets.contains(packet)) {
             None => Err(routing.table),
-            Some(lane) if !can_target_forward(&self.lookup, &lane) => Err(lane.id),
-            lane => Ok(lane),
+            Some(route) if !can_target_forward(&self.lookup, &route) => Err(route.id),
+            route => Ok(route),
         }
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn receivers<'a>(seen: ObservedNetwork<'_>, plan: &Plan, groups: &Res
 }
 
 /// The effect of the ACLs and routes between two security groups.
-struct Way<'a> {
+struct PathEffect<'a> {
     /// The intended requests that fail.
     blocked: &'a PacketSet,
     deliverable: PacketSet,
@@ -87,15 +87,11 @@ pub(super) fn entries(
     let mut entries = Vec::new();
     for receiver in receivers {
         let tier = if receiver.role == Role::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
-        let is_own_vpc = seen.network.vpc_id().is_none();
-        let way = Way {
-            blocked: &blocked,
-            deliverable: if is_own_vpc { paths.deliverable_packets(tier) } else { PacketSet::all() },
-        };
+        let path = PathEffect { blocked: &blocked, deliverable: paths.deliverable_packets(tier, &receiver.addresses) };
         for (index, source) in sources.iter().enumerate() {
             if source.kind != SourceKind::Balancer || receiver.role != Role::LoadBalancer {
-                entries.extend(intended_entries(index, source, receiver, &way));
-                entries.extend(unintended_entries(index, source, receiver, &way));
+                entries.extend(intended_entries(index, source, receiver, &path));
+                entries.extend(unintended_entries(index, source, receiver, &path));
             }
         }
     }
@@ -114,7 +110,7 @@ fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
 
     let subnets: Vec<IpNet> =
         seen.network.zones().iter().flat_map(|zone| [zone.private, zone.public]).map(IpNet::V4).collect();
-    let widen =
+    let subnet_of =
         |address| vec![subnets.iter().copied().find(|one| one.contains(&address)).unwrap_or(IpNet::from(address))];
     let services = intended_ports(seen.network);
     let mut blocks = Vec::new();
@@ -127,11 +123,12 @@ fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
             blocks.push(https_block());
             continue;
         };
+        // The sample is either a request to one of our ports, or the reply to one.
         let request = if services.contains(&packet.destination_port) { packet } else { packet.reply() };
         blocks.push(PacketBlock {
             protocols: request.protocol..=request.protocol,
             destination_ports: request.destination_port..=request.destination_port,
-            ..PacketBlock::between(widen(request.source), widen(request.destination))
+            ..PacketBlock::between(subnet_of(request.source), subnet_of(request.destination))
         });
     }
     PacketSet::of(&blocks)
@@ -160,7 +157,12 @@ fn entry(source: usize, to: Role, traffic: &RuleTraffic, state: TrafficState, pa
     }
 }
 
-fn intended_entries(index: usize, source: &Source, receiver: &Receiver<'_>, way: &Way<'_>) -> Vec<TrafficEntry> {
+fn intended_entries(
+    index: usize,
+    source: &Source,
+    receiver: &Receiver<'_>,
+    path: &PathEffect<'_>,
+) -> Vec<TrafficEntry> {
     let mut entries = Vec::new();
     for IntendedRule { form, .. } in &receiver.intended {
         let packets = form.packets(Direction::In, &receiver.addresses).intersection(&source.packets);
@@ -168,11 +170,11 @@ fn intended_entries(index: usize, source: &Source, receiver: &Receiver<'_>, way:
             continue;
         }
 
-        let failing = packets.difference(&receiver.admitted).union(&packets.intersection(way.blocked));
+        let failing = packets.difference(&receiver.admitted).union(&packets.intersection(path.blocked));
         let is_outside = source.kind <= SourceKind::Network;
         entries.push(if !failing.is_empty() {
             entry(index, receiver.role, form, TrafficState::Blocked, failing)
-        } else if is_outside && !packets.overlaps(&way.deliverable) {
+        } else if is_outside && !packets.overlaps(&path.deliverable) {
             entry(index, receiver.role, form, TrafficState::Unrouted, packets)
         } else {
             entry(index, receiver.role, form, TrafficState::Allowed, packets)
@@ -181,7 +183,12 @@ fn intended_entries(index: usize, source: &Source, receiver: &Receiver<'_>, way:
     entries
 }
 
-fn unintended_entries(index: usize, source: &Source, receiver: &Receiver<'_>, way: &Way<'_>) -> Vec<TrafficEntry> {
+fn unintended_entries(
+    index: usize,
+    source: &Source,
+    receiver: &Receiver<'_>,
+    path: &PathEffect<'_>,
+) -> Vec<TrafficEntry> {
     let mut entries = Vec::new();
     for rule in &receiver.rules {
         let Ok(form) = &rule.form else {
@@ -195,10 +202,7 @@ fn unintended_entries(index: usize, source: &Source, receiver: &Receiver<'_>, wa
             continue;
         }
 
-        // A packet from a host to itself proves nothing.
-        let own: Vec<PacketBlock> =
-            receiver.addresses.iter().map(|host| PacketBlock::between(vec![*host], vec![*host])).collect();
-        let arriving = packets.intersection(&way.deliverable).difference(&PacketSet::of(&own));
+        let arriving = packets.intersection(&path.deliverable);
         entries.push(if arriving.is_empty() {
             entry(index, receiver.role, form, TrafficState::Filtered, packets)
         } else {
@@ -247,6 +251,7 @@ fn merge_equal_ports(mut entries: Vec<TrafficEntry>) -> Vec<TrafficEntry> {
     let key = |entry: &TrafficEntry| {
         let range = entry.traffic.as_ref().map(|traffic| {
             let protocol = *traffic.protocols.start();
+            // ICMP has a lower number than TCP and UDP, but is listed after them.
             (protocol < TCP, protocol, *traffic.ports.start(), *traffic.ports.end())
         });
         (entry.source, entry.to, range)

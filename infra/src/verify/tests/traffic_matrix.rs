@@ -99,6 +99,29 @@ fn internal_load_balancer_is_reached_only_through_routes() {
 }
 
 #[test]
+fn witness_from_the_internet_arrives_only_at_a_public_load_balancer() {
+    for (is_public, mark) in [(true, "!tcp/8443"), (false, "!(tcp/8443)")] {
+        let fixture = fixture_with_edits(&format!(
+            "sg-add lb in tcp 8443 198.51.100.0/24; set-field load-balancer/main internet_facing {is_public}"
+        ));
+        let report = fixture.report();
+        let mut witnesses = report.findings.iter().filter_map(|finding| finding.witness.as_ref());
+
+        assert!(table(&fixture).contains(mark), "{}", table(&fixture));
+        assert_eq!(witnesses.next().expect("the rule is found").arrives, Some(is_public));
+    }
+}
+
+#[test]
+fn a_packet_from_a_node_to_itself_is_no_open_path() {
+    let fixture = fixture_with_edits("sg-add nodes in udp 7946 group:nodes");
+    let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
+
+    assert!(table(&fixture).contains("!(udp/7946)"));
+    assert_eq!(report.findings, Vec::new());
+}
+
+#[test]
 fn long_names_and_wide_cells_fit_and_control_no_terminal() {
     let mut fixture = fixture_with_edits(
         "sg-neighbour sg-other vpc 10.0.96.20; sg-add nodes in tcp 10000-20000 sg-other; \
