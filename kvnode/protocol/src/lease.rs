@@ -28,8 +28,8 @@ impl Lease {
     /// Returns whether the lease is in force. If more than the maximum remains, a wrong clock granted it and it is
     /// void.
     fn is_active_at(&self, now_micros: u64) -> bool {
-        let left = self.until_micros.saturating_sub(now_micros);
-        left > 0 && left <= u64::from(MAX_LEASE_SECONDS) * MICROS_PER_SECOND
+        let remaining = self.until_micros.saturating_sub(now_micros);
+        remaining > 0 && remaining <= u64::from(MAX_LEASE_SECONDS) * MICROS_PER_SECOND
     }
 }
 

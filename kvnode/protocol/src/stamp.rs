@@ -89,11 +89,14 @@ impl HybridClock {
 
     /// Returns a stamp above `floor`. Its time is the wall time, unless `floor` or this clock is already ahead of that.
     pub fn issue(&mut self, wall_micros: u64, floor: Stamp) -> Stamp {
-        let latest = wall_micros.saturating_add(CLOCK_BOUND);
-        if self.last >= latest {
-            (self.last, self.writer) = (0, self.next_writer());
+        let skew_limit = wall_micros.saturating_add(CLOCK_BOUND);
+        if self.last >= skew_limit {
+            // The wall clock was set back. Times may now repeat, so a new writer keeps the stamps unique.
+            self.last = 0;
+            self.writer = self.next_writer();
         }
-        if floor.time >= latest {
+        if floor.time >= skew_limit {
+            // A stamp from the future affects only its own key, and does not advance this clock.
             return Stamp { time: floor.time.saturating_add(1), writer: self.next_writer(), rmw: 0 };
         }
         self.last = self.last.max(floor.time).saturating_add(1).max(wall_micros);

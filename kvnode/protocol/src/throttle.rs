@@ -64,6 +64,7 @@ impl TransferThrottle {
         if window.requests < MIN_WINDOW_REQUESTS {
             return Self { pause_factor: (self.pause_factor / 2).max(MIN_PAUSE_FACTOR), ..self };
         }
+
         let mean = window.took / window.requests;
         let baseline = self.baseline.unwrap_or(mean);
         if !window.is_copied {
@@ -72,9 +73,10 @@ impl TransferThrottle {
                 pause_factor: INITIAL_PAUSE_FACTOR,
             };
         }
+
         let is_slow = mean > baseline * (100 + TOLERATED_SLOWDOWN_PERCENT) / 100;
-        let rest = if is_slow { self.pause_factor + self.pause_factor.div_ceil(2) } else { self.pause_factor - 1 };
-        Self { baseline: Some(baseline), pause_factor: rest.clamp(MIN_PAUSE_FACTOR, MAX_PAUSE_FACTOR) }
+        let factor = if is_slow { self.pause_factor + self.pause_factor.div_ceil(2) } else { self.pause_factor - 1 };
+        Self { baseline: Some(baseline), pause_factor: factor.clamp(MIN_PAUSE_FACTOR, MAX_PAUSE_FACTOR) }
     }
 }
 

@@ -71,12 +71,16 @@ impl ClockVote {
         if self.confirms(own) {
             return Some(own);
         }
+
         self.clocks.sort_unstable_by_key(|clock| clock.reading.ahead);
-        let mut reached = 0;
-        self.clocks.iter().rev().find_map(|clock| {
-            reached += clock.weight;
-            (2 * reached > self.total_weight).then_some(clock.reading)
-        })
+        let mut weight_at_or_ahead = 0;
+        for clock in self.clocks.iter().rev() {
+            weight_at_or_ahead += clock.weight;
+            if 2 * weight_at_or_ahead > self.total_weight {
+                return Some(clock.reading);
+            }
+        }
+        None
     }
 
     fn weight_of(&self, is_counted: impl Fn(ClockReading) -> bool) -> usize {

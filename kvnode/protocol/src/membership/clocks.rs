@@ -41,9 +41,13 @@ pub fn is_wrong(clock: ClockReading, others: &[ClockReading]) -> bool {
 /// Returns how many microseconds a [wrong](is_wrong) clock is ahead of the others' median, or 0 if it is not wrong.
 #[must_use]
 pub fn offset_if_wrong(clock: ClockReading, others: &[ClockReading]) -> i64 {
+    if !is_wrong(clock, others) {
+        return 0;
+    }
+
     let mut ahead: Vec<i64> = others.iter().map(|other| other.ahead).collect();
     ahead.sort_unstable();
-    let median = ahead.get(ahead.len() / 2).filter(|_| is_wrong(clock, others));
+    let median = ahead.get(ahead.len() / 2);
     median.map_or(0, |median| clock.ahead.saturating_sub(*median))
 }
 
@@ -65,6 +69,7 @@ pub fn ahead_of_expiry(clock: ClockReading, others: &[ClockReading]) -> Option<i
     let mut rest = others.to_vec();
     rest.sort_unstable_by_key(|other| other.ahead);
     let earliest = rest.first()?.ahead.min(clock.ahead);
+    // After this swap, `rest` holds every clock but the median.
     let median = std::mem::replace(&mut rest[others.len() / 2], clock);
     Some(clock.ahead.saturating_sub(if is_confirmed(median, &rest) { median.ahead } else { earliest }))
 }

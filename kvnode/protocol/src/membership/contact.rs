@@ -52,11 +52,17 @@ impl Contacts {
         peers.truncate(SavedGossipState::MAX_PEERS);
         let next_seed = now + config.seed_interval;
         let next_push_pull = now + config.push_pull_interval;
-        let in_flight = BTreeMap::new();
-        let last_ticket = 0;
-        let cursor = 0;
-        let started = false;
-        Self { seeds, peers, cursor, started, in_flight, last_ticket, next_try: now, next_seed, next_push_pull }
+        Self {
+            seeds,
+            peers,
+            cursor: 0,
+            started: false,
+            in_flight: BTreeMap::new(),
+            last_ticket: 0,
+            next_try: now,
+            next_seed,
+            next_push_pull,
+        }
     }
 
     pub(super) fn next_deadline(&self) -> MonotonicTime {
@@ -70,7 +76,8 @@ impl Contacts {
                 self.seeds.push(seed);
             }
         }
-        (self.next_try, self.next_seed) = (now, now);
+        self.next_try = now;
+        self.next_seed = now;
     }
 
     pub(super) fn finish(&mut self, ticket: u64) -> bool {
@@ -79,7 +86,8 @@ impl Contacts {
 
     /// Postpones the deadlines by the length of a stall.
     pub(super) fn postpone(&mut self, by: Duration) {
-        (self.next_try, self.next_push_pull) = (self.next_try + by, self.next_push_pull + by);
+        self.next_try = self.next_try + by;
+        self.next_push_pull = self.next_push_pull + by;
         for (_, until) in self.in_flight.values_mut() {
             *until = *until + by;
         }
@@ -96,6 +104,7 @@ impl Membership {
                 self.contact_missing_peers(step);
             }
         }
+
         if now >= self.contacts.next_push_pull {
             let scale = 1.0 + (self.roster.len() as f64 / PUSH_PULL_SCALE_THRESHOLD as f64).log2().max(0.0);
             let jitter = step.rng.random_range(0.9..1.1);
@@ -107,19 +116,20 @@ impl Membership {
 
     fn contact_missing_peers(&mut self, step: &mut MembershipStep<'_>) {
         let alone = !self.roster.values().any(|entry| entry.known.state == State::Alive);
-        let tries = match (self.contacts.started, alone) {
-            (false, _) => STARTUP_CONTACT_COUNT,
-            (true, true) => 1,
-            (true, false) if step.now >= self.contacts.next_seed => 1,
-            (true, false) => return,
-        };
-        if !self.contacts.started {
+        let tries = if !self.contacts.started {
             self.announce_to_saved_peers(MAX_ANNOUNCE_FANOUT, step);
+            STARTUP_CONTACT_COUNT
         } else if alone {
             self.announce_to_saved_peers(1, step);
-        }
+            1
+        } else if step.now >= self.contacts.next_seed {
+            1
+        } else {
+            return;
+        };
         self.contacts.started = true;
         self.contacts.next_seed = step.now + self.config.seed_interval;
+
         let candidates = self.contact_candidates();
         for _ in 0..tries.min(candidates.len()) {
             let contact = candidates[self.contacts.cursor % candidates.len()].clone();
@@ -145,9 +155,9 @@ impl Membership {
         let mut seen: BTreeSet<ContactAddress> =
             present.map(|entry| entry.known.member.addresses.peer.into()).collect();
         seen.insert(self.local.addresses.peer.into());
-        let gone = self.roster.values().filter(|entry| entry.known.state == State::Dead);
+        let dead = self.roster.values().filter(|entry| entry.known.state == State::Dead);
         let remembered = self.contacts.peers.iter().map(|peer| peer.peer);
-        let addresses = remembered.chain(gone.map(|entry| entry.known.member.addresses.peer)).map(ContactAddress::from);
+        let addresses = remembered.chain(dead.map(|entry| entry.known.member.addresses.peer)).map(ContactAddress::from);
         let all = self.contacts.seeds.iter().cloned().chain(addresses);
         all.filter(|contact| seen.insert(contact.clone())).collect()
     }
@@ -155,7 +165,9 @@ impl Membership {
     fn push_pull(&mut self, step: &mut MembershipStep<'_>) {
         let alive = self.roster.values().filter(|entry| entry.known.state == State::Alive);
         let partner = alive.map(|entry| entry.known.member.addresses.peer).choose(step.rng);
-        if let Some(partner) = partner.filter(|_| !self.leaving) {
+        if !self.leaving
+            && let Some(partner) = partner
+        {
             self.exchange_with(partner.into(), step);
         }
     }
@@ -189,9 +201,13 @@ impl Membership {
     ) -> StateExchange {
         let mut step = MembershipStep { now, rng, out };
         self.detect_stall(&mut step);
-        let ours = self.merge(request, &mut step);
+        let is_accepted = self.merge(request, &mut step);
         self.emit_saved_state(&mut step);
-        if ours { self.full_state() } else { StateExchange { sender: Arc::clone(&self.local), members: Vec::new() } }
+        if is_accepted {
+            self.full_state()
+        } else {
+            StateExchange { sender: Arc::clone(&self.local), members: Vec::new() }
+        }
     }
 
     fn full_state(&self) -> StateExchange {
@@ -204,14 +220,16 @@ impl Membership {
         if !std::mem::take(&mut self.needs_save) {
             return;
         }
-        let met = self.roster.values().filter(|entry| entry.known.state != State::Left).map(|entry| {
+
+        let current = self.roster.values().filter(|entry| entry.known.state != State::Left).map(|entry| {
             let addresses = entry.known.member.addresses;
             KnownPeer { peer: addresses.peer, gossip: addresses.gossip }
         });
         let mut seen = BTreeSet::new();
         let mut peers: Vec<KnownPeer> =
-            met.chain(self.contacts.peers.iter().copied()).filter(|peer| seen.insert(peer.peer)).collect();
+            current.chain(self.contacts.peers.iter().copied()).filter(|peer| seen.insert(peer.peer)).collect();
         peers.truncate(SavedGossipState::MAX_PEERS);
+
         let remembered = SavedGossipState { incarnation: self.local.incarnation, peers };
         step.out.insert(0, MembershipOutput::Remember(remembered));
     }

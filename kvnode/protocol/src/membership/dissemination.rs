@@ -53,13 +53,13 @@ impl UpdateQueue {
     }
 }
 
-/// Returns how many times each update is sent in a cluster of this size.
+/// Returns how many times each update is sent: `factor * ceil(log10(members + 1))`, and at least `factor`.
 pub(super) fn retransmit_limit(factor: u32, members: usize) -> u32 {
     let mut log = 1;
-    let mut reach = 10_usize;
-    while reach < members + 1 {
+    let mut power_of_ten = 10_usize;
+    while power_of_ten < members + 1 {
         log += 1;
-        reach = reach.saturating_mul(10);
+        power_of_ten = power_of_ten.saturating_mul(10);
     }
     factor * log
 }

@@ -85,18 +85,16 @@ impl StoreLineage {
     /// that it can still wait to see whether the other is alive.
     #[must_use]
     pub fn judge(&self, other: &OtherProcess, serving: bool, patient: bool) -> IdClaimVerdict {
-        let theirs = &other.process;
-        if theirs.writer == self.own.writer {
+        let rival = &other.process;
+        if rival.writer == self.own.writer {
             return IdClaimVerdict::Clear;
         }
-        let past = self.past.iter().find(|past| past.writer == theirs.writer);
+        let past = self.past.iter().find(|past| past.writer == rival.writer);
         match other.sign {
             // A live ancestor means that this store is a copy, so the ancestor has priority.
             ProcessLiveness::Alive if past.is_some() || other.served => IdClaimVerdict::Taken,
             ProcessLiveness::Alive if serving => IdClaimVerdict::Clear,
-            ProcessLiveness::Alive
-                if (theirs.began_micros, theirs.writer) < (self.own.began_micros, self.own.writer) =>
-            {
+            ProcessLiveness::Alive if (rival.began_micros, rival.writer) < (self.own.began_micros, self.own.writer) => {
                 IdClaimVerdict::Taken
             }
             // The other process started later, and will stop once it learns of this one.
@@ -104,20 +102,22 @@ impl StoreLineage {
             ProcessLiveness::Connected if patient && !serving => IdClaimVerdict::Doubt,
             ProcessLiveness::Connected if serving => IdClaimVerdict::Clear,
             ProcessLiveness::Connected | ProcessLiveness::Gone => {
-                self.check_contains_writes_of(theirs, past, other.served)
+                self.check_contains_writes_of(rival, past, other.served)
             }
         }
     }
 
+    /// Returns `Behind` if the other process served, and this store lacks some of its batches.
     fn check_contains_writes_of(
         &self,
-        theirs: &ProcessIdentity,
+        rival: &ProcessIdentity,
         past: Option<&PastProcess>,
         served: bool,
     ) -> IdClaimVerdict {
-        let predates_history = theirs.start.saturating_add(self.past.len() as u64) < self.own.start;
-        let holds = past.map_or(predates_history, |past| past.last_batch >= theirs.batch);
-        if holds || !served { IdClaimVerdict::Clear } else { IdClaimVerdict::Behind }
+        // A process that is older than the recorded history counts as an ancestor.
+        let predates_history = rival.start.saturating_add(self.past.len() as u64) < self.own.start;
+        let has_all_batches = past.map_or(predates_history, |past| past.last_batch >= rival.batch);
+        if has_all_batches || !served { IdClaimVerdict::Clear } else { IdClaimVerdict::Behind }
     }
 }
 

@@ -163,10 +163,11 @@ impl Membership {
     #[must_use]
     pub fn next_deadline(&self) -> MonotonicTime {
         let suspicions = self.roster.values().filter_map(|entry| entry.suspicion.as_ref()).map(|s| s.deadline);
-        let gossip = (!self.update_queue.is_empty()).then_some(self.next_gossip);
-        let first = suspicions.chain(gossip).min();
-        let others = self.prober.next_deadline().min(self.contacts.next_deadline());
-        first.map_or(others, |first| first.min(others))
+        let mut earliest = self.prober.next_deadline().min(self.contacts.next_deadline());
+        if !self.update_queue.is_empty() {
+            earliest = earliest.min(self.next_gossip);
+        }
+        suspicions.fold(earliest, MonotonicTime::min)
     }
 
     /// Returns the record that this node advertises.
@@ -200,6 +201,7 @@ impl Membership {
         if lateness < self.config.stall_limit {
             return;
         }
+
         self.counters.stalls += 1;
         self.worsen_health(1);
         self.prober.cancel_all(step.now);
@@ -210,6 +212,7 @@ impl Membership {
             }
         }
         self.next_gossip = step.now;
+
         step.event(MembershipEvent::Stalled { lateness });
         self.announce(None, step);
     }
@@ -294,6 +297,7 @@ impl Membership {
         self.update_queue.push(update);
     }
 
+    /// Sends a packet with the update `first`, if any, and as many queued updates as fit.
     pub(super) fn send(
         &mut self,
         to: SocketAddr,

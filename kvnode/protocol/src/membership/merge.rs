@@ -112,13 +112,13 @@ impl Membership {
     fn on_own_record(&mut self, member: &Arc<Member>, step: &mut MembershipStep<'_>) {
         let same_addresses = member.addresses == self.local.addresses;
         let differs = member.facts != self.local.facts || member.release != self.local.release;
-        let above = member.incarnation > self.local.incarnation;
+        let is_newer = member.incarnation > self.local.incarnation;
         if !same_addresses && member.incarnation >= self.local.incarnation {
             self.counters.conflicts += 1;
             if take_report_slot(&mut self.reports.own_id, step.now) {
                 step.event(MembershipEvent::IdConflict { held: Arc::clone(&self.local), claimed: Arc::clone(member) });
             }
-        } else if same_addresses && (above || (member.incarnation == self.local.incarnation && differs)) {
+        } else if same_addresses && (is_newer || (member.incarnation == self.local.incarnation && differs)) {
             self.refute(member.incarnation, step);
         }
     }
@@ -149,17 +149,13 @@ impl Membership {
         let incarnation = member.incarnation;
         let since = step.now;
         let known = KnownMember { member, state, incarnation, since };
-        let suspicion = None;
-        let heard = None;
-        let reported = None;
-        let conflict = None;
         let entry = RosterEntry {
             known: known.clone(),
             accuser: self.local.id,
-            suspicion,
-            last_reply: heard,
-            accusation_sent: reported,
-            conflict,
+            suspicion: None,
+            last_reply: None,
+            accusation_sent: None,
+            conflict: None,
             claimed_at: None,
         };
 
@@ -229,7 +225,7 @@ impl Membership {
             let longest = self.config.suspicion_max;
             let suspicion = Suspicion::new(step.now, accuser, self.witness(accuser), longest);
             self.counters.suspected += 1;
-            if !held.1.is_present() {
+            if !entry.known.state.is_present() {
                 self.prober.add(subject, step.rng);
             }
             self.set_member_state(accusation, State::Suspect, Some(suspicion), step);
@@ -276,13 +272,15 @@ impl Membership {
         if deadline > step.now {
             return;
         }
+
         if self.replied_recently(entry, step.now) {
-            let longer = self.config.suspicion_min;
+            let extension = self.config.suspicion_min;
             if let Some(suspicion) = self.roster.get_mut(&subject).and_then(|entry| entry.suspicion.as_mut()) {
-                suspicion.postpone(step.now.since(deadline) + longer);
+                suspicion.postpone(step.now.since(deadline) + extension);
             }
             return self.notify_accused(subject, None, step);
         }
+
         let incarnation = entry.known.incarnation;
         self.apply_dead(Accusation { subject, incarnation, accuser: self.local.id }, step);
     }
@@ -295,14 +293,17 @@ impl Membership {
         let Some(entry) = self.roster.get(&subject) else {
             return self.defer_accusation(MemberUpdate::Dead(accusation), step);
         };
+
         let held = entry.known.incarnation;
         let state = entry.known.state;
         if (incarnation, State::Dead) <= (held, state) {
             return;
         }
-        let doubted_here_too =
+
+        // Another node's verdict alone does not kill a member that looks alive here. It only starts a suspicion.
+        let is_suspected_here =
             state == State::Suspect && incarnation == held && !self.replied_recently(entry, step.now);
-        if accuser == self.local.id || doubted_here_too || !state.is_present() {
+        if accuser == self.local.id || is_suspected_here || !state.is_present() {
             self.counters.died += 1;
             self.set_member_state(accusation, State::Dead, None, step);
             self.queue_update(MemberUpdate::Dead(accusation), step.now);
@@ -349,6 +350,7 @@ impl Membership {
         if early || !self.config.mechanisms.accuse_the_accused {
             return;
         }
+
         entry.accusation_sent = Some(step.now);
         let to = from.unwrap_or(entry.known.member.addresses.gossip);
         let Some(accusation) = self.accusation(id) else { return };
@@ -471,7 +473,9 @@ impl Membership {
     fn evict_oldest_departed(&mut self, step: &mut MembershipStep<'_>) -> bool {
         let gone = self.roster.values().filter(|entry| !entry.known.state.is_present());
         let oldest = gone.min_by_key(|entry| entry.known.since).map(|entry| entry.known.member.id);
-        oldest.map(|id| self.remove_member(id, step)).is_some()
+        let Some(id) = oldest else { return false };
+        self.remove_member(id, step);
+        true
     }
 
     fn remove_member(&mut self, id: NodeId, step: &mut MembershipStep<'_>) {

@@ -60,13 +60,18 @@ pub(super) struct Prober {
 impl Prober {
     /// `sequence` should be random, so that acks meant for an earlier run of this node match no probe.
     pub(super) fn new(next_round: MonotonicTime, sequence: u64) -> Self {
-        let probes = BTreeMap::new();
-        let relays = BTreeMap::new();
-        Self { next_round, rotation: Vec::new(), last_dead_pinged: None, sequence, pending: probes, relays }
+        Self {
+            next_round,
+            rotation: Vec::new(),
+            last_dead_pinged: None,
+            sequence,
+            pending: BTreeMap::new(),
+            relays: BTreeMap::new(),
+        }
     }
 
     pub(super) fn next_deadline(&self) -> MonotonicTime {
-        let probes = self.pending.values().map(|f| if f.indirect { f.until } else { f.direct_until });
+        let probes = self.pending.values().map(|probe| if probe.indirect { probe.until } else { probe.direct_until });
         let relays = self.relays.values().map(|relay| relay.until);
         probes.chain(relays).min().map_or(self.next_round, |first| first.min(self.next_round))
     }
@@ -90,7 +95,8 @@ impl Prober {
     }
 
     fn take_due(&mut self, due: impl Fn(&PendingProbe) -> bool) -> Vec<PendingProbe> {
-        let sequences: Vec<u64> = self.pending.iter().filter(|(_, f)| due(f)).map(|(sequence, _)| *sequence).collect();
+        let sequences: Vec<u64> =
+            self.pending.iter().filter(|(_, probe)| due(probe)).map(|(sequence, _)| *sequence).collect();
         sequences.iter().filter_map(|sequence| self.pending.remove(sequence)).collect()
     }
 }
@@ -98,15 +104,22 @@ impl Prober {
 impl Membership {
     pub(super) fn wake_probes(&mut self, step: &mut MembershipStep<'_>) {
         let now = step.now;
-        let direct: Vec<u64> =
-            self.prober.pending.iter().filter(|(_, f)| !f.indirect && f.direct_until <= now).map(|(s, _)| *s).collect();
-        for sequence in direct {
+        let timed_out: Vec<u64> = self
+            .prober
+            .pending
+            .iter()
+            .filter(|(_, probe)| !probe.indirect && probe.direct_until <= now)
+            .map(|(sequence, _)| *sequence)
+            .collect();
+        for sequence in timed_out {
             self.start_indirect_probe(sequence, step);
         }
+
         for probe in self.prober.take_due(|probe| probe.indirect && probe.until <= now) {
             self.probe_failed(&probe, step);
         }
         self.send_nacks(step);
+
         if self.prober.next_round <= now {
             self.prober.next_round = now + self.health.scale_duration(self.config.probe_interval);
             if !self.leaving {
@@ -142,10 +155,10 @@ impl Membership {
 
     /// Pings one dead member per round, in rotation, so that one that was only partitioned or paused can refute.
     fn ping_next_dead_member(&mut self, step: &mut MembershipStep<'_>) {
-        let mut dead = self.roster.iter().filter(|(_, entry)| entry.known.state == State::Dead).map(|(id, _)| *id);
-        let first = dead.next();
-        let after = first.into_iter().chain(dead).find(|id| self.prober.last_dead_pinged.is_none_or(|last| *id > last));
-        self.prober.last_dead_pinged = after.or(first);
+        let dead = || self.roster.iter().filter(|(_, entry)| entry.known.state == State::Dead).map(|(id, _)| *id);
+        let after_last = dead().find(|id| self.prober.last_dead_pinged.is_none_or(|last| *id > last));
+        let next = after_last.or_else(|| dead().next());
+        self.prober.last_dead_pinged = next;
         if let Some(target) = self.prober.last_dead_pinged {
             let sequence = self.prober.next_sequence();
             self.ping(target, sequence, step);
@@ -177,8 +190,13 @@ impl Membership {
     fn ping(&mut self, target: NodeId, sequence: u64, step: &mut MembershipStep<'_>) {
         let Some(entry) = self.roster.get(&target) else { return };
         let to = entry.known.member.addresses.gossip;
-        let first = self.accusation(target).filter(|_| self.config.mechanisms.accuse_the_accused);
-        self.send(to, PacketBody::Ping { sequence, target }, first, step);
+        self.send_ping(to, target, sequence, step);
+    }
+
+    /// Sends a ping with any accusation against its target, so that the ack can refute it.
+    fn send_ping(&mut self, to: SocketAddr, target: NodeId, sequence: u64, step: &mut MembershipStep<'_>) {
+        let accusation = if self.config.mechanisms.accuse_the_accused { self.accusation(target) } else { None };
+        self.send(to, PacketBody::Ping { sequence, target }, accusation, step);
     }
 
     /// Handles a direct probe's timeout: asks helpers to ping the target, and tries it over a stream.
@@ -221,13 +239,15 @@ impl Membership {
             self.health.improve();
             return;
         }
+
         self.counters.probes_failed += 1;
         let incarnation = entry.known.incarnation;
         let present = entry.known.state.is_present();
         if probe.unsuspected {
-            let missed = probe.helpers.len().saturating_sub(probe.nacks.len());
-            let by = if probe.helpers.is_empty() { 1 } else { u32::try_from(missed).unwrap_or(u32::MAX) };
-            self.worsen_health(by);
+            // A helper that did not even send a nack suggests that the fault is on this node.
+            let missed_nacks = probe.helpers.len().saturating_sub(probe.nacks.len());
+            let penalty = if probe.helpers.is_empty() { 1 } else { u32::try_from(missed_nacks).unwrap_or(u32::MAX) };
+            self.worsen_health(penalty);
         }
         if present {
             let accusation = Accusation { subject: probe.target, incarnation, accuser: self.local.id };
@@ -243,7 +263,13 @@ impl Membership {
     }
 
     fn send_nacks(&mut self, step: &mut MembershipStep<'_>) {
-        let due: Vec<u64> = self.prober.relays.iter().filter(|(_, r)| r.until <= step.now).map(|(s, _)| *s).collect();
+        let due: Vec<u64> = self
+            .prober
+            .relays
+            .iter()
+            .filter(|(_, relay)| relay.until <= step.now)
+            .map(|(sequence, _)| *sequence)
+            .collect();
         for relay in due.iter().filter_map(|sequence| self.prober.relays.remove(sequence)).collect::<Vec<_>>() {
             self.send(relay.origin, PacketBody::Nack { sequence: relay.sequence }, None, step);
         }
@@ -303,6 +329,7 @@ impl Membership {
         }
     }
 
+    /// Completes one of this node's probes, or forwards the ack of a relayed probe to its origin.
     fn on_ack(&mut self, sender: NodeId, sequence: u64, about: NodeId, step: &mut MembershipStep<'_>) {
         if let Some(probe) = self.prober.pending.get(&sequence) {
             if about == probe.target && (sender == about || probe.helpers.contains(&sender)) {
@@ -335,10 +362,11 @@ impl Membership {
         if self.prober.relays.len() >= MAX_RELAYS {
             return;
         }
-        let own = self.prober.next_sequence();
+
+        let relay_sequence = self.prober.next_sequence();
+        // The shorter timeout leaves time for a nack to reach the origin before its probe ends.
         let until = step.now + self.config.probe_timeout.mul_f64(0.8);
-        self.prober.relays.insert(own, RelayedProbe { origin: from, sequence, target, until });
-        let first = self.accusation(target).filter(|_| self.config.mechanisms.accuse_the_accused);
-        self.send(address, PacketBody::Ping { sequence: own, target }, first, step);
+        self.prober.relays.insert(relay_sequence, RelayedProbe { origin: from, sequence, target, until });
+        self.send_ping(address, target, relay_sequence, step);
     }
 }

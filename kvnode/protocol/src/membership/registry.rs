@@ -66,12 +66,15 @@ impl ProcessRegistry {
 
     /// Returns the last process that served under each id, or `None` if nothing changed since the previous call.
     pub fn take_changes(&mut self) -> Option<Vec<(NodeId, ProcessIdentity)>> {
-        let last = |all: &Vec<TrackedProcess>| {
-            let served = all.iter().filter(|tracked| tracked.served.is_some());
+        if !std::mem::take(&mut self.changed) {
+            return None;
+        }
+
+        let last_serving = |processes: &Vec<TrackedProcess>| {
+            let served = processes.iter().filter(|tracked| tracked.served.is_some());
             served.max_by_key(|tracked| tracked.served).map(|tracked| tracked.process)
         };
-        let all = || self.nodes.iter().filter_map(|(id, tracked)| Some((*id, last(tracked)?))).collect();
-        std::mem::take(&mut self.changed).then(all)
+        Some(self.nodes.iter().filter_map(|(id, tracked)| Some((*id, last_serving(tracked)?))).collect())
     }
 
     /// Records a handshake and returns the other processes with that id. The connection counts until
@@ -82,9 +85,11 @@ impl ProcessRegistry {
             let Some(idle) = idle.map(|(id, _)| *id) else { return Vec::new() };
             self.nodes.remove(&idle);
         }
-        let all = self.nodes.entry(id).or_default();
-        if !all.iter().any(|tracked| tracked.process.writer == process.writer) && all.len() < MAX_PROCESSES {
-            all.push(TrackedProcess {
+
+        let processes = self.nodes.entry(id).or_default();
+        if !processes.iter().any(|tracked| tracked.process.writer == process.writer) && processes.len() < MAX_PROCESSES
+        {
+            processes.push(TrackedProcess {
                 process,
                 first_handshake: None,
                 last_pings: [None; 2],
@@ -93,58 +98,67 @@ impl ProcessRegistry {
                 persisted_batch: 0,
             });
         }
+
         let mut since = now;
-        if let Some(tracked) = all.iter_mut().find(|tracked| tracked.process.writer == process.writer) {
+        if let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == process.writer) {
             tracked.connections += 1;
             since = *tracked.first_handshake.get_or_insert(now);
         }
-        other_processes(all, process.writer, since, now)
+        other_processes(processes, process.writer, since, now)
     }
 
     /// Records a ping. A process that is serving includes its store's latest batch number.
     pub fn heard(&mut self, now: MonotonicTime, id: NodeId, writer: u64, batch: Option<u64>) {
-        let Some(all) = self.nodes.get_mut(&id) else { return };
-        let Some(tracked) = all.iter_mut().find(|tracked| tracked.process.writer == writer) else { return };
+        let Some(processes) = self.nodes.get_mut(&id) else { return };
+        let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == writer) else { return };
         if tracked.last_pings[0].is_none_or(|last| now >= last + PING_CONFIRMATION_DELAY) {
             tracked.last_pings = [Some(now), tracked.last_pings[0]];
         }
+
         let Some(batch) = batch else { return };
         tracked.process.batch = tracked.process.batch.max(batch);
         if tracked.served.is_none()
             || tracked.process.batch >= tracked.persisted_batch.saturating_add(PERSIST_INTERVAL_BATCHES)
         {
-            (tracked.persisted_batch, self.changed) = (tracked.process.batch, true);
+            tracked.persisted_batch = tracked.process.batch;
+            self.changed = true;
         }
         if tracked.served.is_none() {
             self.serials += 1;
             tracked.served = Some(self.serials);
         }
-        prune_disconnected(all);
+        prune_disconnected(processes);
     }
 
     /// Discards a process's pings, because a connection that carried some has ended. They may have been retransmitted
     /// after the process died, while another of its connections still looks open. A live process pings again within 2
     /// s.
     pub fn forget_pings(&mut self, id: NodeId, writer: u64) {
-        let all = self.nodes.get_mut(&id).into_iter().flatten();
-        all.filter(|tracked| tracked.process.writer == writer).for_each(|tracked| tracked.last_pings = [None; 2]);
+        let processes = self.nodes.get_mut(&id).into_iter().flatten();
+        processes.filter(|tracked| tracked.process.writer == writer).for_each(|tracked| tracked.last_pings = [None; 2]);
     }
 
     /// Records that one of a process's connections closed.
     pub fn closed(&mut self, id: NodeId, writer: u64) {
-        let Some(all) = self.nodes.get_mut(&id) else { return };
-        if let Some(tracked) = all.iter_mut().find(|tracked| tracked.process.writer == writer) {
+        let Some(processes) = self.nodes.get_mut(&id) else { return };
+        if let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == writer) {
             tracked.connections = tracked.connections.saturating_sub(1);
         }
-        prune_disconnected(all);
-        if all.is_empty() {
+        prune_disconnected(processes);
+        if processes.is_empty() {
             self.nodes.remove(&id);
         }
     }
 }
 
-fn other_processes(all: &[TrackedProcess], writer: u64, since: MonotonicTime, now: MonotonicTime) -> Vec<OtherProcess> {
-    let others = all.iter().filter(|tracked| tracked.process.writer != writer);
+/// Describes the other processes to process `writer`, whose first handshake was at `since`.
+fn other_processes(
+    processes: &[TrackedProcess],
+    writer: u64,
+    since: MonotonicTime,
+    now: MonotonicTime,
+) -> Vec<OtherProcess> {
+    let others = processes.iter().filter(|tracked| tracked.process.writer != writer);
     let reported = others.map(|tracked| {
         let has_pinged = tracked
             .last_pings
@@ -162,9 +176,9 @@ fn other_processes(all: &[TrackedProcess], writer: u64, since: MonotonicTime, no
 }
 
 /// Drops disconnected processes, except the last one that served.
-fn prune_disconnected(all: &mut Vec<TrackedProcess>) {
-    let last = all.iter().filter_map(|tracked| tracked.served).max();
-    all.retain(|tracked| tracked.connections > 0 || (tracked.served.is_some() && tracked.served == last));
+fn prune_disconnected(processes: &mut Vec<TrackedProcess>) {
+    let last = processes.iter().filter_map(|tracked| tracked.served).max();
+    processes.retain(|tracked| tracked.connections > 0 || (tracked.served.is_some() && tracked.served == last));
 }
 
 // Names of release 0.3.0.

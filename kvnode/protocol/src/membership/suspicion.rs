@@ -57,12 +57,14 @@ impl Suspicion {
     ) -> Duration {
         let all: BTreeSet<&Witness> = witnesses.union(&self.accusers).collect();
         let zones = all.iter().map(|witness| &witness.zone).collect::<BTreeSet<_>>().len();
-        let independent = |set: &mut dyn Iterator<Item = &Witness>| match zones {
+        let count_independent = |set: &mut dyn Iterator<Item = &Witness>| match zones {
             0 | 1 => set.count(),
             _ => set.map(|witness| &witness.zone).collect::<BTreeSet<_>>().len(),
         };
-        let possible = independent(&mut all.iter().copied()).saturating_sub(1).min(desired);
-        let confirmed = independent(&mut self.accusers.iter()).saturating_sub(1);
+
+        // The first accuser raises the suspicion, so only the others confirm it.
+        let possible = count_independent(&mut all.iter().copied()).saturating_sub(1).min(desired);
+        let confirmed = count_independent(&mut self.accusers.iter()).saturating_sub(1);
         interpolate_timeout(min, max, confirmed, possible)
     }
 

@@ -109,15 +109,18 @@ impl Proposal {
         Self { stamp: newest, record: None, ..self }
     }
 
+    /// Returns the outcomes with `last` appended, evicting the one that drops out of the latest `remembered`.
     fn with_outcome(&self, last: RecordedOutcome, remembered: usize) -> Vec<RecordedOutcome> {
         let mut decided = self.decided.clone();
         decided.push(last);
         // Writes and refusals are counted separately, so that refusals never evict an applied write.
         let same_kind: Vec<usize> = outcome_indexes(&decided, last.took_place).collect();
-        let older = same_kind.len().saturating_sub(remembered.max(1));
-        if let Some(&evicted) = same_kind[..older].last() {
-            let is_pinned = decided.remove(evicted) == decided[evicted];
-            if is_pinned && older > MAX_PINNED_OUTCOMES {
+        let older_count = same_kind.len().saturating_sub(remembered.max(1));
+        if let Some(&evicted_index) = same_kind[..older_count].last() {
+            // A pinned write is listed twice in a row, so one entry stays. At the limit, the oldest goes.
+            let evicted = decided.remove(evicted_index);
+            let is_pinned = evicted == decided[evicted_index];
+            if is_pinned && older_count > MAX_PINNED_OUTCOMES {
                 decided.remove(same_kind[0]);
             }
         }

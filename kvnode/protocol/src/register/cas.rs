@@ -352,9 +352,10 @@ impl Cas {
         if is_behind && latest.record.is_some() {
             // Its proposer may never learn that it was chosen, and so never send its results to the caches.
             let history = self.history_of(&latest, now_micros);
-            self.evicted_results = history.recently_evicted().map(|_| history.news());
+            self.evicted_results = if history.recently_evicted().is_some() { Some(history.news()) } else { None };
             return self.accept(ProposalPurpose::Finish, latest);
         }
+
         let earlier = self.earlier_attempts(&latest);
         self.latest = Some(latest);
         match earlier {
@@ -369,24 +370,30 @@ impl Cas {
 
     /// Returns the base stamp and the new stamp for a write on top of `base`.
     fn stamps_after(&self, base: Version, now_micros: u64) -> (Stamp, Stamp) {
-        let dead = if base.stamp == Stamp::ZERO { self.origin } else { base.stamp };
-        let extended = if base.is_live(now_micros) { base.stamp } else { self.gc_horizon.base_of(dead) };
-        (
-            extended,
-            if self.tags_stamps { next_stamp_in_epoch(extended, self.ballot.epoch) } else { next_stamp(extended) },
-        )
+        let extended = if base.is_live(now_micros) {
+            base.stamp
+        } else if base.stamp == Stamp::ZERO {
+            self.gc_horizon.base_of(self.origin)
+        } else {
+            self.gc_horizon.base_of(base.stamp)
+        };
+        let next =
+            if self.tags_stamps { next_stamp_in_epoch(extended, self.ballot.epoch) } else { next_stamp(extended) };
+        (extended, next)
     }
 
     fn propose(&mut self, base: Version, now_micros: u64) -> CasStep {
         if self.needs_promise(base, &self.change.content, now_micros) {
             return self.fall_back_to_prepare();
         }
+
         let latest = self.latest.take().unwrap_or(Proposal::NONE);
         let (_, stamp) = self.stamps_after(base, now_micros);
         let record = Record { stamp, content: self.change.content.clone() };
         let expires_at = record.version().expires_at;
         let proposal = latest.followed_by(record, self.change.id, base.is_live(now_micros), self.retained_outcomes);
         let mut proposal = if self.pins_name { proposal.pinning_last() } else { proposal };
+
         let ending = if base.is_live(now_micros) { UpdateStatus::Replaced } else { UpdateStatus::Created };
         self.record_change(
             &latest,
@@ -405,7 +412,8 @@ impl Cas {
     }
 
     fn accept(&mut self, purpose: ProposalPurpose, proposal: Proposal) -> CasStep {
-        (self.purpose, self.kept_ballot) = (purpose, None);
+        self.purpose = purpose;
+        self.kept_ballot = None;
         self.latest = Some(proposal.clone());
         CasStep::Accept(self.shortcut.unwrap_or(self.ballot), proposal)
     }
@@ -438,6 +446,7 @@ impl Cas {
         let latest = self.latest.as_ref()?;
         let decided = match (&self.batch, self.replayed) {
             (Some(batch), _) => batch.decided_in(latest)?.0,
+            // The listed outcome belongs to a different request with the same idempotency key.
             (None, None) if self.purpose == ProposalPurpose::Finish && self.is_key_reused_in(latest) => return None,
             (None, None) => latest.outcome_of(self.change.id)?,
             (None, Some(UpdateResult { ending, stamp, .. })) => {
@@ -445,6 +454,7 @@ impl Cas {
                 RecordedOutcome { id: self.change.id, took_place: ending.is_applied(), stamp, found_value }
             }
         };
+
         let stamp = decided.stamp;
         let replaced = decided.found_value;
         Some(if decided.took_place {
@@ -515,12 +525,13 @@ fn next_stamp_in_epoch(base: Stamp, epoch: EpochNumber) -> Stamp {
     const COUNTER_BITS: u32 = 20;
     // The first epoch has the tag 0, which gives the stamps of `next_stamp`.
     let tag = u32::try_from(epoch.0.saturating_sub(1) % (1 << (u32::BITS - COUNTER_BITS))).unwrap_or(0);
-    let first = tag << COUNTER_BITS | 1;
-    let last = tag << COUNTER_BITS | ((1 << COUNTER_BITS) - 1);
-    if base.rmw < last {
-        return Stamp { rmw: first.max(base.rmw + 1), ..base };
+    let first_rmw = tag << COUNTER_BITS | 1;
+    let last_rmw = tag << COUNTER_BITS | ((1 << COUNTER_BITS) - 1);
+    if base.rmw < last_rmw {
+        return Stamp { rmw: first_rmw.max(base.rmw + 1), ..base };
     }
-    Stamp { rmw: first, ..next_stamp(Stamp { rmw: u32::MAX, ..base }) }
+    // No `rmw` with this tag is left above the base, so carry into the writer.
+    Stamp { rmw: first_rmw, ..next_stamp(Stamp { rmw: u32::MAX, ..base }) }
 }
 
 // Names of release 0.3.0.

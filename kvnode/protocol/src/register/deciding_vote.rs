@@ -49,8 +49,11 @@ impl DecidingVote {
         record: Record,
         out: &mut Vec<SendRequest>,
     ) -> Self {
+        // The requests of the write are discarded, because a replica stores the record when it grants its vote.
         let mut put = QuorumWrite::of_chosen(asked, zones, consistency);
         put.write(record, |_| true, &mut Vec::new());
+
+        // The proposer's own vote is counted without a request.
         let mut vote = Vote::start(asked, ReplicaRequestKind::Accept, out);
         out.retain(|send| send.to != own);
         vote.on_event(QuorumEvent::Reply { from: own, ask: ReplicaRequestKind::Accept, reply: ReplicaReply::Accepted });
@@ -59,6 +62,7 @@ impl DecidingVote {
 
     /// Handles an event, and returns the outcome once. After a choice, events follow until the write is settled.
     pub fn on_event(&mut self, event: QuorumEvent, out: &mut Vec<SendRequest>) -> Option<DecidingOutcome> {
+        // A granted vote also acknowledges the write. Any other result leaves that replica without the record.
         let event = match event {
             QuorumEvent::Reply { from, ask: ReplicaRequestKind::Accept, reply: ReplicaReply::Written } => {
                 self.is_chosen = true;
@@ -71,10 +75,14 @@ impl DecidingVote {
             }
             _ => event,
         };
+
         if !self.is_chosen {
-            let progress = self.vote.on_event(event);
-            return (progress != vote::VoteProgress::Pending).then_some(DecidingOutcome::NotChosen(progress));
+            return match self.vote.on_event(event) {
+                vote::VoteProgress::Pending => None,
+                progress => Some(DecidingOutcome::NotChosen(progress)),
+            };
         }
+
         out.extend(self.unwritten.drain(..).map(|to| SendRequest { to, ask: ReplicaRequestKind::Write }));
         match self.put.on_event(event, out) {
             put::WriteProgress::Done => Some(DecidingOutcome::Written),

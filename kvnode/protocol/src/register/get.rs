@@ -203,6 +203,8 @@ impl QuorumRead {
             }
             return ReadProgress::Pending;
         }
+
+        // The record at hand is an erased copy of a value that another replica still has, so fetch that value.
         if self.newest_value.is_erased_in(version_of(self.best.as_ref()))
             && let Some(holder) = self.value_holder.take()
             && self.replicas.stamp_of(holder) == Some(best)
@@ -211,6 +213,7 @@ impl QuorumRead {
             out.push(SendRequest { to: holder, ask: ReplicaRequestKind::Read });
             return ReadProgress::Pending;
         }
+
         if best == Stamp::ZERO || self.holder_count() >= self.write_back_required {
             return self.finish();
         }
@@ -228,6 +231,7 @@ impl QuorumRead {
             && stamps.all(|stamp| stamp == Stamp::ZERO || stamp == best.stamp)
     }
 
+    /// Avoids a write-back if a quorum has no record, and asks the remaining replicas to find out.
     fn seek_agreeing_quorum(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
         if self.replicas.without_record() >= self.required {
             self.best = None;
@@ -247,6 +251,7 @@ impl QuorumRead {
         self.phase = ReadPhase::WriteBack;
         self.repaired = true;
         self.replicas.stop_waiting();
+
         let best = version_of(self.best.as_ref()).stamp;
         for replica in self.replicas.preferred() {
             if self.replicas.stamp_of(replica).is_some_and(|stamp| stamp < best) {

@@ -106,23 +106,28 @@ pub(super) fn proposal_time_micros(proposal: &Proposal) -> u64 {
 impl UpdateHistory {
     /// Returns the history of a proposal. A key without one starts this lineage.
     pub(super) fn from_proposal(proposal: &Proposal, lineage: u64) -> Self {
-        let stored =
-            proposal.decided[..history_item_count(&proposal.decided)].split_first().and_then(|(head, items)| {
-                let mut bytes = Vec::with_capacity(items.len() * ITEM_BYTES);
-                for item in items {
-                    bytes.put_u128(item.id.0);
-                    put_stamp(&mut bytes, item.stamp);
-                }
-                let mut rest = bytes.as_slice();
-                Some(Self::decode(&mut rest, head.stamp.writer)?.with_digests(rest, proposal))
-            });
-        let mut history = stored.unwrap_or(Self { lineage, ..Self::default() });
+        let mut history = Self::stored_in(proposal).unwrap_or(Self { lineage, ..Self::default() });
         if proposal.count == 0 {
             history.untimed_until = ALWAYS_TIMED;
         } else if history.untimed_until == 0 {
+            // The field is missing, so the proposal was made without issue times.
             history.note_untimed_request(micros_to_seconds(proposal_time_micros(proposal)));
         }
         history
+    }
+
+    /// Decodes the history from a proposal's leading items; `None` if it is missing, empty or malformed.
+    fn stored_in(proposal: &Proposal) -> Option<Self> {
+        let (head, items) = proposal.decided[..history_item_count(&proposal.decided)].split_first()?;
+        let mut bytes = Vec::with_capacity(items.len() * ITEM_BYTES);
+        for item in items {
+            bytes.put_u128(item.id.0);
+            put_stamp(&mut bytes, item.stamp);
+        }
+
+        let lineage = head.stamp.writer;
+        let mut rest = bytes.as_slice();
+        Some(Self::decode(&mut rest, lineage)?.with_digests(rest, proposal))
     }
 
     /// Notes that a request was decided at this time without its issue time.
@@ -152,11 +157,12 @@ impl UpdateHistory {
         let last = bytes.try_get_u64().ok()?;
         let evicted = bytes.try_get_u64().ok()?;
         let stale = bytes.try_get_u64().ok()?;
-        let count = bytes.try_get_u8().ok()?;
+        let span_count = bytes.try_get_u8().ok()?;
         let spans =
-            (0..count).map(|_| bytes.try_get_u64().ok().zip(bytes.try_get_u32().ok())).collect::<Option<_>>()?;
-        let count = bytes.try_get_u8().ok()?;
-        let entries = (0..count).map(|_| HistoryEntry::decode(bytes)).collect::<Option<_>>()?;
+            (0..span_count).map(|_| bytes.try_get_u64().ok().zip(bytes.try_get_u32().ok())).collect::<Option<_>>()?;
+        let entry_count = bytes.try_get_u8().ok()?;
+        let entries = (0..entry_count).map(|_| HistoryEntry::decode(bytes)).collect::<Option<_>>()?;
+        // Release 0.3.0 writes zeros or nothing after the entries.
         let (mark, untimed_until) = bytes.try_get_u32().ok().zip(bytes.try_get_u32().ok()).unwrap_or_default();
         Some(Self { lineage, last, evicted, mark, untimed_until, stale, spans, entries, listed_digests: Vec::new() })
     }
@@ -183,25 +189,36 @@ impl UpdateHistory {
         found.map_or(RequestDigest::UNKNOWN, |(_, digest)| *digest)
     }
 
-    /// Replaces the history of a proposal. Call it after every change to the outcomes, whose digests go by position.
-    pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
+    fn encode(&self, proposal: &Proposal) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if self.last > 0 {
-            [self.last, self.evicted, self.stale].into_iter().for_each(|number| bytes.put_u64(number));
-            bytes.put_u8(u8::try_from(self.spans.len()).unwrap_or(u8::MAX));
-            for (serial, seconds) in &self.spans {
-                bytes.put_u64(*serial);
-                bytes.put_u32(*seconds);
-            }
-            bytes.put_u8(u8::try_from(self.entries.len()).unwrap_or(u8::MAX));
-            self.entries.iter().for_each(|entry| entry.encode_with_time(&mut bytes, entry.seconds));
-            bytes.put_u32(self.mark);
-            bytes.put_u32(self.untimed_until);
-            self.put_digests(&mut bytes, proposal);
+        bytes.put_u64(self.last);
+        bytes.put_u64(self.evicted);
+        bytes.put_u64(self.stale);
+
+        bytes.put_u8(u8::try_from(self.spans.len()).unwrap_or(u8::MAX));
+        for (serial, seconds) in &self.spans {
+            bytes.put_u64(*serial);
+            bytes.put_u32(*seconds);
         }
 
+        bytes.put_u8(u8::try_from(self.entries.len()).unwrap_or(u8::MAX));
+        for entry in &self.entries {
+            entry.encode_with_time(&mut bytes, entry.seconds);
+        }
+
+        bytes.put_u32(self.mark);
+        bytes.put_u32(self.untimed_until);
+        self.put_digests(&mut bytes, proposal);
+        bytes
+    }
+
+    /// Replaces the history of a proposal. Call it after every change to the outcomes, whose digests go by position.
+    pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
+        let mut bytes = if self.last > 0 { self.encode(proposal) } else { Vec::new() };
         let count = bytes.len().div_ceil(ITEM_BYTES);
         bytes.resize(count * ITEM_BYTES, 0);
+
+        // The bytes are packed into the ids and stamps of refusals, which release 0.2.0 passes on unchanged.
         let item = |id, stamp| RecordedOutcome { id, took_place: false, stamp, found_value: false };
         let head = Stamp { time: at_micros, writer: self.lineage, rmw: u32::try_from(count).unwrap_or(u32::MAX) };
         let items = bytes.chunks(ITEM_BYTES).map(|mut chunk| {
@@ -209,8 +226,8 @@ impl UpdateHistory {
             item(id, decode_stamp(&mut chunk).unwrap_or_default())
         });
 
-        let old = history_item_count(&proposal.decided);
-        proposal.decided.splice(..old, std::iter::once(item(MAGIC, head)).chain(items));
+        let old_item_count = history_item_count(&proposal.decided);
+        proposal.decided.splice(..old_item_count, std::iter::once(item(MAGIC, head)).chain(items));
     }
 
     pub(super) fn find(&self, slot: u128) -> Option<&HistoryEntry> {
@@ -239,31 +256,46 @@ impl UpdateHistory {
             self.entries.push(HistoryEntry { serial: self.last, ..*result });
         }
 
-        let is_old = |entry: &&HistoryEntry| entry.seconds.saturating_add(2 * RETRY_WINDOW_SECONDS) < now;
-        let old =
-            self.entries.iter().take_while(is_old).count().min(self.entries.len().saturating_sub(MIN_HISTORY_ENTRIES));
-        let evict_count = old.max(self.entries.len().saturating_sub(MAX_HISTORY_ENTRIES));
+        let evict_count = self.eviction_count(now);
         if evict_count == 0 {
             // Entries are cached before their eviction, whose proposer may stall before it can send them.
             let growth = self.entries.len() - count_before;
-            return (self.entries.len() + 2 * growth > MAX_HISTORY_ENTRIES).then(|| self.news());
+            let is_nearly_full = self.entries.len() + 2 * growth > MAX_HISTORY_ENTRIES;
+            return is_nearly_full.then(|| self.news());
         }
 
         // The snapshot comes first, because it must include the entries that are evicted now.
         let news = self.news();
-        for entry in self.entries.drain(..evict_count) {
-            (self.evicted, self.mark) = (entry.serial, self.mark.max(entry.seconds));
+        self.evict_oldest(evict_count);
+        debug_assert!(self.entries.len() <= MAX_HISTORY_ENTRIES, "the history must fit into a proposal");
+        self.advance_window(now);
+        if self.recently_evicted().is_some() { Some(news) } else { None }
+    }
+
+    /// Counts the leading entries that are too old to keep, or that exceed the limit.
+    fn eviction_count(&self, now: u32) -> usize {
+        let is_old = |entry: &&HistoryEntry| entry.seconds.saturating_add(2 * RETRY_WINDOW_SECONDS) < now;
+        let old_count = self.entries.iter().take_while(is_old).count();
+        let above_minimum = self.entries.len().saturating_sub(MIN_HISTORY_ENTRIES);
+        let above_maximum = self.entries.len().saturating_sub(MAX_HISTORY_ENTRIES);
+        old_count.min(above_minimum).max(above_maximum)
+    }
+
+    fn evict_oldest(&mut self, count: usize) {
+        for entry in self.entries.drain(..count) {
+            self.evicted = entry.serial;
+            self.mark = self.mark.max(entry.seconds);
+
+            // An entry extends the last span, unless it is from a later period and there is room for another span.
             let is_full = self.spans.len() >= MAX_SPANS;
             match self.spans.last_mut() {
-                Some(span) if is_full || entry.seconds / SPAN_SECONDS <= span.1 / SPAN_SECONDS => {
-                    *span = (entry.serial, span.1.max(entry.seconds));
+                Some((serial, seconds)) if is_full || entry.seconds / SPAN_SECONDS <= *seconds / SPAN_SECONDS => {
+                    *serial = entry.serial;
+                    *seconds = entry.seconds.max(*seconds);
                 }
                 _ => self.spans.push((entry.serial, entry.seconds)),
             }
         }
-
-        self.advance_window(now);
-        self.recently_evicted().map(|_| news)
     }
 
     /// Returns all entries in the form in which replicas cache them.

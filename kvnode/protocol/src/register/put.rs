@@ -122,7 +122,8 @@ impl QuorumWrite {
         can_send_to: impl Fn(ReplicaIndex) -> bool,
         out: &mut Vec<SendRequest>,
     ) -> WriteProgress {
-        debug_assert!(self.phase == WritePhase::Stamping && record.stamp > self.highest.stamp);
+        debug_assert!(self.phase == WritePhase::Stamping, "round 2 starts once, after round 1");
+        debug_assert!(record.stamp > self.highest.stamp, "a write is stamped above every version that it saw");
 
         // Both rounds use one tracker, and the replies of round 1 must not count as acknowledgements.
         self.replicas.reset();
@@ -204,8 +205,8 @@ impl QuorumWrite {
 
     /// Returns the replicas that need a hint: those that may have missed a write that may be stored elsewhere.
     pub fn missed(&self) -> impl Iterator<Item = ReplicaIndex> + '_ {
-        let due = self.may_be_applied && self.record.is_some();
-        self.replicas.failures().filter(move |_| due)
+        let needs_hints = self.may_be_applied && self.record.is_some();
+        self.replicas.failures().filter(move |_| needs_hints)
     }
 
     /// True when no reply is awaited any more.
@@ -265,8 +266,8 @@ impl QuorumWrite {
     /// Fails if enough acknowledgements are impossible, but first waits to learn whether any replica may have the
     /// record. A write that all refuse, for example with full disks, was certainly not applied and must leave no hints.
     fn fail_if_quorum_impossible(&mut self) -> WriteProgress {
-        let is_open = !self.may_be_applied && self.replicas.awaited() > 0;
-        if self.result_reported || self.can_succeed() || is_open {
+        let awaits_outcome = !self.may_be_applied && self.replicas.awaited() > 0;
+        if self.result_reported || self.can_succeed() || awaits_outcome {
             return WriteProgress::Pending;
         }
         self.result_reported = true;

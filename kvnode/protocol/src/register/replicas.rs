@@ -206,8 +206,10 @@ impl QuorumTracker {
     /// Counts the replicas whose status matches. A moving replica counts only if both its nodes match.
     fn count_matching(&self, counts: impl Fn(ReplicaStatus) -> bool) -> usize {
         let counts = |replica: ReplicaIndex| counts(self.statuses[replica.index()]);
-        let half_or_whole = self.moving.is_some_and(|moving| counts(moving.from) || counts(moving.to));
-        self.preferred().filter(|replica| counts(*replica)).count() - usize::from(half_or_whole)
+        let nodes = self.preferred().filter(|replica| counts(*replica)).count();
+        // Subtracting one makes both nodes of a move count as one replica, and a single one as none.
+        let includes_move = self.moving.is_some_and(|moving| counts(moving.from) || counts(moving.to));
+        if includes_move { nodes - 1 } else { nodes }
     }
 
     /// Counts the replicas that replied in this round.

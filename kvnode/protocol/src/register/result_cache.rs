@@ -108,19 +108,22 @@ fn precedence(entry: &HistoryEntry) -> (u64, u64) {
 }
 
 impl RecentResults {
-    /// Caches the entries of a chosen proposal. `now` is monotonic time.
-    pub fn learn(&mut self, evicted: &EvictedResults, now: Duration) {
+    /// Drops expired generations, and starts a new one if the last is too old or full.
+    fn rotate_generations(&mut self, now: Duration) {
         self.generations.retain(|generation| now < generation.began + CACHE_RETENTION);
-        if self
-            .generations
-            .back()
-            .is_none_or(|last| now >= last.began + GENERATION_DURATION || last.size >= GENERATION_ENTRIES)
-        {
+        let is_closed =
+            |last: &CacheGeneration| now >= last.began + GENERATION_DURATION || last.size >= GENERATION_ENTRIES;
+        if self.generations.back().is_none_or(is_closed) {
             self.generations.push_back(CacheGeneration { began: now, ..CacheGeneration::default() });
         }
         if self.generations.len() > MAX_GENERATIONS {
             self.generations.pop_front();
         }
+    }
+
+    /// Caches the entries of a chosen proposal. `now` is monotonic time.
+    pub fn learn(&mut self, evicted: &EvictedResults, now: Duration) {
+        self.rotate_generations(now);
 
         // A key's successive reports overlap, so they extend one range, and only the serials above `known` are new.
         let Some(generation) = self.generations.back_mut() else { return };

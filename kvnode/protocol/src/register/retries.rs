@@ -107,6 +107,8 @@ impl KnownResults<'_> {
             Some(entry) if entry.name.sequence > name.sequence => return Lookup::Superseded,
             _ => {}
         }
+
+        // Without a stored result, the request is new only if its result cannot have been evicted or collected.
         let Some(IssueTime { seconds, issuer }) = issued else { return Lookup::Untimed };
         let mark = self.mark();
         let untimed_until = self.history.untimed_until;
@@ -116,6 +118,7 @@ impl KnownResults<'_> {
         } else if seconds <= untimed_until {
             Lookup::Untimed
         } else if issuer == Issuer::Arrival && mark.max(untimed_until) >= EARLIEST_SECONDS {
+            // The key has dropped results, and the client's earlier attempts arrived at other, unknown times.
             let is_mark_recent = seconds <= mark.saturating_add(RETRY_WINDOW_SECONDS + 1);
             Lookup::NewSinceArrival { lacks_recent_results: is_mark_recent && !self.covers_window(name) }
         } else {

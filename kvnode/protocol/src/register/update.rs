@@ -126,6 +126,7 @@ impl BatchKeyState {
                 self.steps += 1;
                 UpdateResult { ending, stamp: self.base, step: self.steps, number, expires_at }
             }
+            // A refusal names the version that caused it: none, an intermediate state, or the record that was read.
             Err(ending) if self.value.is_none() => UpdateResult::of(ending, Stamp::ZERO),
             Err(ending) if self.steps > 0 => UpdateResult { step: self.steps, ..UpdateResult::of(ending, self.base) },
             Err(ending) => UpdateResult::of(ending, self.read),

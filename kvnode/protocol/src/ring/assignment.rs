@@ -171,11 +171,12 @@ fn zone_demands(
     // Each zone takes up to `level` replicas of every partition. Larger zones take the remainder, at most one each.
     let mut level = 0;
     let mut remaining = replicas;
-    let larger = |level: usize| zones.iter().filter(|zone| zone.nodes.len() > level).count();
-    while remaining > 0 && remaining >= larger(level) {
-        remaining -= larger(level);
+    let zones_larger_than = |level: usize| zones.iter().filter(|zone| zone.nodes.len() > level).count();
+    while remaining > 0 && remaining >= zones_larger_than(level) {
+        remaining -= zones_larger_than(level);
         level += 1;
     }
+
     let mut demands: Vec<Vec<usize>> = zones.iter().map(|zone| vec![zone.nodes.len().min(level); held.len()]).collect();
     if remaining > 0 {
         let extra = assign_extra_replicas(zones, level, remaining, held, random)?;

@@ -87,12 +87,11 @@ impl NodeAddress {
 impl FromStr for NodeAddress {
     type Err = AddressError;
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let plain = |host: &str| !host.is_empty() && host.chars().all(|c| c.is_ascii_graphic());
-        let good = text.len() <= Self::MAX_BYTES
-            && text
-                .rsplit_once(':')
-                .is_some_and(|(host, port)| plain(host) && port.parse::<u16>().is_ok_and(|p| p > 0));
-        if good { Ok(Self(Arc::from(text))) } else { Err(AddressError { text: text.chars().take(64).collect() }) }
+        let is_host = |host: &str| !host.is_empty() && host.chars().all(|letter| letter.is_ascii_graphic());
+        let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
+        let is_valid = text.len() <= Self::MAX_BYTES
+            && text.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && is_port(port));
+        if is_valid { Ok(Self(Arc::from(text))) } else { Err(AddressError { text: text.chars().take(64).collect() }) }
     }
 }
 
@@ -210,22 +209,17 @@ impl RingEpoch {
         let table = assign(&nodes, replicas, partitioner.count(), None, seed)?;
         let voters = voters::choose(&nodes);
 
-        let number = EpochNumber(1);
-        let parent = EpochHash::NONE;
-        let kind = EpochKind::Stable;
-        let change = None;
-        let floor = GcHorizon::NONE;
         Ok(Self::new(UncheckedEpoch {
             cluster,
-            number,
-            parent,
-            kind,
+            number: EpochNumber(1),
+            parent: EpochHash::NONE,
+            kind: EpochKind::Stable,
             nodes,
             voters,
             partitioner,
             table,
-            change,
-            floor,
+            change: None,
+            floor: GcHorizon::NONE,
         })?)
     }
 

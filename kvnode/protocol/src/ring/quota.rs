@@ -24,39 +24,40 @@ pub(super) struct SlotClaim {
 /// Divides `total` slots by weight within the bounds. Sums to `total` whenever the bounds allow that.
 pub(super) fn divide_by_weight(total: usize, claims: &[SlotClaim]) -> Vec<usize> {
     let mut shares = vec![0; claims.len()];
-    let mut open: Vec<usize> = (0..claims.len()).collect();
-    let mut left = total;
+    let mut flexible: Vec<usize> = (0..claims.len()).collect();
+    let mut unassigned = total;
     loop {
-        let weight: u128 = open.iter().map(|&column| u128::from(claims[column].weight)).sum();
-        // Ideal share times `weight`, so that all comparisons are exact.
-        let excess = |&column: &usize| -> i128 {
+        let weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
+        // How far the bounds move a column from its ideal share, times `weight` so that all comparisons are exact.
+        let violation = |&column: &usize| -> i128 {
             let claim = claims[column];
-            let ideal = to_i128(left).saturating_mul(i128::from(claim.weight));
+            let ideal = to_i128(unassigned).saturating_mul(i128::from(claim.weight));
             let scale = i128::try_from(weight).unwrap_or(i128::MAX);
             ideal.clamp(to_i128(claim.min) * scale, to_i128(claim.max) * scale) - ideal
         };
 
         // Only the bounds on the side with the larger violation are final. Fixing those columns moves the other
         // shares in the opposite direction, which may bring them back within their bounds.
-        let total_excess: i128 = open.iter().map(excess).sum();
-        let (fixed, rest): (Vec<usize>, Vec<usize>) = open.iter().partition(|column| match total_excess.signum() {
-            1 => excess(column) > 0,
-            -1 => excess(column) < 0,
-            _ => excess(column) != 0,
-        });
+        let total_violation: i128 = flexible.iter().map(violation).sum();
+        let (fixed, rest): (Vec<usize>, Vec<usize>) =
+            flexible.iter().partition(|column| match total_violation.signum() {
+                1 => violation(column) > 0,
+                -1 => violation(column) < 0,
+                _ => violation(column) != 0,
+            });
         if fixed.is_empty() {
             break;
         }
 
         for &column in &fixed {
             let claim = claims[column];
-            shares[column] = if excess(&column) > 0 { claim.min } else { claim.max };
+            shares[column] = if violation(&column) > 0 { claim.min } else { claim.max };
         }
-        left = left.saturating_sub(fixed.iter().map(|&column| shares[column]).sum());
-        open = rest;
+        unassigned = unassigned.saturating_sub(fixed.iter().map(|&column| shares[column]).sum());
+        flexible = rest;
     }
 
-    round_by_largest_remainder(left, claims, &open, &mut shares);
+    round_by_largest_remainder(unassigned, claims, &flexible, &mut shares);
     shares
 }
 
@@ -64,19 +65,21 @@ fn to_i128(count: usize) -> i128 {
     i128::try_from(count).unwrap_or(i128::MAX)
 }
 
-fn round_by_largest_remainder(left: usize, claims: &[SlotClaim], open: &[usize], shares: &mut [usize]) {
-    let weight: u128 = open.iter().map(|&column| u128::from(claims[column].weight)).sum();
-    let mut remainders = Vec::with_capacity(open.len());
+/// Gives each flexible column its share rounded down, and the spare slots to the largest remainders.
+fn round_by_largest_remainder(unassigned: usize, claims: &[SlotClaim], flexible: &[usize], shares: &mut [usize]) {
+    let weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
+    let mut remainders = Vec::with_capacity(flexible.len());
     let mut given = 0;
-    for &column in open {
-        let ideal = left as u128 * u128::from(claims[column].weight);
-        shares[column] = usize::try_from(ideal / weight).unwrap_or(left);
+    for &column in flexible {
+        let ideal = unassigned as u128 * u128::from(claims[column].weight);
+        shares[column] = usize::try_from(ideal / weight).unwrap_or(unassigned);
         given += shares[column];
         let would_lose_one = claims[column].held > shares[column];
         remainders.push((Reverse(ideal % weight), Reverse(would_lose_one), column));
     }
+
     remainders.sort_unstable();
-    for (_, _, column) in remainders.into_iter().take(left.saturating_sub(given)) {
+    for (_, _, column) in remainders.into_iter().take(unassigned.saturating_sub(given)) {
         shares[column] += 1;
     }
 }
@@ -116,6 +119,7 @@ where
             }
         }
     }
+
     for &row in problem.order {
         while matching.chosen[row].len() < problem.demand[row] {
             matching.add_one(row)?;
@@ -160,23 +164,26 @@ impl<Allowed: Fn(usize, usize) -> bool> Matching<Allowed> {
         for &column in &queue {
             reached[column] = PathStep::Start;
         }
+
         while let Some(column) = queue.pop_front() {
             if self.room[column] > 0 {
                 self.shift(row, column, &reached);
                 return Ok(());
             }
             for mover in (0..self.chosen.len()).filter(|&mover| self.chosen[mover].contains(&column)) {
-                let fresh = |&next: &usize| reached[next] == PathStep::Unvisited && self.could_have(mover, next);
-                let fresh: Vec<usize> = (0..self.room.len()).filter(fresh).collect();
-                for &next in &fresh {
+                let is_newly_reachable =
+                    |&next: &usize| reached[next] == PathStep::Unvisited && self.could_have(mover, next);
+                let frontier: Vec<usize> = (0..self.room.len()).filter(is_newly_reachable).collect();
+                for &next in &frontier {
                     reached[next] = PathStep::Via { mover, leaving: column };
                 }
-                queue.extend(fresh);
+                queue.extend(frontier);
             }
         }
         Err(UnmatchedRow { row })
     }
 
+    /// Follows an augmenting path back from column `end`, moving each row on it, and gives `row` the freed column.
     fn shift(&mut self, row: usize, end: usize, reached: &[PathStep]) {
         self.room[end] -= 1;
         let mut column = end;

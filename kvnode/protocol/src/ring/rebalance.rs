@@ -41,18 +41,21 @@ pub struct RebalancePlan {
 pub fn plan(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Result<RebalancePlan, EpochChangeError> {
     let draft = draft_with_options(ring, options)?;
     let target = target_table(&draft)?;
-    let held = |table: &AssignmentTable, index: usize| {
+
+    let partition_count = |table: &AssignmentTable, index: usize| {
         table.rows().flatten().filter(|cell| usize::from(**cell) == index).count()
     };
     let partitions = draft.nodes.iter().enumerate();
-    let partitions = partitions.map(|(index, node)| (node.id, (held(&draft.table, index), held(&target, index))));
-    let arriving = |(row, desired): (&[u16], &[u16])| desired.iter().filter(|cell| !row.contains(cell)).count();
+    let partitions = partitions
+        .map(|(index, node)| (node.id, (partition_count(&draft.table, index), partition_count(&target, index))));
+    let new_replica_count =
+        |(row, desired): (&[u16], &[u16])| desired.iter().filter(|cell| !row.contains(cell)).count();
+
+    let survives_any_zone = find_critical_zone(&draft.nodes, &draft.table).is_none();
     Ok(RebalancePlan {
-        moves: draft.table.rows().zip(target.rows()).map(arriving).sum(),
+        moves: draft.table.rows().zip(target.rows()).map(new_replica_count).sum(),
         partitions: partitions.collect(),
-        loses: find_critical_zone(&draft.nodes, &target)
-            .filter(|_| find_critical_zone(&draft.nodes, &draft.table).is_none())
-            .cloned(),
+        loses: if survives_any_zone { find_critical_zone(&draft.nodes, &target).cloned() } else { None },
     })
 }
 
@@ -71,10 +74,13 @@ pub fn begin(
 /// copied every incoming partition.
 pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
     let to = ring.nodes().iter().position(|it| it.id == node).and_then(|index| u16::try_from(index).ok());
-    let (completed, left): (Vec<ReplicaMove>, Vec<ReplicaMove>) =
+    let (completed, remaining): (Vec<ReplicaMove>, Vec<ReplicaMove>) =
         current_moves(ring).iter().partition(|moving| Some(moving.to) == to);
-    let since = ring.rebalance().filter(|_| !completed.is_empty()).map(|rebalance| rebalance.since);
-    let since = since.ok_or(EpochChangeError::NotInRing { id: node })?;
+    let since = match ring.rebalance() {
+        Some(rebalance) if !completed.is_empty() => rebalance.since,
+        _ => return Err(EpochChangeError::NotInRing { id: node }),
+    };
+
     let mut next = draft_next_epoch(ring);
     let replicas = next.table.replicas();
     let mut cells: Vec<u16> = next.table.rows().flatten().copied().collect();
@@ -82,10 +88,11 @@ pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) ->
         cells[usize::from(moving.partition.0) * replicas + usize::from(moving.position)] = moving.to;
     }
     next.table = AssignmentTable::from_cells(replicas, cells).unwrap_or(next.table);
-    if left.is_empty() {
+
+    if remaining.is_empty() {
         advance(&mut next, author)?;
     } else {
-        next.change = rebalance_change(Rebalance { since, is_held: false, moves: left }, author);
+        next.change = rebalance_change(Rebalance { since, is_held: false, moves: remaining }, author);
     }
     Ok(RingEpoch::new(next)?)
 }
@@ -102,7 +109,9 @@ pub fn abort(ring: &RingEpoch, author: EpochAuthor) -> Result<RingEpoch, EpochCh
 
 /// Returns whether `next` is the result of [`begin`], [`complete_moves_to`] or [`abort`] on `ring`.
 pub(super) fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch, author: &EpochAuthor) -> bool {
-    let is_next = |made: Result<RingEpoch, EpochChangeError>| made.is_ok_and(|made| made.hash() == next.hash());
+    let is_next = |candidate: Result<RingEpoch, EpochChangeError>| {
+        candidate.is_ok_and(|candidate| candidate.hash() == next.hash())
+    };
     let arriving: BTreeSet<u16> = current_moves(ring).iter().map(|moving| moving.to).collect();
     let mut arriving = arriving.into_iter().filter_map(|index| ring.nodes().get(usize::from(index)));
     arriving.any(|node| is_next(complete_moves_to(ring, node.id, author.clone())))
@@ -132,10 +141,10 @@ fn rebalance_change(rebalance: Rebalance, author: EpochAuthor) -> Option<EpochCh
 
 /// Returns a draft of the next epoch with the requested nodes and states, but the current assignment.
 fn draft_with_options(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Result<UncheckedEpoch, EpochChangeError> {
-    let is_busy = |change: &EpochChange| change.rebalance.as_ref().is_none_or(|rebalance| !rebalance.is_held);
-    if ring.change().is_some_and(|change| !change.rebuilding.is_empty() || is_busy(change)) {
+    if !ring.is_stable() {
         return Err(EpochChangeError::UnderWay);
     }
+
     let mut next = draft_next_epoch(ring);
     next.change = None;
     for &(id, state) in &options.states {
@@ -145,6 +154,7 @@ fn draft_with_options(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Resul
     if let Some(node) = options.join.iter().find(|node| ring.node(node.id).is_some()) {
         return Err(EpochChangeError::InRing { id: node.id });
     }
+
     let order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
     next.nodes.extend(options.join.iter().cloned());
     next.nodes.sort_by_key(|node| node.id);
@@ -175,6 +185,8 @@ pub(super) fn advance(next: &mut UncheckedEpoch, author: EpochAuthor) -> Result<
         next.change = rebalance_change(Rebalance { since: next.number, is_held: false, moves }, author);
         return Ok(());
     }
+
+    // Every replica is in place, so the leaving nodes hold nothing and can be removed.
     let order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
     next.nodes.retain(|node| node.state != NodeState::Leaving);
     next.table = reindex_table(&target, &order, &next.nodes);
@@ -189,21 +201,22 @@ fn next_move(nodes: &[RingNode], row: &[u16], desired: &[u16]) -> Option<(u8, u1
     let leaving = || row.iter().enumerate().filter(|(_, from)| !desired.contains(from));
     let arriving = desired.iter().copied().filter(|to| !row.contains(to));
     let pairs = arriving.flat_map(|to| leaving().map(move |(position, _)| (position, to)));
-    let crowded = |&(position, to): &(usize, u16)| {
+    let replicas_in_target_zone = |position: usize, to: u16| {
         let others = row.iter().enumerate().filter(|(other, _)| *other != position);
-        (others.filter(|(_, other)| zone(**other) == zone(to)).count(), position, to)
+        others.filter(|(_, other)| zone(**other) == zone(to)).count()
     };
-    let (position, to) = pairs.min_by_key(crowded)?;
+
+    let (position, to) = pairs.min_by_key(|&(position, to)| (replicas_in_target_zone(position, to), position, to))?;
     Some((u8::try_from(position).unwrap_or(u8::MAX), to))
 }
 
 /// A zone without which some partition has no quorum; none if the ring survives the loss of any.
 fn find_critical_zone<'a>(nodes: &'a [RingNode], table: &AssignmentTable) -> Option<&'a ZoneName> {
-    let spare = table.replicas() - Consistency::Quorum.required(table.replicas());
+    let tolerated_losses = table.replicas() - Consistency::Quorum.required(table.replicas());
     table.rows().find_map(|row| {
         let zones: Vec<&ZoneName> =
             row.iter().filter_map(|index| Some(&nodes.get(usize::from(*index))?.zone)).collect();
-        zones.iter().copied().find(|zone| zones.iter().filter(|other| *other == zone).count() > spare)
+        zones.iter().copied().find(|zone| zones.iter().filter(|other| *other == zone).count() > tolerated_losses)
     })
 }
 

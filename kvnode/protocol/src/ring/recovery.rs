@@ -42,21 +42,33 @@ pub fn force(
     author: &EpochAuthor,
 ) -> Result<ForcedRecovery, ForcedRecoveryError> {
     let mut next = draft_next_epoch(ring);
-    (next.number, next.kind) = (EpochNumber(ring.number().0 + EPOCH_NUMBER_JUMP), EpochKind::Forced);
+    next.number = EpochNumber(ring.number().0 + EPOCH_NUMBER_JUMP);
+    next.kind = EpochKind::Forced;
     for (lost, newcomer) in returned {
         substitute_node(&mut next, *lost, newcomer.clone(), author.clone())?;
     }
-    let voters_left = ring.voters().iter().filter(|voter| next.voters.contains(voter)).count();
-    if returned.is_empty() || (2 * voters_left > ring.voters().len() && find_underreplicated_partition(&next).is_none())
-    {
+
+    // With a majority of the voters and enough replicas, normal replacements heal the ring and lose no write.
+    let surviving_voters = ring.voters().iter().filter(|voter| next.voters.contains(voter)).count();
+    let can_heal = 2 * surviving_voters > ring.voters().len() && find_underreplicated_partition(&next).is_none();
+    if returned.is_empty() || can_heal {
         return Err(ForcedRecoveryError::Needless);
     }
     let epoch = RingEpoch::new(next).map_err(replacement::EpochChangeError::from)?;
-    let complete = |partition| epoch.copies_among(PartitionId(partition), |node| epoch.rebuild_of(node.id).is_none());
-    let left: Vec<usize> = (0..epoch.partitioner().count()).map(complete).collect();
-    let spare = epoch.replica_count() - Consistency::Quorum.required(epoch.replica_count());
-    let at_risk = left.iter().filter(|left| (1..=spare).contains(left)).count();
-    Ok(ForcedRecovery { at_risk, without_copy: left.iter().filter(|left| **left == 0).count(), epoch })
+
+    // An acknowledged write may be missing on every replica outside its quorum.
+    let outside_quorum = epoch.replica_count() - Consistency::Quorum.required(epoch.replica_count());
+    let mut at_risk = 0;
+    let mut without_copy = 0;
+    for partition in (0..epoch.partitioner().count()).map(PartitionId) {
+        let complete_replicas = epoch.copies_among(partition, |node| epoch.rebuild_of(node.id).is_none());
+        if complete_replicas == 0 {
+            without_copy += 1;
+        } else if complete_replicas <= outside_quorum {
+            at_risk += 1;
+        }
+    }
+    Ok(ForcedRecovery { epoch, at_risk, without_copy })
 }
 
 // Names of release 0.3.0.

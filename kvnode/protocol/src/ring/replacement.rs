@@ -92,10 +92,11 @@ pub(super) fn substitute_node(
         return Err(EpochChangeError::InRing { id: newcomer.id });
     }
     if newcomer.zone != old.zone {
-        let name = newcomer.name;
-        let found = newcomer.zone;
-        let expected = old.zone.clone();
-        return Err(EpochChangeError::OtherZone { name, found, expected });
+        return Err(EpochChangeError::OtherZone {
+            name: newcomer.name,
+            found: newcomer.zone,
+            expected: old.zone.clone(),
+        });
     }
 
     let rebuild = Rebuild { node: newcomer.id, replaced: lost, since: next.number };
@@ -147,12 +148,14 @@ pub fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
         Some(change) => EpochAuthor { name: change.author.clone(), at_micros: change.at_micros },
         None => EpochAuthor { name: name.clone(), at_micros: 0 },
     };
+
+    // Infer which change `next` makes, repeat it on `ring`, and compare the results.
     let expected = match (started, finished) {
         (Some(Rebuild { node, replaced, .. }), _) => {
             next.node(node).and_then(|node| replace(ring, replaced, node.clone(), author(&node.name)).ok())
         }
         (None, Some(Rebuild { node, .. })) => {
-            next.node(node).and_then(|named| finish(ring, node, author(&named.name)).ok())
+            next.node(node).and_then(|rebuilt| finish(ring, node, author(&rebuilt.name)).ok())
         }
         (None, None) => {
             let first = next.nodes().first().map(|node| author(&node.name));
@@ -180,17 +183,21 @@ fn build_change(
     rebalance: Option<Rebalance>,
     author: EpochAuthor,
 ) -> Option<EpochChange> {
+    if rebuilding.is_empty() && rebalance.is_none() {
+        return None;
+    }
+
     rebuilding.sort_by_key(|rebuild| rebuild.node);
     let EpochAuthor { name: author, at_micros } = author;
-    let is_idle = rebuilding.is_empty() && rebalance.is_none();
-    (!is_idle).then_some(EpochChange { author, at_micros, rebuilding, rebalance })
+    Some(EpochChange { author, at_micros, rebuilding, rebalance })
 }
 
 /// Converts the table's indexes from positions in `order` to positions in `nodes`. Both must contain all its nodes.
 pub(super) fn reindex_table(table: &AssignmentTable, order: &[NodeId], nodes: &[RingNode]) -> AssignmentTable {
-    let place = |id: &NodeId| nodes.binary_search_by_key(id, |node| node.id).ok().and_then(|at| u16::try_from(at).ok());
-    let places: Vec<u16> = order.iter().map(|id| place(id).unwrap_or(u16::MAX)).collect();
-    let moved = |&index: &u16| places.get(usize::from(index)).copied().unwrap_or(u16::MAX);
+    let new_index =
+        |id: &NodeId| nodes.binary_search_by_key(id, |node| node.id).ok().and_then(|at| u16::try_from(at).ok());
+    let new_indexes: Vec<u16> = order.iter().map(|id| new_index(id).unwrap_or(u16::MAX)).collect();
+    let moved = |&index: &u16| new_indexes.get(usize::from(index)).copied().unwrap_or(u16::MAX);
     let cells = table.rows().flatten().map(moved).collect();
     AssignmentTable::from_cells(table.replicas(), cells).unwrap_or_else(|| table.clone())
 }

@@ -12,8 +12,10 @@ use crate::register::gc_horizon::GcHorizon;
 #[must_use]
 pub fn announce(ring: &RingEpoch, up_to: u64) -> Option<RingEpoch> {
     let floor = ring.floor();
-    let fits = ring.is_stable() && !floor.is_pending() && up_to > floor.announced;
-    fits.then(|| with_gc_horizon(ring, GcHorizon { announced: up_to, ..floor })).flatten()
+    if !ring.is_stable() || floor.is_pending() || up_to <= floor.announced {
+        return None;
+    }
+    with_gc_horizon(ring, GcHorizon { announced: up_to, ..floor })
 }
 
 /// Returns the epoch that puts the announced horizon into effect. Every node must first have compared all its
@@ -21,8 +23,10 @@ pub fn announce(ring: &RingEpoch, up_to: u64) -> Option<RingEpoch> {
 #[must_use]
 pub fn enforce(ring: &RingEpoch) -> Option<RingEpoch> {
     let floor = ring.floor();
-    let fits = ring.is_stable() && floor.is_pending();
-    fits.then(|| with_gc_horizon(ring, GcHorizon { in_force: floor.announced, ..floor })).flatten()
+    if !ring.is_stable() || !floor.is_pending() {
+        return None;
+    }
+    with_gc_horizon(ring, GcHorizon { in_force: floor.announced, ..floor })
 }
 
 fn with_gc_horizon(ring: &RingEpoch, floor: GcHorizon) -> Option<RingEpoch> {

@@ -90,9 +90,15 @@ impl ChangeFeed {
     /// Creates an empty feed that retains at most `max_bytes`.
     #[must_use]
     pub fn new(process: u64, max_bytes: usize) -> Self {
-        let hints = VecDeque::new();
-        let epochs = VecDeque::new();
-        Self { process, first: 0, hints, bytes: 0, max_bytes, epochs, previous_tail: None }
+        Self {
+            process,
+            first: 0,
+            hints: VecDeque::new(),
+            bytes: 0,
+            max_bytes,
+            epochs: VecDeque::new(),
+            previous_tail: None,
+        }
     }
 
     /// Continues from the previous process's tail. No write may have become durable in between.
@@ -120,6 +126,7 @@ impl ChangeFeed {
             self.bytes -= entry_bytes(&oldest.key);
             self.first += 1;
         }
+        debug_assert!(self.bytes <= self.max_bytes, "the feed's byte count must match its entries");
     }
 
     /// Records that `epoch` applies to all later entries.
@@ -155,31 +162,32 @@ impl ChangeFeed {
     #[must_use]
     pub fn filtered_page(&self, since: FeedStart, filter: Option<&KeyFilter>) -> FeedPage {
         let end = self.end();
-        let after = self.previous_tail.as_ref().map_or(0, |before| before.first.process);
+        let after = self.previous_tail.as_ref().map_or(0, |tail| tail.first.process);
 
         let from = match since {
             FeedStart::Now => Some(end),
             FeedStart::Position(at) if at.process == self.process => Some(at.number),
             FeedStart::Position(at) => {
-                match self.previous_tail.as_ref().filter(|before| before.first.process == at.process) {
-                    Some(before) if (before.first.number..before.end()).contains(&at.number) => {
-                        let offset = usize::try_from(at.number - before.first.number).unwrap_or(usize::MAX);
-                        let (hints, skipped) = select_entries(before.hints.iter().skip(offset), filter);
+                match self.previous_tail.as_ref().filter(|tail| tail.first.process == at.process) {
+                    Some(tail) if (tail.first.number..tail.end()).contains(&at.number) => {
+                        let offset = usize::try_from(at.number - tail.first.number).unwrap_or(usize::MAX);
+                        let (hints, skipped) = select_entries(tail.hints.iter().skip(offset), filter);
                         return FeedPage { after, first: at, hints, continues: true, skipped };
                     }
                     // The end of the previous process's tail is the start of this feed.
-                    before => before.filter(|before| before.end() == at.number).map(|_| 0),
+                    Some(tail) if tail.end() == at.number => Some(0),
+                    _ => None,
                 }
             }
             FeedStart::Epoch(epoch) => self.adopted_after(epoch),
         };
 
-        let reached = from.filter(|from| (self.first..=end).contains(from));
-        let from = reached.unwrap_or(end);
+        let retained = from.filter(|from| (self.first..=end).contains(from));
+        let from = retained.unwrap_or(end);
         let offset = usize::try_from(from - self.first).unwrap_or(usize::MAX);
         let (hints, skipped) = select_entries(self.hints.iter().skip(offset), filter);
         let first = FeedPosition { process: self.process, number: from };
-        FeedPage { after, first, hints, continues: reached.is_some(), skipped }
+        FeedPage { after, first, hints, continues: retained.is_some(), skipped }
     }
 
     /// Returns the sequence number at which the first epoch after `epoch` was adopted, if that is known for certain.

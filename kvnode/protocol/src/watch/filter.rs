@@ -57,6 +57,7 @@ impl KeyFilter {
 
     /// Whether every key with this prefix passes.
     pub(super) fn matches_all_under(&self, prefix: &[u8]) -> bool {
+        // Try each prefix length in the bitmap, shortest first, and clear its bit.
         let mut lengths = self.prefix_lengths;
         while lengths != 0
             && let Some(start) = prefix.get(..lengths.trailing_zeros() as usize)

@@ -90,10 +90,15 @@ impl FeedFollower {
 
     /// Returns the next poll of a node; `None` if it is not followed, or while too many keys wait to be read.
     pub fn begin_poll(&mut self, node: NodeId, can_filter: bool) -> Option<Poll> {
-        let since = self.since(node).filter(|_| self.sources.is_followed(node))?;
+        if !self.sources.is_followed(node) {
+            return None;
+        }
+        let since = self.since(node)?;
+
         // A node that has returned counts as missing until it replies, so it must not wait for a change.
         let may_wait = self.sources.is_heard(node) && !self.polls.is_lagging(node);
-        let filter = (may_wait && can_filter).then(|| self.scopes.filter_for(node));
+        let filter = if may_wait && can_filter { Some(self.scopes.filter_for(node)) } else { None };
+
         self.keys.polls += 1;
         let poll = Poll { node, since, may_wait, filter, number: self.keys.polls };
         self.polls.begin(&poll);
@@ -154,13 +159,15 @@ impl FeedFollower {
 
         let replica_count = self.sources.ring().map_or(1, |ring| ring.replica_count());
         let quorum = Consistency::Quorum.required(replica_count);
-        let mut open = 0;
+        let mut unread_keys = 0;
         for (index, hint) in page.hints.iter().enumerate() {
             self.keys.forget_if_erased(&hint.key, hint.stamp);
             if !self.keys.is_reported(&hint.key, hint.stamp) && is_watched(&hint.key) {
                 // The key is copied, because it may outlive its page by far.
                 let report = (&hint.key.detached(), hint.stamp);
-                open += usize::from(self.keys.report(report, (node, page.first), quorum, now));
+                if self.keys.report(report, (node, page.first), quorum, now) {
+                    unread_keys += 1;
+                }
                 if confirmed.contains(index) {
                     self.keys.confirm(
                         &hint.key,
@@ -171,7 +178,7 @@ impl FeedFollower {
             }
         }
 
-        self.sources.heard(node, page, open, now);
+        self.sources.heard(node, page, unread_keys, now);
     }
 
     /// Starts and returns the next read that is due.
@@ -204,14 +211,14 @@ impl FeedFollower {
         if let Some(found) = found {
             self.expiries.on_read(&read.key, found.stamp);
         }
-        let settled = self.keys.read(read, found, now);
-        for (node, page) in settled.pages {
+        let outcome = self.keys.read(read, found, now);
+        for (node, page) in outcome.pages {
             self.sources.settled(node, page);
         }
-        for node in settled.unproven {
+        for node in outcome.unproven {
             self.sources.distrust(node);
         }
-        settled.is_news
+        outcome.is_news
     }
 
     /// Whether a read of the key is scheduled or in flight.

@@ -54,8 +54,17 @@ struct PendingKey {
 
 impl PendingKey {
     fn new(stamp: Stamp, state: KeyReadState, now: MonotonicTime) -> Self {
-        let (reporters, confirmations, pages) = Default::default();
-        Self { stamp, reporters, confirmations, has_quorum: false, pages, state, tries: 0, since: now, read_at: now }
+        Self {
+            stamp,
+            reporters: Vec::new(),
+            confirmations: Vec::new(),
+            has_quorum: false,
+            pages: Vec::new(),
+            state,
+            tries: 0,
+            since: now,
+            read_at: now,
+        }
     }
 }
 
@@ -126,57 +135,61 @@ impl KeyReadQueue {
         quorum: usize,
         now: MonotonicTime,
     ) -> bool {
-        let later = now + QUORUM_REPORT_WAIT;
-        let open = self.open.entry(key.clone()).or_insert_with(|| {
-            self.later.insert((later, key.clone()));
-            PendingKey::new(stamp, KeyReadState::Later(later), now)
+        let read_by = now + QUORUM_REPORT_WAIT;
+        let pending = self.open.entry(key.clone()).or_insert_with(|| {
+            self.later.insert((read_by, key.clone()));
+            PendingKey::new(stamp, KeyReadState::Later(read_by), now)
         });
 
-        if stamp > open.stamp {
-            (open.stamp, open.tries, open.since, open.has_quorum) = (stamp, 0, now, false);
-            open.reporters.clear();
-            open.confirmations.clear();
+        if stamp > pending.stamp {
+            pending.stamp = stamp;
+            pending.tries = 0;
+            pending.since = now;
+            pending.has_quorum = false;
+            pending.reporters.clear();
+            pending.confirmations.clear();
         }
-        if stamp == open.stamp && !open.reporters.contains(&from.0) {
-            open.reporters.push(from.0);
+        let (reporter, _) = from;
+        if stamp == pending.stamp && !pending.reporters.contains(&reporter) {
+            pending.reporters.push(reporter);
         }
 
         // Only the report that completes the quorum ends the wait. Later ones must not cut a retry's backoff short.
-        let has_quorum = open.reporters.len() >= quorum;
-        if let KeyReadState::Later(at) = open.state
+        let has_quorum = pending.reporters.len() >= quorum;
+        if let KeyReadState::Later(at) = pending.state
             && has_quorum
-            && !open.has_quorum
+            && !pending.has_quorum
         {
             self.later.remove(&(at, key.clone()));
-            open.state = KeyReadState::Ready;
+            pending.state = KeyReadState::Ready;
             self.ready.push_back(key.clone());
         }
-        open.has_quorum = has_quorum;
+        pending.has_quorum = has_quorum;
 
-        let is_new = !open.pages.contains(&from);
+        let is_new = !pending.pages.contains(&from);
         if is_new {
-            open.pages.push(from);
+            pending.pages.push(from);
         }
         is_new
     }
 
     /// Records that a node confirmed the stamp that it has just reported.
     pub(super) fn confirm(&mut self, key: &Key, stamp: Stamp, confirmation: Confirmation) {
-        if let Some(open) = self.open.get_mut(key).filter(|open| open.stamp == stamp) {
-            open.confirmations.retain(|earlier| earlier.node != confirmation.node);
-            open.confirmations.push(confirmation);
+        if let Some(pending) = self.open.get_mut(key).filter(|pending| pending.stamp == stamp) {
+            pending.confirmations.retain(|earlier| earlier.node != confirmation.node);
+            pending.confirmations.push(confirmation);
         }
     }
 
     pub(super) fn confirmed_stamp(&self, key: &Key, required: Required, ring: &RingEpoch) -> Option<Stamp> {
-        let open = self.open.get(key)?;
+        let pending = self.open.get(key)?;
         let required = Required { after_poll: required.after_poll.max(self.polls_at_eviction), ..required };
-        required.is_met(&open.confirmations, key, ring).then_some(open.stamp)
+        required.is_met(&pending.confirmations, key, ring).then_some(pending.stamp)
     }
 
     pub(super) fn delays_changes(&self, read: &KeyRead) -> bool {
         // The report of a higher stamp resets `tries`.
-        !self.ready.is_empty() || self.open.get(&read.key).is_some_and(|open| open.tries == 0)
+        !self.ready.is_empty() || self.open.get(&read.key).is_some_and(|pending| pending.tries == 0)
     }
 
     /// Queues a read of a key whose value has expired.
@@ -193,17 +206,22 @@ impl KeyReadQueue {
             && *at <= now
             && let Some((_, key)) = self.later.pop_first()
         {
-            if let Some(open) = self.open.get_mut(&key) {
-                open.state = KeyReadState::Ready;
+            if let Some(pending) = self.open.get_mut(&key) {
+                pending.state = KeyReadState::Ready;
                 self.ready.push_back(key);
             }
         }
+
         let key = self.ready.pop_front()?;
-        let open = self.open.get_mut(&key)?;
-        (open.state, open.read_at) = (KeyReadState::Reading, now);
+        let pending = self.open.get_mut(&key)?;
+        pending.state = KeyReadState::Reading;
+        pending.read_at = now;
         self.begun += 1;
         self.reading.insert(self.begun, key.clone());
-        Some(KeyRead { number: self.begun, of_all: open.tries > 0 && open.tries % 2 == 0, key })
+
+        // Every second retry reads all replicas, because only that can show that the reported record is gone.
+        let of_all = pending.tries > 0 && pending.tries % 2 == 0;
+        Some(KeyRead { number: self.begun, of_all, key })
     }
 
     pub(super) fn is_pending(&self, key: &Key) -> bool {
@@ -213,7 +231,7 @@ impl KeyReadQueue {
     /// Whether a key is being read at this moment.
     #[must_use]
     pub fn is_reading(&self, key: &Key) -> bool {
-        self.open.get(key).is_some_and(|open| open.state == KeyReadState::Reading)
+        self.open.get(key).is_some_and(|pending| pending.state == KeyReadState::Reading)
     }
 
     /// Returns when [`KeyReadQueue::next`] is next due; `None` if no read is scheduled.
@@ -241,33 +259,33 @@ impl KeyReadQueue {
 
         let reported = self.seen(key);
         let is_news = found.is_some_and(|found| reported.is_none_or(|reported| found > reported));
-        if let Some(found) = found.filter(|_| is_news) {
+        if is_news && let Some(found) = found {
             self.remember(key, found);
         }
 
-        let mut settled = KeyReadOutcome { is_news, pages: Vec::new(), unproven: Vec::new() };
-        let Some(open) = self.open.get_mut(key) else { return settled };
+        let mut outcome = KeyReadOutcome { is_news, pages: Vec::new(), unproven: Vec::new() };
+        let Some(pending) = self.open.get_mut(key) else { return outcome };
 
         // A read of all replicas disproves only a stamp that was reported before it began. A later one resets `tries`.
-        let shown = found.is_some_and(|found| found.stamp >= open.stamp || (*of_all && open.tries > 0));
+        let is_resolved = found.is_some_and(|found| found.stamp >= pending.stamp || (*of_all && pending.tries > 0));
         // A write that has not reached a quorum by now was not acknowledged, and never will be.
-        let expired = found.is_some() && open.read_at.since(open.since) >= MAX_WRITE_IN_FLIGHT;
-        if !shown && !expired {
+        let expired = found.is_some() && pending.read_at.since(pending.since) >= MAX_WRITE_IN_FLIGHT;
+        if !is_resolved && !expired {
             // The read started too early, but a quorum has reported the write since, so retry immediately.
-            let at_once = open.has_quorum && open.tries == 0 && found.is_some();
-            let pause = (QUORUM_REPORT_WAIT * (1 << open.tries.min(7))).min(MAX_READ_BACKOFF);
+            let at_once = pending.has_quorum && pending.tries == 0 && found.is_some();
+            let pause = (QUORUM_REPORT_WAIT * (1 << pending.tries.min(7))).min(MAX_READ_BACKOFF);
             let at = if at_once { now } else { now + pause };
-            open.tries += 1;
-            open.state = KeyReadState::Later(at);
+            pending.tries += 1;
+            pending.state = KeyReadState::Later(at);
             self.later.insert((at, key.clone()));
-            return settled;
+            return outcome;
         }
 
-        if let Some(open) = self.open.remove(key) {
-            settled.pages = open.pages;
-            settled.unproven = if shown { Vec::new() } else { open.reporters };
+        if let Some(pending) = self.open.remove(key) {
+            outcome.pages = pending.pages;
+            outcome.unproven = if is_resolved { Vec::new() } else { pending.reporters };
         }
-        settled
+        outcome
     }
 
     /// Clears the cache of delivered versions, because a new watcher may not have received them.

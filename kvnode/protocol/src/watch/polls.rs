@@ -46,7 +46,9 @@ impl OpenPolls {
     pub(super) fn cancel_filtered(&mut self, is_outdated: impl Fn(&Poll, &KeyFilter) -> bool) {
         self.in_flight.retain(|node, poll| {
             let is_cancelled = poll.filter.as_ref().is_some_and(|filter| is_outdated(poll, filter));
-            self.lagging.extend(is_cancelled.then_some((*node, poll.number)));
+            if is_cancelled {
+                self.lagging.insert(*node, poll.number);
+            }
             !is_cancelled
         });
     }

@@ -24,8 +24,17 @@ struct FeedRange {
     from: Option<FeedPosition>,
     /// The follower's position, from which live delivery takes over.
     goal: Option<FeedPosition>,
-    /// Whether the range was read without a gap; `None` until that is known.
-    is_whole: Option<bool>,
+    status: RangeStatus,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RangeStatus {
+    /// The range has not been read to its end.
+    Pending,
+    /// The range was read without a gap.
+    Complete,
+    /// The feed has a gap, or too many keys have changed.
+    Abandoned,
 }
 
 /// The progress of resuming one watcher.
@@ -33,7 +42,7 @@ struct FeedRange {
 pub struct CursorResume {
     epoch: EpochNumber,
     ring: Arc<RingEpoch>,
-    parts: BTreeMap<NodeId, FeedRange>,
+    ranges: BTreeMap<NodeId, FeedRange>,
     /// Number of cursor positions whose feeds no longer exist.
     gone: usize,
     keys: BTreeSet<Key>,
@@ -52,43 +61,54 @@ impl CursorResume {
     /// Starts resuming. The watcher must already be subscribed to the follower's changes.
     #[must_use]
     pub fn new(cursor: &WatchCursor, sources: &FeedSources) -> Option<Self> {
-        let ring = Arc::clone(sources.ring().filter(|_| *cursor != WatchCursor::NOWHERE)?);
+        if *cursor == WatchCursor::NOWHERE {
+            return None;
+        }
+        let ring = Arc::clone(sources.ring()?);
+
         let position_in =
             |node| cursor.positions.iter().find(|position| sources.leads_to(position.process, node)).copied();
-        let part = |node| FeedRange { from: position_in(node), goal: sources.followed(node), is_whole: None };
-        let parts: BTreeMap<NodeId, FeedRange> = sources.nodes().map(|node| (node, part(node))).collect();
-        let identified = parts.iter().filter(|(node, _)| !sources.is_assumed(**node));
-        let known: HashSet<FeedPosition> = identified.filter_map(|(_, part)| part.from).collect();
+        let range =
+            |node| FeedRange { from: position_in(node), goal: sources.followed(node), status: RangeStatus::Pending };
+        let ranges: BTreeMap<NodeId, FeedRange> = sources.nodes().map(|node| (node, range(node))).collect();
+
+        // An assumed position may belong to another node, so it does not show that its feed still exists.
+        let identified = ranges.iter().filter(|(node, _)| !sources.is_assumed(**node));
+        let known: HashSet<FeedPosition> = identified.filter_map(|(_, range)| range.from).collect();
         let gone = cursor.positions.iter().filter(|position| !known.contains(position)).count();
-        Some(Self { epoch: cursor.epoch, ring, parts, gone, keys: BTreeSet::new() })
+        Some(Self { epoch: cursor.epoch, ring, ranges, gone, keys: BTreeSet::new() })
     }
 
     /// Returns the first feed request for each node.
     #[must_use]
     pub fn asks(&self) -> Vec<(NodeId, FeedStart)> {
-        let later = (self.epoch < self.ring.number()).then_some(FeedStart::Epoch(self.epoch));
-        let ask = |(node, part): (&NodeId, &FeedRange)| {
-            part.goal?;
-            Some((*node, part.from.map(FeedStart::Position).or(later)?))
-        };
-        self.parts.iter().filter_map(ask).collect()
+        let mut requests = Vec::new();
+        for (node, range) in self.ranges.iter().filter(|(_, range)| range.goal.is_some()) {
+            if let Some(position) = range.from {
+                requests.push((*node, FeedStart::Position(position)));
+            } else if self.epoch < self.ring.number() {
+                requests.push((*node, FeedStart::Epoch(self.epoch)));
+            }
+        }
+        requests
     }
 
     /// Handles a page, and returns the next request for that node, if any.
     pub fn page(&mut self, node: NodeId, page: &FeedPage, is_watched: impl Fn(&Key) -> bool) -> Option<FeedStart> {
-        let part = self.parts.get_mut(&node)?;
-        let goal = part.goal?;
+        let range = self.ranges.get_mut(&node)?;
+        let goal = range.goal?;
         let next = page.next();
         if !page.continues || self.keys.len() > MAX_KEYS {
-            part.is_whole = Some(false);
+            range.status = RangeStatus::Abandoned;
             return None;
         }
+
         self.keys.extend(page.hints.iter().map(|hint| &hint.key).filter(|key| is_watched(key)).map(Key::detached));
-        let is_there = next.process == goal.process && next.number >= goal.number;
+        let has_reached_goal = next.process == goal.process && next.number >= goal.number;
         // The node has restarted since the follower last polled it.
         let is_beyond = page.first.process != goal.process && page.after == goal.process;
-        if is_there || is_beyond || page.hints.is_empty() {
-            part.is_whole = Some(true);
+        if has_reached_goal || is_beyond || page.hints.is_empty() {
+            range.status = RangeStatus::Complete;
             return None;
         }
         Some(FeedStart::Position(next))
@@ -98,23 +118,33 @@ impl CursorResume {
     #[doc(hidden)]
     #[must_use]
     pub fn is_covered(&self) -> bool {
-        let is_whole = |node: &NodeId| self.parts.get(node).is_some_and(|part| part.is_whole == Some(true));
+        let is_complete =
+            |node: &NodeId| self.ranges.get(node).is_some_and(|range| range.status == RangeStatus::Complete);
         if self.epoch == self.ring.number() {
-            return uncovered_partition(&self.ring, |node| is_whole(&node.id)).is_none();
+            return uncovered_partition(&self.ring, |node| is_complete(&node.id)).is_none();
         }
         // The placement in other epochs is unknown, so assume that all missing feeds belong to one partition.
-        let missing = self.parts.keys().filter(|node| !is_whole(node) && self.ring.node(**node).is_some()).count();
+        let missing = self.ranges.keys().filter(|node| !is_complete(node) && self.ring.node(**node).is_some()).count();
         missing + self.gone < Consistency::Quorum.required(self.ring.replica_count())
     }
 
     /// Returns the missed changes; `None` if gaps could hide a write, or too many keys changed.
     #[must_use]
     pub fn finish(self) -> Option<MissedChanges> {
-        let missing = self.parts.iter().filter(|(_, part)| part.is_whole != Some(true));
-        // A node that merely did not answer is asked again by the follower.
-        let since = |part: &FeedRange| part.from.filter(|_| part.is_whole.is_none());
-        let nodes = missing.map(|(node, part)| (*node, since(part))).collect();
-        (self.is_covered() && self.keys.len() <= MAX_KEYS).then_some(MissedChanges { keys: self.keys, nodes })
+        if !self.is_covered() || self.keys.len() > MAX_KEYS {
+            return None;
+        }
+
+        let mut nodes = Vec::new();
+        for (node, range) in &self.ranges {
+            match range.status {
+                // A node that merely did not answer is asked again by the follower.
+                RangeStatus::Pending => nodes.push((*node, range.from)),
+                RangeStatus::Abandoned => nodes.push((*node, None)),
+                RangeStatus::Complete => {}
+            }
+        }
+        Some(MissedChanges { keys: self.keys, nodes })
     }
 }
 

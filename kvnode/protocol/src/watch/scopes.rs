@@ -64,7 +64,8 @@ impl WatchScopes {
 
     /// Assigns all keys to their holders in a new ring.
     pub(super) fn reassign(&mut self, ring: &RingEpoch) {
-        (self.keys_by_holder, self.filters) = Default::default();
+        self.keys_by_holder.clear();
+        self.filters.clear();
         self.keys.clone().keys().for_each(|key| self.assign(key, ring));
     }
 

@@ -70,15 +70,23 @@ impl KeyFeeds {
 
     /// Call this before the watcher waits, and again after a transition, a new epoch or a few seconds.
     pub fn check(&mut self, sources: &FeedSources, now: MonotonicTime) -> KeyFeedsVerdict {
-        self.uncovered_since = self.uncovered_since.or(Some(now)).filter(|_| !is_covered(sources, &self.key));
+        if is_covered(sources, &self.key) {
+            self.uncovered_since = None;
+        } else {
+            self.uncovered_since.get_or_insert(now);
+        }
         if self.uncovered_since.is_some_and(|since| now.since(since) >= COVERAGE_TIMEOUT) {
             return KeyFeedsVerdict::Unreachable;
         }
+
         let last = last_transition(sources, &self.key);
         if last != self.read_after {
-            (self.read_after, self.settles_at) = (last, Some(now + MAX_WRITE_IN_FLIGHT));
+            self.read_after = last;
+            self.settles_at = Some(now + MAX_WRITE_IN_FLIGHT);
             return KeyFeedsVerdict::Read;
         }
+
+        // A write that began before the last transition may have ended on a holder whose feed is not received.
         let has_settled = self.settles_at.take_if(|at| *at <= now).is_some();
         let lacks_feed = || sources.ring().is_some_and(|ring| holders(ring, &self.key).any(|it| !sources.is_heard(it)));
         if has_settled && lacks_feed() { KeyFeedsVerdict::Read } else { KeyFeedsVerdict::Complete }
@@ -117,15 +125,20 @@ impl KeyView {
 
     /// Takes the client's state from its cursor. Returns false if that is not a cursor of this key.
     pub fn resume(&mut self, cursor: &WatchCursor) -> bool {
-        self.known = match cursor.positions[..] {
-            [first, second] if !cursor.has_feed_positions() && second.number >> 1 == self.key_hash => {
-                let stamp = |rmw| Stamp { time: first.process, writer: !second.process, rmw };
-                let has_value = second.number & 1 == 1;
-                u32::try_from(first.number).ok().map(|rmw| KeyState { stamp: stamp(rmw), has_value })
-            }
-            _ => None,
-        };
+        self.known = self.decode_cursor(cursor);
         self.known.is_some()
+    }
+
+    /// The inverse of [`KeyView::cursor`], which packs a key's state into two feed positions.
+    fn decode_cursor(&self, cursor: &WatchCursor) -> Option<KeyState> {
+        let [first, second] = cursor.positions[..] else { return None };
+        let key_hash = second.number >> 1;
+        if cursor.has_feed_positions() || key_hash != self.key_hash {
+            return None;
+        }
+
+        let stamp = Stamp { time: first.process, writer: !second.process, rmw: u32::try_from(first.number).ok()? };
+        Some(KeyState { stamp, has_value: second.number & 1 == 1 })
     }
 
     /// Returns the cursor; `None` while the client's state is unknown or partial.
@@ -134,7 +147,11 @@ impl KeyView {
     /// error. The writer is inverted because it is also the id of a real feed.
     #[must_use]
     pub fn cursor(&self, wall_micros: u64) -> Option<WatchCursor> {
-        let KeyState { stamp, has_value } = self.known.filter(|_| !self.is_listing)?;
+        if self.is_listing {
+            return None;
+        }
+
+        let KeyState { stamp, has_value } = self.known?;
         let positions = vec![
             FeedPosition { process: stamp.time, number: stamp.rmw.into() },
             FeedPosition { process: !stamp.writer, number: self.key_hash << 1 | u64::from(has_value) },
@@ -159,7 +176,8 @@ impl KeyView {
 
     /// Records that the client gets `reset`.
     pub fn reset(&mut self) {
-        (self.known, self.is_listing) = (None, true);
+        self.known = None;
+        self.is_listing = true;
     }
 
     /// Records that the client gets `complete`.

@@ -121,20 +121,24 @@ impl FeedSources {
 
     /// Records a received page, of which `open` keys must be read.
     pub fn heard(&mut self, node: NodeId, page: &FeedPage, open: usize, now: MonotonicTime) {
-        let matters = self.relied_on && self.rings().any(|ring| ring.node(node).is_some());
+        let gap_can_hide_writes = self.relied_on && self.rings().any(|ring| ring.node(node).is_some());
         let Some(source) = self.nodes.get_mut(&node) else { return };
+
         if !source.is_heard() || !page.continues {
             self.transitions += 1;
             source.last_transition = self.transitions;
         }
         if source.next.is_none() || !page.continues {
             source.pending_pages.clear();
-            if matters {
+            if gap_can_hide_writes {
                 source.gap_until = Some(now + MAX_WRITE_IN_FLIGHT);
             }
         }
-        (source.next, source.previous_process) = (Some(page.next()), page.after);
-        (source.silent_since, source.is_assumed) = (None, false);
+
+        source.next = Some(page.next());
+        source.previous_process = page.after;
+        source.silent_since = None;
+        source.is_assumed = false;
         if open > 0 {
             source.pending_pages.push_back((page.first, open));
         }
@@ -153,7 +157,8 @@ impl FeedSources {
         let mut unknown = cursor.positions.clone();
         unknown.retain(|position| !self.nodes().any(|node| self.leads_to(position.process, node)));
         for (source, position) in self.nodes.values_mut().filter(|source| source.next.is_none()).zip(unknown) {
-            (source.next, source.is_assumed) = (Some(position), true);
+            source.next = Some(position);
+            source.is_assumed = true;
             source.silent_since.get_or_insert(now);
         }
     }
@@ -184,10 +189,10 @@ impl FeedSources {
     /// Records that one key of the page that starts at `page` was read.
     pub fn settled(&mut self, node: NodeId, page: FeedPosition) {
         let Some(source) = self.nodes.get_mut(&node) else { return };
-        if let Some((_, left)) = source.pending_pages.iter_mut().find(|(first, _)| *first == page) {
-            *left = left.saturating_sub(1);
+        if let Some((_, unread_keys)) = source.pending_pages.iter_mut().find(|(first, _)| *first == page) {
+            *unread_keys = unread_keys.saturating_sub(1);
         }
-        while source.pending_pages.front().is_some_and(|(_, left)| *left == 0) {
+        while source.pending_pages.front().is_some_and(|(_, unread_keys)| *unread_keys == 0) {
             source.pending_pages.pop_front();
         }
     }
@@ -196,7 +201,8 @@ impl FeedSources {
     pub fn lost(&mut self, node: NodeId, now: MonotonicTime) {
         if let Some(source) = self.nodes.get_mut(&node).filter(|source| source.silent_since.is_none()) {
             self.transitions += 1;
-            (source.silent_since, source.last_transition) = (Some(now), self.transitions);
+            source.silent_since = Some(now);
+            source.last_transition = self.transitions;
         }
     }
 
@@ -257,12 +263,13 @@ impl FeedSources {
     /// gap.
     #[must_use]
     pub fn positions(&self) -> Vec<FeedPosition> {
-        let whole = self.nodes.values().filter(|source| source.gap_until.is_none());
-        let place = |source: &FeedSource| {
+        let gapless = self.nodes.values().filter(|source| source.gap_until.is_none());
+        let resume_position = |source: &FeedSource| {
+            // Process 0 marks a feed that `distrust` has invalidated.
             let next = source.next.filter(|next| next.process != 0)?;
             Some(source.pending_pages.front().map_or(next, |(first, _)| *first))
         };
-        whole.filter_map(place).collect()
+        gapless.filter_map(resume_position).collect()
     }
 
     /// Returns the position up to which a node's feed was received.

@@ -22,6 +22,8 @@ pub const MAX_QUEUED_KEYS: usize = 4096;
 pub const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// The memory overhead of a queued key.
 const ENTRY_BYTES: usize = 192;
+/// An emptied queue with a larger capacity frees its buffers.
+const MAX_IDLE_CAPACITY: usize = 32;
 
 /// A change on its way to a watcher.
 #[derive(Debug, Clone)]
@@ -138,7 +140,10 @@ impl<T> Viewer<T> {
     }
 
     fn clear_queue(&mut self) {
-        (self.order, self.queued, self.bytes, self.queued_key_bytes) = (VecDeque::new(), HashMap::new(), 0, 0);
+        self.order = VecDeque::new();
+        self.queued = HashMap::new();
+        self.bytes = 0;
+        self.queued_key_bytes = 0;
     }
 
     /// Returns the memory used by pending keys, excluding their values.
@@ -170,7 +175,8 @@ impl<T> Viewer<T> {
         self.needs_reset = true;
         self.clear_queue();
         if let ViewerPhase::CatchingUp(keys) = &mut self.phase {
-            (*keys, self.missed_key_bytes) = (VecDeque::new(), 0);
+            *keys = VecDeque::new();
+            self.missed_key_bytes = 0;
         }
     }
 
@@ -207,18 +213,24 @@ impl<T> Viewer<T> {
         if self.queued.get(&key).is_some_and(|held| held.seen >= change.seen) {
             return;
         }
-        if !self.drop_held(&key) {
+
+        // A newer change of a queued key keeps that key's place in the order.
+        let was_queued = self.remove_queued(&key);
+        if !was_queued {
             self.queued_key_bytes += entry_bytes(&key);
             self.order.push_back(key.clone());
         }
         if self.bytes > 0 && self.bytes + change.bytes > MAX_QUEUED_BYTES {
-            (change.bytes, change.payload) = (0, None);
+            // The value does not fit, so the key is read again in its turn.
+            change.bytes = 0;
+            change.payload = None;
         }
         self.bytes += change.bytes;
         self.queued.insert(key, change);
         if self.order.len() > MAX_QUEUED_KEYS {
             self.overflow();
         }
+        debug_assert!(self.queued.len() <= self.order.len(), "every queued change has a place in the delivery order");
     }
 
     /// Returns the step for the first queued change, unless it is the listing's turn.
@@ -231,9 +243,10 @@ impl<T> Viewer<T> {
             self.queued_key_bytes -= entry_bytes(&key);
             let Some(change) = self.queued.remove(&key) else { continue };
             self.bytes -= change.bytes;
-            if self.order.is_empty() && self.order.capacity() > 32 {
+            if self.order.is_empty() && self.order.capacity() > MAX_IDLE_CAPACITY {
                 self.clear_queue();
             }
+
             let is_all = is_live && self.queued.is_empty();
             return Some(change.payload.map_or(ViewerStep::Read(key), |what| ViewerStep::Tell { what, is_all }));
         }
@@ -246,7 +259,7 @@ impl<T> Viewer<T> {
         key.as_bytes() >= &**next
     }
 
-    fn drop_held(&mut self, key: &Key) -> bool {
+    fn remove_queued(&mut self, key: &Key) -> bool {
         let dropped = self.queued.remove(key);
         self.bytes -= dropped.as_ref().map_or(0, |dropped| dropped.bytes);
         dropped.is_some()
@@ -255,7 +268,8 @@ impl<T> Viewer<T> {
     /// Returns the next action. The caller must complete a requested read before the next call.
     pub fn step(&mut self) -> ViewerStep<T> {
         if std::mem::take(&mut self.needs_reset) || (self.has_overflowed && matches!(self.phase, ViewerPhase::Live)) {
-            (self.own_reads, self.has_overflowed) = (VecDeque::new(), false);
+            self.own_reads = VecDeque::new();
+            self.has_overflowed = false;
             self.phase = ViewerPhase::Listing { next: self.prefix.clone(), is_quiet: false, is_reading: false };
             return ViewerStep::Reset;
         }
@@ -323,7 +337,7 @@ impl<T> Viewer<T> {
             self.newer.remove(&reported.key);
         }
         if self.queued.get(&reported.key).is_some_and(|held| held.seen <= reported.seen) {
-            self.drop_held(&reported.key);
+            self.remove_queued(&reported.key);
         }
         self.own_reads.push_back(reported.what);
     }

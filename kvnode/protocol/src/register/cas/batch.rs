@@ -72,7 +72,7 @@ impl UpdateBatch {
         now: Option<u32>,
     ) -> (Vec<UpdateResult>, Vec<(UpdateId, usize)>) {
         let mut verdicts = Vec::<UpdateResult>::new();
-        let mut named = Vec::<(UpdateId, usize)>::new();
+        let mut newly_decided = Vec::<(UpdateId, usize)>::new();
         for (position, update) in self.updates.iter().enumerate() {
             let Some(name) = update.name else {
                 // Without an idempotency key, the history cannot show whether an earlier attempt was applied.
@@ -82,21 +82,46 @@ impl UpdateBatch {
 
             let fingerprint = self.fingerprints[position];
             // A retry can wait in the same batch as its first attempt.
-            let earlier = match named.iter().rfind(|(other, _)| other.slot == name.slot) {
+            let earlier = match newly_decided.iter().rfind(|(other, _)| other.slot == name.slot) {
                 Some((other, at)) if *other == name && fingerprint.differs_from(self.fingerprints[*at]) => {
                     Some(UpdateResult::KEY_REUSED)
                 }
                 Some((other, at)) if other.sequence == name.sequence => Some(verdicts[*at]),
-                Some((other, _)) => (other.sequence > name.sequence).then_some(UNKNOWN_RESULT),
+                Some((other, _)) if other.sequence > name.sequence => Some(UNKNOWN_RESULT),
+                Some(_) => None,
                 None if known.is_reused(name, fingerprint, now) => Some(UpdateResult::KEY_REUSED),
                 None => self.earlier_result(position, name, known),
             };
 
-            named.extend(earlier.is_none().then_some((name, position)));
-            verdicts.push(earlier.unwrap_or_else(|| state.apply(update)));
+            if let Some(verdict) = earlier {
+                verdicts.push(verdict);
+            } else {
+                newly_decided.push((name, position));
+                verdicts.push(state.apply(update));
+            }
         }
 
-        (verdicts, named)
+        (verdicts, newly_decided)
+    }
+
+    /// Whether all updates were refused, and no other attempt of any of them can take effect.
+    fn is_plain_refusal(&self, verdicts: &[UpdateResult]) -> bool {
+        let is_only_attempt =
+            |update: &AtomicUpdate| update.name.is_none() || update.issued.is_some_and(|it| it.issuer == Issuer::Node);
+        self.updates.iter().all(is_only_attempt) && !verdicts.iter().any(|verdict| verdict.ending.is_applied())
+    }
+
+    /// Returns the results to store in the history, given the output of [`UpdateBatch::apply`].
+    fn new_results(&self, newly_decided: &[(UpdateId, usize)], verdicts: &[UpdateResult]) -> Vec<NewResult> {
+        newly_decided
+            .iter()
+            .map(|&(name, position)| NewResult {
+                name,
+                issued: self.updates[position].issued,
+                fingerprint: self.fingerprints[position],
+                verdict: verdicts[position],
+            })
+            .collect()
     }
 }
 
@@ -125,7 +150,9 @@ impl Cas {
         ballot: Ballot,
         floor: GcHorizon,
     ) -> (Self, CasStep) {
-        debug_assert!(updates.len() <= MAX_BATCH_UPDATES);
+        debug_assert!(updates.len() <= MAX_BATCH_UPDATES, "the results of a batch must fit the key's history");
+
+        // The batch is proposed instead of this placeholder write.
         let change = CasWrite {
             id,
             earlier: PriorAttempt::None,
@@ -164,8 +191,10 @@ impl Cas {
         batch.unvoted.as_deref().or_else(|| Some(batch.decided_in(self.latest.as_ref()?)?.1))
     }
 
+    /// Applies the updates to the version that was read, and proposes the resulting record or refusal.
     pub(super) fn propose_batch(&mut self, latest: Proposal, version: Version, now_micros: u64) -> CasStep {
         let Some(batch) = &self.batch else { return CasStep::Pause };
+        // An earlier attempt is in the proposal, but only a minority may have accepted it.
         if batch.decided_in(&latest).is_some() {
             return self.accept(ProposalPurpose::Settle, Proposal { record: None, ..latest });
         }
@@ -176,41 +205,30 @@ impl Cas {
         let mut state = BatchKeyState { value, read: version.stamp, base, steps: 0 };
         let history = self.history_of(&latest, now_micros);
         let may_be_applied = self.proposed.is_some() && self.lists_may_lack_attempt(&latest);
-        let (mut verdicts, named) =
+        let (mut verdicts, newly_decided) =
             batch.apply(&mut state, &self.known_results(&history), may_be_applied, self.confirmed_seconds);
 
         // The last state becomes the record.
         for verdict in verdicts.iter_mut().filter(|it| state.steps > 0 && (it.stamp, it.step) == (base, state.steps)) {
-            (verdict.stamp, verdict.step) = (stamp, 0);
+            verdict.stamp = stamp;
+            verdict.step = 0;
         }
 
-        let id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
-        let is_only_attempt =
-            |update: &AtomicUpdate| update.name.is_none() || update.issued.is_some_and(|it| it.issuer == Issuer::Node);
-        let is_plain_refusal =
-            batch.updates.iter().all(is_only_attempt) && !verdicts.iter().any(|it| it.ending.is_applied());
         let content =
             if state.steps == 0 { None } else { Some(state.value.map_or(Content::Tombstone, Content::Value)) };
-        let needs_no_vote = is_plain_refusal && !self.is_unsettled && !version.ended_by(now_micros);
         if content.as_ref().is_some_and(|content| self.needs_promise(version, content, now_micros)) {
             return self.fall_back_to_prepare();
         }
 
-        let results: Vec<_> = named
-            .into_iter()
-            .map(|(name, position)| NewResult {
-                name,
-                issued: batch.updates[position].issued,
-                fingerprint: batch.fingerprints[position],
-                verdict: verdicts[position],
-            })
-            .collect();
+        let needs_no_vote = batch.is_plain_refusal(&verdicts) && !self.is_unsettled && !version.ended_by(now_micros);
+        let results = batch.new_results(&newly_decided, &verdicts);
         let Some(batch) = &mut self.batch else { return CasStep::Pause };
         if needs_no_vote {
             batch.unvoted = Some(verdicts);
             return CasStep::Done(super::CasOutcome::NotMet(version));
         }
 
+        let id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
         batch.attempts.push((id, verdicts));
         let mut proposal = match content {
             Some(content) => latest.followed_by(Record { stamp, content }, id, is_live, self.retained_outcomes),

@@ -35,7 +35,10 @@ pub(super) struct NewResult {
 impl CasWrite {
     /// Returns the name under which the history stores the result; `None` if the write is never retried.
     pub(super) fn history_name(&self) -> Option<UpdateId> {
-        self.session.or((self.earlier != PriorAttempt::None).then_some(UpdateId { slot: self.id.0, sequence: 0 }))
+        match self.session {
+            None if self.earlier != PriorAttempt::None => Some(UpdateId { slot: self.id.0, sequence: 0 }),
+            session => session,
+        }
     }
 
     /// Whether the lists may have evicted an applied attempt of a write with an ETag. Such an attempt would have got
@@ -85,10 +88,13 @@ impl Cas {
         let updates = self.batch.iter().flat_map(|batch| &batch.updates).map(|update| (update.name, update.issued));
         let requests = updates.chain([(self.change.history_name(), self.change.issued)]);
         let named: Vec<_> = requests.filter_map(|(name, issued)| Some((name?, issued))).collect();
+        if !named.iter().any(|(name, issued)| known.needs_more(*name, *issued)) {
+            return None;
+        }
+
         // All names are sought, because the ranges that a cache covers lower the mark for each of them.
-        let slots = || named.iter().map(|(name, _)| name.slot).collect();
-        let needs_more = named.iter().any(|(name, issued)| known.needs_more(*name, *issued));
-        needs_more.then(|| ResultQuery { lineage: history.lineage, range, slots: slots() })
+        let slots = named.iter().map(|(name, _)| name.slot).collect();
+        Some(ResultQuery { lineage: history.lineage, range, slots })
     }
 
     /// Sets the cached results that the replicas returned for [`Cas::sought`].
@@ -139,7 +145,10 @@ impl Cas {
     }
 
     fn look_up_change(&self, latest: &Proposal) -> Lookup {
-        let Some(name) = self.change.history_name().filter(|_| self.time.is_some()) else { return Lookup::Untimed };
+        if self.time.is_none() {
+            return Lookup::Untimed;
+        }
+        let Some(name) = self.change.history_name() else { return Lookup::Untimed };
         self.known_results(&self.history_of(latest, 0)).look_up(name, self.change.issued)
     }
 
@@ -150,6 +159,7 @@ impl Cas {
         if latest.outcome_of(self.change.id).is_some() {
             return EarlierAttempts::Listed;
         }
+
         let may_be_forgotten = match self.look_up_change(latest) {
             Lookup::Found(verdict) => return EarlierAttempts::Recorded(verdict),
             Lookup::New => false,
@@ -160,6 +170,7 @@ impl Cas {
             Lookup::Untimed => self.lists_may_lack_attempt(latest),
             Lookup::BelowMark(_) | Lookup::Superseded => true,
         };
+
         if may_be_forgotten || self.may_be_applied_later() {
             EarlierAttempts::Forgotten
         } else {
@@ -169,10 +180,14 @@ impl Cas {
 
     /// Whether an attempt may have been applied and then evicted from the proposal's lists.
     pub(super) fn lists_may_lack_attempt(&self, latest: &Proposal) -> bool {
-        let first = self.proposed.or((self.change.earlier == PriorAttempt::Unanswered).then_some(1));
+        let first_count = match self.proposed {
+            // The attempt of the node that did not reply may have been the key's very first proposal.
+            None if self.change.earlier == PriorAttempt::Unanswered => Some(1),
+            proposed => proposed,
+        };
         self.gc_horizon_advanced
             || self.change.is_older_than_lists(latest)
-            || first.is_some_and(|place| place + self.retained_outcomes as u64 <= latest.count)
+            || first_count.is_some_and(|count| count + self.retained_outcomes as u64 <= latest.count)
     }
 
     /// Whether an attempt on a node of an older release could be applied after this decision. It may wait for more
@@ -189,21 +204,20 @@ impl Cas {
         verdict: Option<UpdateResult>,
         now_micros: u64,
     ) {
-        if self.time.is_some() {
-            let mut history = self.history_of(latest, now_micros);
-            if verdict.is_some() {
-                history.listed_digests.push((self.change.id, self.fingerprint.digest));
-            }
-            let verdict =
-                verdict.filter(|it| it.ending.is_applied() || self.disabled_rule != Some(RetryRule::RecordedRefusals));
-            let result = self.change.history_name().zip(verdict).map(|(name, verdict)| NewResult {
-                name,
-                issued: self.change.issued,
-                fingerprint: self.fingerprint,
-                verdict,
-            });
-            self.record_results(history, result.as_slice(), proposal, now_micros);
+        if self.time.is_none() {
+            return;
         }
+
+        let mut history = self.history_of(latest, now_micros);
+        let mut result = None;
+        if let Some(verdict) = verdict {
+            history.listed_digests.push((self.change.id, self.fingerprint.digest));
+            let is_recorded = verdict.ending.is_applied() || self.disabled_rule != Some(RetryRule::RecordedRefusals);
+            if is_recorded && let Some(name) = self.change.history_name() {
+                result = Some(NewResult { name, issued: self.change.issued, fingerprint: self.fingerprint, verdict });
+            }
+        }
+        self.record_results(history, result.as_slice(), proposal, now_micros);
     }
 
     /// Adds results to a history, and stores it in a proposal.
@@ -214,30 +228,34 @@ impl Cas {
         proposal: &mut Proposal,
         now_micros: u64,
     ) {
-        let at = self.time.unwrap_or(now_micros);
-        let mut timed: Vec<HistoryEntry> = Vec::with_capacity(results.len());
+        let proposed_at = self.time.unwrap_or(now_micros);
+        let mut entries: Vec<HistoryEntry> = Vec::with_capacity(results.len());
         for &NewResult { name, issued, fingerprint, verdict } in results {
-            let time = match issued {
+            let mut seconds = match issued {
                 // The retry window of such a request starts with its proposal.
-                Some(IssueTime { seconds: arrival, issuer: Issuer::Arrival }) => arrival.max(micros_to_seconds(at)),
+                Some(IssueTime { seconds: arrival, issuer: Issuer::Arrival }) => {
+                    arrival.max(micros_to_seconds(proposed_at))
+                }
                 Some(issued) => issued.seconds,
                 None => {
-                    history.note_untimed_request(micros_to_seconds(at));
-                    micros_to_seconds(at)
+                    history.note_untimed_request(micros_to_seconds(proposed_at));
+                    micros_to_seconds(proposed_at)
                 }
             };
 
             // The entry also stands for those of its session that it replaces, which never reach the mark themselves.
-            let in_batch = timed.iter().rfind(|other| other.name.slot == name.slot);
-            let replaced = in_batch.or_else(|| history.find(name.slot)).map(|entry| entry.seconds);
-            let replaced = replaced.filter(|_| self.disabled_rule != Some(RetryRule::SessionKeepsTime));
-            let seconds = time.max(replaced.unwrap_or(0));
+            let in_batch = entries.iter().rfind(|other| other.name.slot == name.slot);
+            if self.disabled_rule != Some(RetryRule::SessionKeepsTime)
+                && let Some(replaced) = in_batch.or_else(|| history.find(name.slot))
+            {
+                seconds = seconds.max(replaced.seconds);
+            }
 
             let verdict = fingerprint.stored_result(verdict, self.confirmed_seconds);
-            timed.push(HistoryEntry { name, serial: 0, seconds, verdict, digest: fingerprint.digest });
+            entries.push(HistoryEntry { name, serial: 0, seconds, verdict, digest: fingerprint.digest });
         }
 
-        self.evicted_results = history.record(&timed, micros_to_seconds(now_micros));
-        history.store(proposal, at);
+        self.evicted_results = history.record(&entries, micros_to_seconds(now_micros));
+        history.store(proposal, proposed_at);
     }
 }

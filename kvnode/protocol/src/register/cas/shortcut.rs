@@ -43,7 +43,8 @@ impl KeptBallot {
     /// replaced one of them.
     #[must_use]
     pub fn rules_out(&self, change: &CasWrite) -> bool {
-        let (CasCondition::OneOf(stamps), latest) = (&change.condition, &self.proposal) else { return false };
+        let CasCondition::OneOf(stamps) = &change.condition else { return false };
+        let latest = &self.proposal;
         let is_new = |name| {
             let history = &UpdateHistory::from_proposal(latest, 0);
             let recalled = &CachedResults::default();
@@ -61,7 +62,11 @@ impl Cas {
     /// Continues from this node's last proposal. Returns the first step instead of the one that `start` gave, or `None`
     /// if the epoch has changed.
     pub fn resume(&mut self, kept: KeptBallot) -> Option<CasStep> {
-        let proposer = kept.ballot.proposer.checked_add(1).filter(|_| kept.ballot.epoch == self.ballot.epoch)?;
+        if kept.ballot.epoch != self.ballot.epoch {
+            return None;
+        }
+
+        let proposer = kept.ballot.proposer.checked_add(1)?;
         self.shortcut = Some(Ballot { proposer, ..kept.ballot });
         self.ballot.round = self.ballot.round.max(kept.ballot.round.saturating_add(1));
         self.latest = Some(kept.proposal.clone());
@@ -89,6 +94,7 @@ impl Cas {
     #[doc(hidden)]
     pub fn predict_first_step(&mut self, own: Version, now_micros: u64) -> Option<CasStep> {
         self.expects_match = self.change.condition.is_met_by(own, now_micros) || own.ended_by(now_micros);
+
         let outlives_value = match &self.batch {
             Some(batch) => batch.updates.iter().any(|update| match &update.effect {
                 UpdateEffect::Renew => own.expires_at.is_some(),
@@ -99,6 +105,7 @@ impl Cas {
             }),
             None => self.expects_match && self.needs_promise(own, &self.change.content, now_micros),
         };
+
         // A stamp of a conditional write shows that the key has votes, which rules out round 0.
         let has_shortcut = self.kept_ballot.is_some() || (self.shortcut.is_some() && own.stamp.rmw == 0);
         if has_shortcut && !outlives_value {
@@ -127,8 +134,12 @@ impl Cas {
     }
 
     pub(super) fn fall_back_to_prepare(&mut self) -> CasStep {
-        (self.shortcut, self.kept_ballot, self.latest, self.evicted_results) = (None, None, None, None);
-        (self.recalled, self.replayed) = (CachedResults::default(), None);
+        self.shortcut = None;
+        self.kept_ballot = None;
+        self.latest = None;
+        self.evicted_results = None;
+        self.recalled = CachedResults::default();
+        self.replayed = None;
         CasStep::Prepare(self.ballot)
     }
 }

@@ -120,15 +120,16 @@ impl RingEpoch {
 /// Returns the first node whose rebuild entry is invalid.
 pub(super) fn find_invalid_rebuild(draft: &UncheckedEpoch) -> Option<NodeId> {
     let change = draft.change.as_ref()?;
-    let named = |id: NodeId| draft.nodes.iter().any(|node| node.id == id);
-    let mut before = None;
+    let is_in_ring = |id: NodeId| draft.nodes.iter().any(|node| node.id == id);
+    let mut previous = None;
     for rebuild in &change.rebuilding {
-        let later = (2..=draft.number.0).contains(&rebuild.since.0);
-        let ordered = before.is_none_or(|before| before < rebuild.node);
-        if !(later && ordered && named(rebuild.node) && !named(rebuild.replaced)) {
+        // No change can begin in the first epoch.
+        let has_valid_start = (2..=draft.number.0).contains(&rebuild.since.0);
+        let is_sorted = previous.is_none_or(|previous| previous < rebuild.node);
+        if !(has_valid_start && is_sorted && is_in_ring(rebuild.node) && !is_in_ring(rebuild.replaced)) {
             return Some(rebuild.node);
         }
-        before = Some(rebuild.node);
+        previous = Some(rebuild.node);
     }
     None
 }
@@ -140,16 +141,16 @@ pub(super) fn has_invalid_rebalance(draft: &UncheckedEpoch) -> bool {
         return draft.nodes.iter().any(|node| node.state == NodeState::Leaving);
     };
     let moves = &rebalance.moves;
-    let fits = |moving: &ReplicaMove| {
+    let is_valid_move = |moving: &ReplicaMove| {
         let row = draft.table.row(moving.partition);
         usize::from(moving.position) < row.len()
             && usize::from(moving.to) < draft.nodes.len()
             && !row.contains(&moving.to)
     };
-    let alone = moves.is_empty() || draft.change.as_ref().is_some_and(|change| change.rebuilding.is_empty());
-    let ordered = moves.windows(2).all(|pair| pair[0].partition < pair[1].partition);
-    let timely = (2..=draft.number.0).contains(&rebalance.since.0);
-    !(alone && ordered && timely && moves.iter().all(fits))
+    let avoids_rebuilds = moves.is_empty() || draft.change.as_ref().is_some_and(|change| change.rebuilding.is_empty());
+    let is_sorted = moves.windows(2).all(|pair| pair[0].partition < pair[1].partition);
+    let has_valid_start = (2..=draft.number.0).contains(&rebalance.since.0);
+    !(avoids_rebuilds && is_sorted && has_valid_start && moves.iter().all(is_valid_move))
 }
 
 /// Returns the first partition with too few voting replicas, and their number.
@@ -160,10 +161,13 @@ pub(in crate::ring) fn find_underreplicated_partition(draft: &UncheckedEpoch) ->
         let node = draft.nodes.get(usize::from(**index));
         node.is_some_and(|node| !change.rebuilding.iter().any(|rebuild| rebuild.node == node.id))
     };
-    let rows = (0..=u16::MAX).map(PartitionId).zip(draft.table.rows());
-    let mut counts = rows.map(|(partition, row)| (partition, row.len(), row.iter().filter(votes).count()));
-    // A partition that no rebuilt node holds is as safe as it was, also with one replica.
-    let is_underreplicated =
-        |&(_, replicas, voting): &(PartitionId, usize, usize)| voting < replicas && voting < needed;
-    counts.find(is_underreplicated).map(|(partition, _, voting)| (partition, voting))
+
+    for (partition, row) in (0..=u16::MAX).map(PartitionId).zip(draft.table.rows()) {
+        let voting = row.iter().filter(votes).count();
+        // A partition that no rebuilt node holds is as safe as it was, also with one replica.
+        if voting < row.len() && voting < needed {
+            return Some((partition, voting));
+        }
+    }
+    None
 }

@@ -124,12 +124,12 @@ fn check_voters(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
         problems.push(EpochProblem::VoterCount { count });
     }
     let ids: BTreeSet<NodeId> = draft.nodes.iter().map(|node| node.id).collect();
-    let mut before = None;
+    let mut previous = None;
     for &id in &draft.voters {
-        if !ids.contains(&id) || before.is_some_and(|before| before >= id) {
+        if !ids.contains(&id) || previous.is_some_and(|previous| previous >= id) {
             problems.push(EpochProblem::Voter { id });
         }
-        before = Some(id);
+        previous = Some(id);
     }
 }
 
@@ -144,11 +144,13 @@ fn check_table(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     if expected != found {
         problems.push(EpochProblem::TableRows { expected, found });
     }
-    let good = |row: &[u16]| {
-        let inside = row.iter().all(|&index| usize::from(index) < draft.nodes.len());
-        inside && row.iter().enumerate().all(|(position, index)| !row[..position].contains(index))
+
+    let is_valid_row = |row: &[u16]| {
+        let are_in_range = row.iter().all(|&index| usize::from(index) < draft.nodes.len());
+        let are_distinct = row.iter().enumerate().all(|(position, index)| !row[..position].contains(index));
+        are_in_range && are_distinct
     };
-    if let Some(partition) = draft.table.rows().position(|row| !good(row)) {
+    if let Some(partition) = draft.table.rows().position(|row| !is_valid_row(row)) {
         problems.push(EpochProblem::TableRow { partition });
     }
 }

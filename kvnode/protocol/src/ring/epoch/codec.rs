@@ -37,6 +37,10 @@ const VERSION_CHANGING: u8 = 2;
 /// A GC horizon, but no change. Release 0.1.0 cannot read this version.
 const VERSION_WITH_GC_HORIZON: u8 = 3;
 
+const NO_REBALANCE: u8 = 0;
+const REBALANCE_RUNNING: u8 = 1;
+const REBALANCE_HELD: u8 = 2;
+
 /// Encodes a draft. It must have been validated, so that all counts fit their fields.
 pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
     let mut out = Vec::with_capacity(256 + 128 * draft.nodes.len() + 2 * draft.table.rows().len());
@@ -90,14 +94,16 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
 fn put_change(out: &mut Vec<u8>, change: &EpochChange, nodes: &[RingNode]) {
     put_short_text(out, change.author.as_str());
     out.put_u64(change.at_micros);
+
     put_count(out, change.rebuilding.len());
     for rebuild in &change.rebuilding {
         put_count(out, nodes.iter().position(|node| node.id == rebuild.node).unwrap_or(usize::MAX));
         out.put_u128(rebuild.replaced.bits());
         out.put_u64(rebuild.since.0);
     }
-    let Some(Rebalance { since, is_held, moves }) = &change.rebalance else { return out.put_u8(0) };
-    out.put_u8(if *is_held { 2 } else { 1 });
+
+    let Some(Rebalance { since, is_held, moves }) = &change.rebalance else { return out.put_u8(NO_REBALANCE) };
+    out.put_u8(if *is_held { REBALANCE_HELD } else { REBALANCE_RUNNING });
     out.put_u64(since.0);
     put_count(out, moves.len());
     for moving in moves {
@@ -191,8 +197,9 @@ fn get_change(input: &mut Reader<'_>, nodes: &[RingNode]) -> Result<EpochChange,
 
 fn get_rebalance(input: &mut Reader<'_>) -> Result<Option<Rebalance>, DecodeError> {
     let is_held = match input.u8("state of moves")? {
-        0 => return Ok(None),
-        known @ (1 | 2) => known == 2,
+        NO_REBALANCE => return Ok(None),
+        REBALANCE_RUNNING => false,
+        REBALANCE_HELD => true,
         found => return Err(DecodeError::Unknown { what: "state of moves", found }),
     };
     let since = EpochNumber(input.u64("epoch")?);

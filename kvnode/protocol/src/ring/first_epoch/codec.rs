@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! request  1 version, 1 tag: 1 Prepare ballot | 2 Accept ballot epoch | 3 Commit epoch
-//! reply    1 version, 1 tag: 1 Promised ballot accepted | 2 Accepted ballot | 3 Committed epoch | 4 Refused ballot | 5
-//! Unfit durable  1 version, ballot, accepted
+//! reply    1 version, 1 tag: 1 Promised ballot accepted | 2 Accepted ballot | 3 Committed epoch | 4 Refused ballot
+//!                            | 5 Unfit
+//! durable  1 version, ballot, accepted
 //! ```
 //! The fields are defined in `paxos::codec`.
 

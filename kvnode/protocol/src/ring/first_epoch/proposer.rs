@@ -160,6 +160,8 @@ impl FirstEpochProposer {
         if let Some(voted) = self.rounds.voted() {
             return self.retry_or_fail(FirstEpochFailure::Silent { nodes: self.acceptors_except(&voted) });
         }
+
+        // The voting is over, so only the commit is repeated.
         let Some((epoch, stored_by)) = self.committing.clone() else { return FirstEpochStep::Wait };
         if self.rounds.attempts >= MAX_ATTEMPTS {
             return self.fail(FirstEpochFailure::Unfinished { epoch, nodes: self.acceptors_except(&stored_by) });
@@ -188,6 +190,7 @@ impl FirstEpochProposer {
             // The bootstrap completed earlier, and the ring has changed since.
             return self.end(FirstEpochStep::Committed { epoch, own: false });
         }
+
         let Some((decided, stored_by)) = &mut self.committing else {
             return self.commit(epoch, BTreeSet::from([from]));
         };
@@ -203,7 +206,8 @@ impl FirstEpochProposer {
         if missing.is_empty() {
             return self.finish(epoch);
         }
-        (self.rounds.phase, self.committing) = (Phase::Finished, Some((Arc::clone(&epoch), stored_by)));
+        self.rounds.phase = Phase::Finished;
+        self.committing = Some((Arc::clone(&epoch), stored_by));
         FirstEpochStep::Send { to: missing, request: FirstEpochRequest::Commit { epoch } }
     }
 
@@ -225,7 +229,8 @@ impl FirstEpochProposer {
     }
 
     fn end(&mut self, last: FirstEpochStep) -> FirstEpochStep {
-        (self.rounds.phase, self.committing) = (Phase::Finished, None);
+        self.rounds.phase = Phase::Finished;
+        self.committing = None;
         last
     }
 

@@ -94,12 +94,13 @@ impl NextEpochAcceptor {
 
     /// Adopts a newer decided epoch of this cluster. A node without a ring adopts only an epoch that includes it.
     fn on_decided(&self, epoch: &Arc<RingEpoch>) -> Decision {
-        let newer = match &self.ring {
-            Some(ring) if ring.cluster() != epoch.cluster() => return Decision::reply_only(NextEpochReply::Unfit),
-            Some(ring) if ring.number() >= epoch.number() => Arc::clone(ring),
-            None if epoch.node(self.me).is_none() => return Decision::reply_only(NextEpochReply::Unfit),
-            _ => return Decision::adopting(epoch, NextEpochReply::Adopted { epoch: Arc::clone(epoch) }),
-        };
-        Decision::reply_only(NextEpochReply::Adopted { epoch: newer })
+        match &self.ring {
+            Some(ring) if ring.cluster() != epoch.cluster() => Decision::reply_only(NextEpochReply::Unfit),
+            Some(ring) if ring.number() >= epoch.number() => {
+                Decision::reply_only(NextEpochReply::Adopted { epoch: Arc::clone(ring) })
+            }
+            None if epoch.node(self.me).is_none() => Decision::reply_only(NextEpochReply::Unfit),
+            _ => Decision::adopting(epoch, NextEpochReply::Adopted { epoch: Arc::clone(epoch) }),
+        }
     }
 }

@@ -20,7 +20,7 @@ use crate::ring::paxos::codec::{decode, get_accepted, get_ballot, get_epoch, put
 const VERSION: u8 = 2;
 
 impl NextEpochRequest {
-    /// Returns whether the bytes carry this module's version rather than that of `commit`.
+    /// Returns whether the bytes carry this module's version rather than that of `first_epoch`.
     #[must_use]
     pub fn matches_version(bytes: &[u8]) -> bool {
         bytes.first() == Some(&VERSION)

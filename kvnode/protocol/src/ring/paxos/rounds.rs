@@ -45,6 +45,7 @@ impl Rounds {
 
     /// Begins an attempt and returns the ballot to prepare.
     pub(in crate::ring) fn prepare(&mut self, round: u32) -> Ballot {
+        debug_assert!(round >= self.ballot.round, "a proposer's ballots never decrease");
         self.attempts += 1;
         self.ballot.round = round;
         self.phase = Phase::Preparing { promises: BTreeMap::new() };
