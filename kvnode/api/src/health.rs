@@ -66,12 +66,13 @@ pub fn assess_with_failures(
         quorums::assess_availability(&failures::facts_for_availability(facts, failures));
     let mut conditions = failures::store_conditions(facts, failures);
     conditions.extend(without_repeats(nodes::conditions(facts), &conditions));
+
     // Failing requests are named only if no known cause explains them.
     let failing = failures::request_conditions(facts, failures);
     let has_failing_requests = !failing.is_empty();
-    let mut failing = without_repeats(failing, &conditions);
-    failing.retain(|_| availability.unwritable == 0);
+    let failing = if availability.unwritable == 0 { without_repeats(failing, &conditions) } else { Vec::new() };
     conditions.extend_from_slice(&failing);
+
     conditions.extend(work::conditions(facts));
     conditions.extend(failures::gc_condition(facts, failures));
     conditions.extend(zones::shared_zone_condition(facts));
@@ -187,12 +188,13 @@ fn node_documents(facts: &Facts, conditions: &[Condition], labels: &OwnLabels<'_
 }
 
 fn status_label(member: &Member, conditions: &[Condition], labels: &OwnLabels<'_>) -> &'static str {
-    let own = conditions.iter().find(|condition| condition.node.as_ref() == Some(&member.name));
+    let worst = conditions.iter().find(|condition| condition.node.as_ref() == Some(&member.name));
     let quarantined = member.report().is_some_and(|report| report.quarantine.is_some());
-    if let Some((_, label)) = labels.iter().find(|(labelled, _)| own.is_some_and(|own| labelled.contains(own))) {
+
+    if let Some((_, label)) = labels.iter().find(|(labelled, _)| worst.is_some_and(|worst| labelled.contains(worst))) {
         return label;
     }
-    match own.map(|condition| condition.kind) {
+    match worst.map(|condition| condition.kind) {
         Some(ConditionKind::NodeDown) if member.state == NodeState::Left => "stopped",
         Some(ConditionKind::NodeDown) => "dead",
         Some(ConditionKind::NodeUnreachable) if member.state == NodeState::Suspect => "suspect",

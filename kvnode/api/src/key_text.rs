@@ -19,6 +19,7 @@ pub fn decode(text: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
     let Some(first) = text.iter().position(|byte| *byte == b'%') else {
         return Ok(Cow::Borrowed(text));
     };
+
     let mut bytes = Vec::with_capacity(text.len());
     bytes.extend_from_slice(&text[..first]);
     let mut position = first;
@@ -53,15 +54,18 @@ fn hex_digit(byte: Option<&u8>) -> Option<u8> {
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let dots = bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
+    let has_dot_segment = bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
     let is_plain = |byte: &u8| {
-        byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'~') || (!dots && matches!(byte, b'.' | b'/'))
+        byte.is_ascii_alphanumeric()
+            || matches!(byte, b'-' | b'_' | b'~')
+            || (!has_dot_segment && matches!(byte, b'.' | b'/'))
     };
     if bytes.iter().all(is_plain)
         && let Ok(text) = std::str::from_utf8(bytes)
     {
         return text.to_owned();
     }
+
     let mut text = String::with_capacity(bytes.len());
     for byte in bytes {
         if is_plain(byte) {

@@ -84,9 +84,11 @@ impl RunHistory {
 #[must_use]
 pub fn split_value(value: &[u8]) -> Option<(Header, Option<&[u8]>)> {
     let rest = value.strip_prefix(&FIXED_HEADER)?;
-    let end = rest.iter().take(HEADER_BYTES).position(|byte| *byte == 0)?;
-    let compressed = &rest[end + 1..];
-    Some((serde_json::from_slice(&rest[..end]).ok()?, (compressed != EMPTY_DEFLATE_STREAM).then_some(compressed)))
+    let comment_end = rest.iter().take(HEADER_BYTES).position(|byte| *byte == 0)?;
+    let header = serde_json::from_slice(&rest[..comment_end]).ok()?;
+    let compressed = &rest[comment_end + 1..];
+    let state = if compressed == EMPTY_DEFLATE_STREAM { None } else { Some(compressed) };
+    Some((header, state))
 }
 
 /// Builds a stored value from a header and a compressed state; the inverse of [`split_value`].
@@ -121,7 +123,10 @@ pub fn version_key(state_key: &[u8], version: u64) -> Vec<u8> {
 #[must_use]
 pub fn split_version_key(key: &[u8]) -> Option<(&[u8], u64)> {
     let (rest, digits) = key.split_last_chunk::<VERSION_DIGITS>()?;
-    let digits = str::from_utf8(digits).ok().filter(|_| digits.iter().all(u8::is_ascii_digit))?;
+    if !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let digits = str::from_utf8(digits).ok()?;
     Some((rest.strip_suffix(VERSION_MARKER.as_bytes())?, digits.parse().ok()?))
 }
 

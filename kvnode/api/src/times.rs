@@ -16,17 +16,28 @@ const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_0
 /// Parses a duration: integers with the units d, h, m, s or ms, each unit at most once and larger units first.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
+    if text.is_empty() {
+        return None;
+    }
+
     let mut rest = text;
     let mut units = UNITS.as_slice();
     let mut millis = 0u64;
     while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|one: char| !one.is_ascii_digit())?);
-        let (unit, next) = after.split_at(after.find(|one: char| one.is_ascii_digit()).unwrap_or(after.len()));
+        let number_end = rest.find(|letter: char| !letter.is_ascii_digit())?;
+        let (number, after_number) = rest.split_at(number_end);
+        let unit_end = after_number.find(|letter: char| letter.is_ascii_digit()).unwrap_or(after_number.len());
+        let (unit, after_unit) = after_number.split_at(unit_end);
+
         let unit_index = units.iter().position(|(name, _)| *name == unit)?;
-        millis = millis.checked_add(number.parse::<u64>().ok()?.checked_mul(units[unit_index].1)?)?;
-        (rest, units) = (next, &units[unit_index + 1..]);
+        let (_, unit_millis) = units[unit_index];
+        millis = millis.checked_add(number.parse::<u64>().ok()?.checked_mul(unit_millis)?)?;
+
+        // Only smaller units may follow.
+        units = &units[unit_index + 1..];
+        rest = after_unit;
     }
-    (!text.is_empty()).then(|| Duration::from_millis(millis))
+    Some(Duration::from_millis(millis))
 }
 
 /// Formats microseconds since 1970 as RFC 3339 in UTC. Returns `None` after the year 9999.

@@ -220,7 +220,8 @@ impl Entry {
     fn line_marker(&self) -> Option<&'static str> {
         match self.split_name() {
             (name, "") if name.contains('@') => Some(PREFIX_MARKER),
-            (_, "") => (self.role == Role::Metrics).then_some(EXTRA_MARKER),
+            (_, "") if self.role == Role::Metrics => Some(EXTRA_MARKER),
+            (_, "") => None,
             _ => Some(TERMS_MARKER),
         }
     }
@@ -291,13 +292,16 @@ pub enum LineError {
 /// Formats a token file, marking the entries that earlier releases must skip.
 #[must_use]
 pub fn text(entries: &[Entry]) -> String {
-    let mut plain = 0;
+    let mut unmarked_count = 0;
     let mut lines = HEADER.to_owned();
     for entry in entries {
-        let hidden = entry.line_marker().is_some();
-        plain += usize::from(!hidden);
-        let marker = if !hidden && plain > MAX_UNMARKED_LINES { EXTRA_MARKER } else { "" };
-        lines.push_str(&format!("{marker}{entry}\n"));
+        if entry.line_marker().is_none() {
+            unmarked_count += 1;
+            if unmarked_count > MAX_UNMARKED_LINES {
+                lines.push_str(EXTRA_MARKER);
+            }
+        }
+        lines.push_str(&format!("{entry}\n"));
     }
     lines
 }
@@ -412,12 +416,14 @@ fn parse_line(content: &str) -> Result<Entry, LineError> {
     let &[role, name, hash, ref terms @ ..] = fields.as_slice() else {
         return Err(LineError::Words { found: fields.len() });
     };
+
     let role = Role::from_name(role).ok_or(LineError::Role)?;
     let (owner, prefix) = name.split_once('@').map_or((name, None), |(owner, prefix)| (owner, Some(prefix)));
     if !is_name(owner) {
         return Err(LineError::Name);
     }
     let hash = TokenHash::from_hex(hash).ok_or(LineError::Hash)?;
+
     if let Some(prefix) = prefix {
         let bytes = key_text::decode(prefix.as_bytes()).map_err(|_| LineError::Prefix)?;
         if !(1..=Key::MAX_BYTES).contains(&bytes.len()) {
@@ -427,6 +433,7 @@ fn parse_line(content: &str) -> Result<Entry, LineError> {
             return Err(LineError::LimitedRole);
         }
     }
+
     let terms = Terms::parse(terms.iter().copied()).ok_or(LineError::Terms)?;
     Ok(Entry { role, name: name.to_owned(), hash }.with_terms(terms))
 }

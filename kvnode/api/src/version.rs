@@ -21,16 +21,19 @@ pub fn of_etag(etag: &str) -> Option<String> {
 /// Like [`of_etag`], but without allocating, because a listing calls it for each key.
 fn digits_from_etag(etag: &str) -> Option<[u8; VERSION_DIGITS]> {
     let mut parts = etag.strip_prefix('"')?.strip_suffix('"')?.as_bytes().split(|byte| *byte == b'-');
-    let all = [parts.next()?, parts.next()?, parts.next()?, parts.next().unwrap_or(b"0")];
+    let fields = [parts.next()?, parts.next()?, parts.next()?, parts.next().unwrap_or(b"0")];
+
+    // Each field is right-aligned in its width, and padded with zeros.
     let mut digits = [b'0'; VERSION_DIGITS];
     let mut end = 0;
-    for (part, width) in all.into_iter().zip(ETAG_PART_WIDTHS) {
+    for (part, width) in fields.into_iter().zip(ETAG_PART_WIDTHS) {
         if !(1..=width).contains(&part.len()) {
             return None;
         }
         end += width;
         digits[end - part.len()..end].copy_from_slice(part);
     }
+
     // Without an early exit, this compiles to a few vector instructions.
     let is_hexadecimal =
         digits.iter().fold(true, |all, byte| all & (byte.is_ascii_digit() | (b'a'..=b'f').contains(byte)));

@@ -61,8 +61,10 @@ impl CredentialTopic {
     /// Returns the topic of a condition, if it is about credentials.
     #[must_use]
     pub fn of(condition: &Condition) -> Option<Self> {
-        let topic = Self::ALL.into_iter().find(|topic| condition.summary.starts_with(topic.subject));
-        topic.filter(|_| condition.kind == ConditionKind::Other)
+        if condition.kind != ConditionKind::Other {
+            return None;
+        }
+        Self::ALL.into_iter().find(|topic| condition.summary.starts_with(topic.subject))
     }
 
     /// Creates a condition that begins at `now`, in Unix seconds. Its summary is the subject and `predicate`.
@@ -99,6 +101,7 @@ impl IssuedCertificates<'_> {
             Some(_) => advice("replace the CA", &["kvctl certs rotate-ca"]),
             None => advice("renew the certificates", &["kvctl certs renew"]),
         };
+
         let balancer = self.balancer.filter(|it| is_expiring(*it, CERTIFICATE_WARNING, now));
         let predicates = [
             (CredentialTopic::CA_EXPIRY, ca.map(|it| describe_expiry(it.not_after, now))),
@@ -213,10 +216,15 @@ impl<'a> RingCredentials<'a> {
             self.reports.iter().any(|(_, report)| report.peers_without_common_key.contains(&member.id))
         };
         let names = format_names(self.facts.members.iter().filter(|member| member.in_ring()).filter(is_refused));
+        if names.is_empty() {
+            return None;
+        }
+
         let cause = format!("there is no key in common with {names}");
-        (!names.is_empty()).then(|| self.difference_condition(CredentialTopic::KEYRINGS, Severity::Warning, &cause))
+        Some(self.difference_condition(CredentialTopic::KEYRINGS, Severity::Warning, &cause))
     }
 
+    /// Returns a condition if the nodes have different versions of the credential `name`.
     fn difference(&self, topic: CredentialTopic, name: &str) -> Option<Condition> {
         let mut versions: BTreeMap<&String, Vec<&Member>> = BTreeMap::new();
         for (member, report) in &self.reports {
@@ -227,6 +235,7 @@ impl<'a> RingCredentials<'a> {
         let mut groups: Vec<String> = versions.into_values().map(format_names).collect();
         groups.sort_unstable();
         let [first, second, ..] = groups.as_slice() else { return None };
+
         let is_recent = self.reports.iter().any(|(_, report)| report.unchanged_seconds < DELIVERY_SECONDS);
         let severity = if is_recent { Severity::Notice } else { Severity::Warning };
         Some(self.difference_condition(topic, severity, &format!("one version is on {first}, another on {second}")))
@@ -246,16 +255,8 @@ impl<'a> RingCredentials<'a> {
         // Tokens that still work come first, so that long-expired ones do not hide them.
         expiring.sort_unstable_by_key(|(at, name)| (at.cast_signed() < self.now, *at, *name));
         let (at, name) = expiring.first()?;
-        let mut commands: Vec<String> = Vec::new();
-        for (_, name) in expiring.iter().take(MAX_ADVISED_TOKENS) {
-            let current = name.strip_suffix(PREVIOUS_SUFFIX);
-            let previous = format!("{}{PREVIOUS_SUFFIX}", current.unwrap_or(name));
-            let revoke = format!("kvctl token revoke {previous}");
-            if tokens.contains_key(&previous) && !commands.contains(&revoke) {
-                commands.push(revoke);
-            }
-            commands.extend(current.is_none().then(|| format!("kvctl token rotate {name} --expires 90d")));
-        }
+
+        let commands = token_rotation_commands(expiring.iter().map(|(_, name)| name.as_str()), tokens);
         let predicate =
             format!("{name} {}{}", describe_expiry(at.cast_signed(), self.now), describe_others(expiring.len()));
         let advice = Advice { action: "give its clients a new token, and revoke the old one".to_owned(), commands };
@@ -270,4 +271,24 @@ impl<'a> RingCredentials<'a> {
         let advice = advice("delete the line to revoke the token, or remove the '# ' to keep it", &[]);
         Some(CredentialTopic::COMMENTED.condition(Severity::Notice, &predicate, cause, advice, self.now))
     }
+}
+
+/// Returns the commands that replace the first few `expiring` tokens. `tokens` has the expiry of every token, by name.
+fn token_rotation_commands<'a>(
+    expiring: impl Iterator<Item = &'a str>,
+    tokens: &BTreeMap<String, Option<u64>>,
+) -> Vec<String> {
+    let mut commands: Vec<String> = Vec::new();
+    for name in expiring.take(MAX_ADVISED_TOKENS) {
+        let is_previous = name.ends_with(PREVIOUS_SUFFIX);
+        let previous = if is_previous { name.to_owned() } else { format!("{name}{PREVIOUS_SUFFIX}") };
+        let revoke = format!("kvctl token revoke {previous}");
+        if tokens.contains_key(&previous) && !commands.contains(&revoke) {
+            commands.push(revoke);
+        }
+        if !is_previous {
+            commands.push(format!("kvctl token rotate {name} --expires 90d"));
+        }
+    }
+    commands
 }

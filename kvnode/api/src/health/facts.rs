@@ -116,19 +116,22 @@ impl Member {
         self.serves() && self.report().is_none_or(|report| !report.disk_full && !report.disk_hangs)
     }
 
-    /// Returns the member's progress in a rebuild, or in a move if `rebuild` is false.
-    pub(super) fn transfer(&self, rebuild: bool) -> Option<&TransferReport> {
-        self.report()?.transfer.as_ref().filter(|transfer| transfer.rebuild == rebuild)
+    pub(super) fn rebuild_progress(&self) -> Option<&TransferReport> {
+        self.report()?.transfer.as_ref().filter(|transfer| transfer.rebuild)
+    }
+
+    pub(super) fn move_progress(&self) -> Option<&TransferReport> {
+        self.report()?.transfer.as_ref().filter(|transfer| !transfer.rebuild)
     }
 
     /// Also checks the member's own report, because the observer may not have the epoch that started the rebuild.
     pub(super) fn is_rebuilding(&self) -> bool {
-        self.rebuilding || self.transfer(true).is_some()
+        self.rebuilding || self.rebuild_progress().is_some()
     }
 
     /// Whether the member has all data of a partition that is assigned to it.
     pub(super) fn has_complete_replica(&self, partition: usize) -> bool {
-        match (self.transfer(true), u16::try_from(partition)) {
+        match (self.rebuild_progress(), u16::try_from(partition)) {
             (Some(transfer), Ok(partition)) => transfer.pending.binary_search(&partition).is_err(),
             _ => !self.rebuilding,
         }

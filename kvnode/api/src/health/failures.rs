@@ -90,11 +90,14 @@ pub(super) fn request_conditions(facts: &Facts, failures: &FailuresById) -> Vec<
 /// The condition belongs to no node and is not `stalled`, so that it blocks no restart or ring change that may end it.
 pub(super) fn gc_condition(facts: &Facts, failures: &FailuresById) -> Option<Condition> {
     let names = format_names(reporting(facts, failures).filter(|(_, it)| it.gc_behind).map(|(member, _)| member));
+    if names.is_empty() {
+        return None;
+    }
+
     let summary = format!("garbage collection is falling behind on {names}");
     let cause = "most keys there have been deleted or expired for an hour, and no GC run has removed them".to_owned();
     let action = "GC needs all nodes and a stable ring; if it has them, lower the write rate or add nodes";
-    (!names.is_empty())
-        .then(|| facts.warning(ConditionKind::Other, None, (summary, cause), advice(action, &["kvctl compact"])))
+    Some(facts.warning(ConditionKind::Other, None, (summary, cause), advice(action, &["kvctl compact"])))
 }
 
 /// Whether requests fail through every ring member that serves.

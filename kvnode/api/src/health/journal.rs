@@ -23,18 +23,21 @@ pub struct Journal {
 impl Journal {
     /// Records an assessment, and fills in its events and the start times of its conditions.
     pub fn record(&mut self, health: &mut HealthDocument) {
-        let mut before = std::mem::take(&mut self.condition_starts);
+        let mut previous_starts = std::mem::take(&mut self.condition_starts);
         let mut begun = Vec::new();
         for condition in &mut health.conditions {
             let key = (condition.kind, condition.node.clone(), CredentialTopic::of(condition));
-            match before.remove(&key) {
+            match previous_starts.remove(&key) {
                 Some(since) => condition.since = since,
                 None if is_event(condition.kind) => begun.push((condition.severity, condition.summary.clone())),
                 None => {}
             }
             self.condition_starts.insert(key, condition.since.clone());
         }
-        let cleared = before.keys().filter_map(|(kind, node, _)| cleared_event_text(*kind, node.as_deref()?, health));
+
+        // The loop removed the conditions that continue, so the rest have cleared.
+        let cleared =
+            previous_starts.keys().filter_map(|(kind, node, _)| cleared_event_text(*kind, node.as_deref()?, health));
         let notices: Vec<String> = self.detect_restarts(health).into_iter().chain(cleared).collect();
         for (severity, text) in notices.into_iter().map(|text| (Severity::Notice, text)).chain(begun) {
             if self.events.len() == MAX_EVENTS {
@@ -63,12 +66,16 @@ impl Journal {
 
     fn detect_restarts(&mut self, health: &HealthDocument) -> Vec<String> {
         self.process_starts.retain(|name, _| health.nodes.iter().any(|node| node.name == *name));
-        let restarted = health.nodes.iter().filter_map(|node| {
-            let run = &node.report.as_ref()?.started;
-            let earlier = self.process_starts.insert(node.name.clone(), run.clone())?;
-            (earlier != *run).then(|| format!("{} was restarted with release {}", node.name, node.version))
-        });
-        restarted.collect()
+
+        let mut restarts = Vec::new();
+        for node in &health.nodes {
+            let Some(report) = &node.report else { continue };
+            let previous_start = self.process_starts.insert(node.name.clone(), report.started.clone());
+            if previous_start.is_some_and(|previous| previous != report.started) {
+                restarts.push(format!("{} was restarted with release {}", node.name, node.version));
+            }
+        }
+        restarts
     }
 }
 
@@ -81,8 +88,8 @@ fn is_event(kind: ConditionKind) -> bool {
 /// that only hides the condition.
 fn cleared_event_text(kind: ConditionKind, name: &str, health: &HealthDocument) -> Option<String> {
     let is_away = |kind| matches!(kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);
-    let mut own = health.conditions.iter().filter(|condition| condition.node.as_deref() == Some(name));
-    if own.any(|condition| is_away(condition.kind)) || !health.nodes.iter().any(|node| node.name == name) {
+    let mut node_conditions = health.conditions.iter().filter(|condition| condition.node.as_deref() == Some(name));
+    if node_conditions.any(|condition| is_away(condition.kind)) || !health.nodes.iter().any(|node| node.name == name) {
         return None;
     }
     match kind {

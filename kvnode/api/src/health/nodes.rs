@@ -18,7 +18,9 @@ pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
     let mut conditions = Vec::new();
     for (index, member) in facts.members.iter().enumerate() {
         if !member.in_ring() {
-            conditions.extend(facts.is_spare(member).then(|| not_in_ring(facts, member)));
+            if facts.is_spare(member) {
+                conditions.push(not_in_ring(facts, member));
+            }
         } else if let Some(successor) = facts.successor(member) {
             conditions.push(data_lost_condition(facts, index, successor));
             conditions.extend(wrong_zone_condition(facts, member, successor));
@@ -90,25 +92,26 @@ fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
     let observer = &facts.observer;
     let is_cut_off = |other: &&Member| other.report().is_some_and(|report| report.disconnected.contains(&member.id));
     let cut_off = format_names(facts.members.iter().filter(|other| other.in_ring()).filter(is_cut_off));
-    let mut next = restart_advice(member);
+
+    let mut remedy = restart_advice(member);
     let texts = if !member.is_reachable() {
         (format!("{name} does not respond"), format!("{observer} gets no report from it"))
     } else if !member.serves() && member.has_full_disk() {
-        next = free_space_advice(member);
+        remedy = free_space_advice(member);
         (format!("{name} serves no reads"), "it has no space to reopen its store, or is still starting".to_owned())
     } else if !member.serves() {
-        next = advice(format!("wait for {name} to start"), &[]);
+        remedy = advice(format!("wait for {name} to start"), &[]);
         (format!("{name} is starting"), "it has no ring yet, or its id is not confirmed".to_owned())
     } else if !cut_off.is_empty() {
-        next = advice(format!("check the network and the certificates between {name} and {cut_off}"), &[]);
+        remedy = advice(format!("check the network and the certificates between {name} and {cut_off}"), &[]);
         (format!("{cut_off} cannot reach {name}"), "there is no peer connection, or gossip is blocked".to_owned())
     } else if member.state == NodeState::Suspect {
-        next = advice(format!("check the load of {name}, and that UDP reaches its gossip port"), &[]);
+        remedy = advice(format!("check the load of {name}, and that UDP reaches its gossip port"), &[]);
         (format!("{name} is suspect"), "it responds to requests but misses gossip probes".to_owned())
     } else {
         return None;
     };
-    Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), texts, next))
+    Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), texts, remedy))
 }
 
 /// Whether some partition of a lost node has too few complete replicas for the ring to rebuild it by itself.
@@ -177,10 +180,11 @@ fn wrong_clock_condition(facts: &Facts, member: &Member) -> Option<Condition> {
     let name = &member.name;
     let clock = member.clock.filter(|clock| clock.wrong)?;
     // Offsets are relative to the observer, whose clock may be the wrong one.
-    let right = facts.members.iter().filter_map(|other| other.clock).find(|other| !other.wrong);
-    let ahead = clock.ahead_micros.saturating_sub(right.map_or(0, |right| right.ahead_micros));
+    let reference = facts.members.iter().filter_map(|other| other.clock).find(|other| !other.wrong);
+    let ahead = clock.ahead_micros.saturating_sub(reference.map_or(0, |reference| reference.ahead_micros));
     let millis = ahead.unsigned_abs() / 1000;
     let side = if ahead < 0 { "behind" } else { "ahead" };
+
     let summary = format!("the clock of {name} is {millis} ms {side}");
     let cause = "most other nodes show another time, so it refuses writes with a ttl".to_owned();
     let advice = advice(format!("set the clock of {name}, and run chrony or systemd-timesyncd there"), &[]);
@@ -188,11 +192,14 @@ fn wrong_clock_condition(facts: &Facts, member: &Member) -> Option<Condition> {
 }
 
 fn draining_condition(facts: &Facts, member: &Member) -> Option<Condition> {
+    let is_draining = member.report().map_or(member.state == NodeState::Draining, |report| report.draining);
+    if !is_draining {
+        return None;
+    }
+
     let name = &member.name;
-    member.report().map_or(member.state == NodeState::Draining, |report| report.draining).then(|| {
-        let texts = (format!("{name} is draining"), "it is stopping, or an operator drained it".to_owned());
-        let action = format!("unless a restart is in progress, put {name} back in service");
-        let advice = advice(action, &[&format!("kvctl node undrain {name}")]);
-        facts.warning(ConditionKind::Draining, Some(member), texts, advice)
-    })
+    let texts = (format!("{name} is draining"), "it is stopping, or an operator drained it".to_owned());
+    let action = format!("unless a restart is in progress, put {name} back in service");
+    let advice = advice(action, &[&format!("kvctl node undrain {name}")]);
+    Some(facts.warning(ConditionKind::Draining, Some(member), texts, advice))
 }

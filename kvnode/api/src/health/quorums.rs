@@ -12,6 +12,8 @@ use crate::types::{Availability, NextFailure, PartitionCounts};
 
 /// The members that one replica depends on: the same one twice, unless it is moving.
 type ReplicaMembers<'a> = [&'a Member; 2];
+/// The member indexes of one replica's holder and receiver.
+type Placement = [usize; 2];
 
 pub(super) fn assess_availability(facts: &Facts) -> (Availability, NextFailure) {
     let partitions = facts.assignment.len();
@@ -73,29 +75,35 @@ pub struct Remainder {
 /// Returns the remaining replicas of each partition that depends on one of the `stopped` members.
 #[must_use]
 pub fn without(facts: &Facts, stopped: &[usize]) -> Vec<Remainder> {
-    let remainder = |(partition, row): (usize, Vec<[usize; 2]>)| {
-        let (hit, others): (Vec<[usize; 2]>, Vec<[usize; 2]>) =
-            row.into_iter().partition(|pair| pair.iter().any(|member| stopped.contains(member)));
-        let (left, missing): (Vec<[usize; 2]>, Vec<[usize; 2]>) = others
+    let serves = |member: &usize| facts.members.get(*member).is_some_and(Member::serves);
+    let holders = |replicas: Vec<Placement>| replicas.into_iter().map(|[holder, _]| holder).collect();
+
+    let mut remainders = Vec::new();
+    for (partition, row) in placements(facts).into_iter().enumerate() {
+        let (affected, unaffected): (Vec<Placement>, Vec<Placement>) =
+            row.into_iter().partition(|replica| replica.iter().any(|member| stopped.contains(member)));
+        if affected.is_empty() {
+            continue;
+        }
+
+        let (usable, missing): (Vec<Placement>, Vec<Placement>) = unaffected
             .into_iter()
-            .partition(|pair| usable_replica(facts, partition, *pair, Member::accepts_values).is_some());
-        let serves = |member: &usize| facts.members.get(*member).is_some_and(Member::serves);
-        let holders = |pairs: Vec<[usize; 2]>| pairs.into_iter().map(|[holder, _]| holder).collect();
-        (!hit.is_empty()).then(|| Remainder {
+            .partition(|replica| usable_replica(facts, partition, *replica, Member::accepts_values).is_some());
+        remainders.push(Remainder {
             partition,
-            left: holders(left),
+            left: holders(usable),
             missing: holders(missing),
-            is_weakened: hit.iter().any(|pair| pair.iter().all(serves)),
+            is_weakened: affected.iter().any(|replica| replica.iter().all(serves)),
             quorum: Consistency::Quorum.required(facts.replicas),
-        })
-    };
-    placements(facts).into_iter().enumerate().filter_map(remainder).collect()
+        });
+    }
+    remainders
 }
 
 /// The holder and the receiver of each replica, by partition. Both are the same member unless the replica is moving.
-fn placements(facts: &Facts) -> Vec<Vec<[usize; 2]>> {
+fn placements(facts: &Facts) -> Vec<Vec<Placement>> {
     let receivers: BTreeMap<(usize, usize), usize> =
-        facts.moves.iter().map(|one| ((one.partition, one.from), one.to)).collect();
+        facts.moves.iter().map(|moving| ((moving.partition, moving.from), moving.to)).collect();
     let pair =
         |partition: usize, holder: usize| [holder, receivers.get(&(partition, holder)).copied().unwrap_or(holder)];
     let rows = facts.assignment.iter().enumerate();
@@ -105,16 +113,17 @@ fn placements(facts: &Facts) -> Vec<Vec<[usize; 2]>> {
 fn usable_replica(
     facts: &Facts,
     partition: usize,
-    pair: [usize; 2],
+    [holder, receiver]: Placement,
     works: fn(&Member) -> bool,
 ) -> Option<ReplicaMembers<'_>> {
-    let old = facts.members.get(pair[0])?;
-    let new = facts.members.get(pair[1])?;
-    (works(old) && works(new) && old.has_complete_replica(partition)).then_some([old, new])
+    let holder = facts.members.get(holder)?;
+    let receiver = facts.members.get(receiver)?;
+    let is_usable = works(holder) && works(receiver) && holder.has_complete_replica(partition);
+    is_usable.then_some([holder, receiver])
 }
 
 fn usable_by_partition(facts: &Facts, works: fn(&Member) -> bool) -> Vec<Vec<ReplicaMembers<'_>>> {
-    let replicas = |(partition, row): (usize, Vec<[usize; 2]>)| {
+    let replicas = |(partition, row): (usize, Vec<Placement>)| {
         row.into_iter().filter_map(|pair| usable_replica(facts, partition, pair, works)).collect()
     };
     placements(facts).into_iter().enumerate().map(replicas).collect()
@@ -141,13 +150,16 @@ fn assess_next_failure(
     let (_, node_stops_reads) = worst_failure_domain(readable, quorum, |member| &member.name);
     let (_, node_stops_writes) = worst_failure_domain(writable, quorum, |member| &member.name);
     let (zone, zone_stops_reads) = worst_failure_domain(readable, quorum, |member| &member.zone);
-    let all = readable.len();
+    let total = readable.len();
     let summary = match (node_stops_reads, node_stops_writes, zone_stops_reads) {
-        (1.., _, _) => format!("one more failure would stop {node_stops_reads} of {all} partitions"),
-        (0, 1.., _) => format!("one more failure would stop writes to {node_stops_writes} of {all} partitions"),
+        (1.., _, _) => format!("one more failure would stop {node_stops_reads} of {total} partitions"),
+        (0, 1.., _) => format!("one more failure would stop writes to {node_stops_writes} of {total} partitions"),
+        // Some writes fail already, so it would be wrong to say that a node may fail.
         _ if writable.iter().any(|replicas| replicas.len() < quorum) => String::new(),
         (0, 0, 1..) => {
-            format!("any one node may fail; the loss of zone {zone} would stop {zone_stops_reads} of {all} partitions")
+            format!(
+                "any one node may fail; the loss of zone {zone} would stop {zone_stops_reads} of {total} partitions"
+            )
         }
         (0, 0, 0) => "any one node or zone may fail".to_owned(),
     };
@@ -156,12 +168,12 @@ fn assess_next_failure(
 
 /// Returns the failure domain whose loss would leave the most partitions without a quorum, and their number.
 fn worst_failure_domain<'a>(
-    all: &[Vec<ReplicaMembers<'a>>],
+    partitions: &[Vec<ReplicaMembers<'a>>],
     quorum: usize,
     domain_of: fn(&Member) -> &String,
 ) -> (&'a str, usize) {
     let mut stopped: BTreeMap<&'a str, usize> = BTreeMap::new();
-    for replicas in all.iter().filter(|replicas| replicas.len() >= quorum) {
+    for replicas in partitions.iter().filter(|replicas| replicas.len() >= quorum) {
         let domains: BTreeSet<&'a String> = replicas.iter().flatten().map(|member| domain_of(member)).collect();
         for domain in domains {
             let survives = |replica: &&ReplicaMembers<'_>| replica.iter().all(|member| domain_of(member) != domain);
@@ -170,5 +182,7 @@ fn worst_failure_domain<'a>(
             }
         }
     }
+
+    // `max_by_key` returns the last maximum, so reversing picks the first name among equals.
     stopped.into_iter().rev().max_by_key(|(_, count)| *count).unwrap_or_default()
 }

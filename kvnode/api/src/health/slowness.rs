@@ -32,7 +32,8 @@ pub(super) fn conditions(facts: &Facts, measured: &BTreeMap<String, Slowness>) -
     };
     let mut conditions = Vec::new();
     let slow_disks = reporting(&|slowness| slowness.disk);
-    if slow_disks.len() > 1 && slow_disks.len() * 2 > running().count() {
+    let are_most_disks_slow = slow_disks.len() > 1 && slow_disks.len() * 2 > running().count();
+    if are_most_disks_slow {
         conditions.push(shared_slowness_condition(facts, &format_names(slow_disks)));
     } else {
         conditions.extend(slow_disks.into_iter().map(|member| slow_disk_condition(facts, member)));

@@ -5,7 +5,7 @@
 
 use super::facts::{Facts, Member, advice, format_names};
 use super::nodes::{free_space_advice, restart_advice};
-use crate::types::{Advice, Condition, ConditionKind, Severity, Transfer};
+use crate::types::{Advice, Condition, ConditionKind, Severity, Transfer, TransferReport};
 
 /// Seconds without progress after which a rebuild, move or epoch change counts as stalled. This is three times the
 /// timeout for copying one page.
@@ -27,15 +27,22 @@ fn incoming_transfers(facts: &Facts) -> impl Iterator<Item = IncomingTransfer<'_
         let partitions: Vec<usize> = if rebuild {
             facts.partitions_of(index).collect()
         } else {
-            facts.moves.iter().filter(|one| one.to == index).map(|one| one.partition).collect()
+            facts.moves.iter().filter(|moving| moving.to == index).map(|moving| moving.partition).collect()
         };
-        (rebuild || !partitions.is_empty()).then_some(IncomingTransfer { index, member, rebuild, partitions })
+        if !rebuild && partitions.is_empty() {
+            return None;
+        }
+        Some(IncomingTransfer { index, member, rebuild, partitions })
     })
 }
 
 impl IncomingTransfer<'_> {
+    fn report(&self) -> Option<&TransferReport> {
+        if self.rebuild { self.member.rebuild_progress() } else { self.member.move_progress() }
+    }
+
     fn idle_seconds(&self, facts: &Facts) -> u64 {
-        match self.member.transfer(self.rebuild) {
+        match self.report() {
             Some(transfer) => transfer.idle_seconds,
             None if self.member.is_down() => facts.seconds_since(self.member.since_micros.max(facts.changed_micros)),
             None => 0,
@@ -43,14 +50,14 @@ impl IncomingTransfer<'_> {
     }
 
     fn progress(&self, facts: &Facts) -> Transfer {
-        let report = self.member.transfer(self.rebuild);
+        let report = self.report();
         let stalled = self.idle_seconds(facts) >= STALL_SECONDS;
         Transfer {
             node: self.member.name.clone(),
             rebuild: self.rebuild,
             done: report.map(|report| report.total.saturating_sub(report.pending.len())),
             total: report.map_or(self.partitions.len(), |report| report.total),
-            remaining_seconds: report.and_then(|report| report.remaining_seconds).filter(|_| !stalled),
+            remaining_seconds: if stalled { None } else { report.and_then(|report| report.remaining_seconds) },
             stalled,
         }
     }
@@ -60,10 +67,11 @@ impl IncomingTransfer<'_> {
         let member = self.member;
         let name = &self.member.name;
         if !member.serves() {
-            let back_out = undo_addition_advice(facts, self.index, &["kvctl ring abort"]).filter(|_| !self.rebuild);
+            let back_out =
+                if self.rebuild { None } else { undo_addition_advice(facts, self.index, &["kvctl ring abort"]) };
             return (format!("{name}, which is down"), back_out.unwrap_or_else(|| restart_advice(member)));
         }
-        if member.transfer(self.rebuild).is_some_and(|transfer| transfer.pending.is_empty()) {
+        if self.report().is_some_and(|transfer| transfer.pending.is_empty()) {
             let advice = advice("start the nodes that are down", &["kvctl cluster up"]);
             return ("a majority of the voters to record its end".to_owned(), advice);
         }
@@ -88,20 +96,27 @@ impl IncomingTransfer<'_> {
     }
 
     fn stall_condition(&self, facts: &Facts) -> Option<Condition> {
-        let idle = Some(self.idle_seconds(facts)).filter(|idle| *idle >= STALL_SECONDS)?;
+        let idle = self.idle_seconds(facts);
+        if idle < STALL_SECONDS {
+            return None;
+        }
+
         let work = if self.rebuild { "the rebuild of" } else { "the move to" };
         let (awaited, advice) = self.blocker(facts);
         Some(stalled_condition(facts, self.member, (&format!("{work} {}", self.member.name), &awaited), idle, advice))
     }
 
     fn rebuilding_condition(&self, facts: &Facts) -> Option<Condition> {
+        if !self.rebuild {
+            return None;
+        }
+
         let name = &self.member.name;
         let quarantine = self.member.report().and_then(|report| report.quarantine.clone());
         let texts = (format!("{name} is being rebuilt"), quarantine.unwrap_or_else(|| "it lost its data".to_owned()));
         let advice = advice(format!("keep the other nodes up until {name} has its data again"), &[]);
         let since = facts.timestamp_seconds_ago(facts.seconds_since(facts.changed_micros));
-        self.rebuild
-            .then(|| Condition { since, ..facts.warning(ConditionKind::Rebuilding, Some(self.member), texts, advice) })
+        Some(Condition { since, ..facts.warning(ConditionKind::Rebuilding, Some(self.member), texts, advice) })
     }
 }
 
@@ -115,6 +130,7 @@ pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
         conditions.extend(task.rebuilding_condition(facts));
         conditions.extend(task.stall_condition(facts));
     }
+
     for member in facts.members.iter().filter(|member| member.in_ring() && member.serves()) {
         // One stall for each node keeps conditions unique by kind and node.
         let is_own = |it: &Condition| it.kind == ConditionKind::Stalled && it.node.as_ref() == Some(&member.name);
@@ -158,11 +174,14 @@ fn stalled_epoch_condition(facts: &Facts, member: &Member) -> Option<Condition> 
 
 fn stalled_handoff_condition(facts: &Facts, member: &Member) -> Option<Condition> {
     let (holder, backlog) = facts.backlogs_for(member).max_by_key(|(_, backlog)| backlog.idle_seconds)?;
+    if backlog.idle_seconds < HANDOFF_STALL_SECONDS {
+        return None;
+    }
+
     let work = format!("hinted handoff from {}", holder.name);
     let awaited = format!("{} to accept its writes", member.name);
     let advice = if member.has_full_disk() { free_space_advice(member) } else { read_log_advice(holder) };
-    (backlog.idle_seconds >= HANDOFF_STALL_SECONDS)
-        .then(|| stalled_condition(facts, member, (&work, &awaited), backlog.idle_seconds, advice))
+    Some(stalled_condition(facts, member, (&work, &awaited), backlog.idle_seconds, advice))
 }
 
 /// Returns advice on undoing the addition of a node that went down before it held any data. The commands in `first` are
@@ -173,15 +192,16 @@ fn undo_addition_advice(facts: &Facts, receiver: usize, first: &[&str]) -> Optio
     if facts.partitions_of(receiver).next().is_some() {
         return None;
     }
+
     let name = &member.name;
     let leaving: Vec<&Member> = facts.members.iter().filter(|member| member.leaving).collect();
-    let last = match leaving[..] {
+    let undo_command = match leaving[..] {
         // Neither half of a replacement can be undone alone while the new node is down.
         [old] => format!("kvctl node replace {name} --by {}", old.name),
         [] => format!("kvctl node decommission {name}"),
         _ => return None,
     };
-    Some(advice(format!("if {name} will not come back, undo the change"), &[first, &[&last]].concat()))
+    Some(advice(format!("if {name} will not come back, undo the change"), &[first, &[&undo_command]].concat()))
 }
 
 fn rebalance_condition(facts: &Facts) -> Option<Condition> {
@@ -192,7 +212,7 @@ fn rebalance_condition(facts: &Facts) -> Option<Condition> {
     } else if facts.moves.is_empty() {
         return None;
     } else {
-        let receivers = format_names(facts.moves.iter().filter_map(|one| facts.members.get(one.to)));
+        let receivers = format_names(facts.moves.iter().filter_map(|moving| facts.members.get(moving.to)));
         let texts = (format!("replicas are moving to {receivers}"), "nodes were added or removed".to_owned());
         (ConditionKind::Moving, texts, advice("wait for the rebalance", &[]))
     };

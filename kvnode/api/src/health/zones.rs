@@ -12,8 +12,14 @@ pub(super) fn shared_zone_condition(facts: &Facts) -> Option<Condition> {
     let zones_of = |row: &[usize]| -> BTreeSet<&String> {
         row.iter().filter_map(|member| facts.members.get(*member)?.ring_zone.as_ref()).collect()
     };
-    let spreads = facts.assignment.iter().map(|row| (zones_of(row).len(), row.len()));
-    let spreads: Vec<usize> = spreads.filter(|(zones, replicas)| zones < replicas).map(|(zones, _)| zones).collect();
+    // The number of zones of each partition that has fewer zones than replicas.
+    let mut spreads = Vec::new();
+    for row in &facts.assignment {
+        let spread = zones_of(row).len();
+        if spread < row.len() {
+            spreads.push(spread);
+        }
+    }
     let narrowest = *spreads.iter().min()?;
     let summary =
         format!("{} of {} partitions have several replicas in one zone", spreads.len(), facts.assignment.len());
@@ -30,7 +36,9 @@ pub(super) fn shared_zone_condition(facts: &Facts) -> Option<Condition> {
         let command = format!("kvctl cluster up --zones {}", facts.replicas);
         let cause = format!("there are fewer zones ({zones}) than replicas ({})", facts.replicas);
         (Severity::Notice, cause, advice("add zones", &[&command]))
-    } else if let Some(idle) = idle.filter(|_| !facts.aborted) {
+    } else if !facts.aborted
+        && let Some(idle) = idle
+    {
         let cause =
             format!("{} holds no replicas, and neither does the rest of zone {}", idle.name, placement_zone(idle));
         (Severity::Warning, cause, advice("use that zone", &[&format!("kvctl node add {}", idle.name)]))

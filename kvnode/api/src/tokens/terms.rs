@@ -66,7 +66,9 @@ impl Terms {
                 ("pacing", text) => pacing.replace(parse_pacing(text).ok()?).is_some(),
                 _ => return None,
             };
-            (!is_repeated).then_some(())?;
+            if is_repeated {
+                return None;
+            }
         }
         Some(terms.with_pacing(pacing.unwrap_or(true)))
     }
@@ -75,8 +77,12 @@ impl Terms {
 impl fmt::Display for Terms {
     /// Writes each term with a leading space.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.expiry_text().map_or(Ok(()), |text| write!(f, " expires={text}"))?;
-        self.rate.map_or(Ok(()), |rate| write!(f, " rate={rate}"))?;
+        if let Some(text) = self.expiry_text() {
+            write!(f, " expires={text}")?;
+        }
+        if let Some(rate) = self.rate {
+            write!(f, " rate={rate}")?;
+        }
         f.write_str(if self.is_unpaced { " pacing=off" } else { "" })
     }
 }
@@ -106,9 +112,14 @@ pub fn parse_expiry(text: &str, now: u64) -> Result<Option<u64>, String> {
     if text == "never" {
         return Ok(None);
     }
-    let after = times::parse_duration(text).map(|duration| now.saturating_add(duration.as_secs()));
-    let at = || times::parse_moment(text).or_else(|| times::parse_moment(&format!("{text}T00:00:00Z")));
-    match after.or_else(|| at().map(|micros| micros / 1_000_000)) {
+
+    let expires_at = match times::parse_duration(text) {
+        Some(duration) => Some(now.saturating_add(duration.as_secs())),
+        None => times::parse_moment(text)
+            .or_else(|| times::parse_moment(&format!("{text}T00:00:00Z")))
+            .map(|micros| micros / 1_000_000),
+    };
+    match expires_at {
         Some(at) if at <= now => Err("the expiry must be in the future".to_owned()),
         Some(at) if format_unix_seconds(at).is_some() => Ok(Some(at)),
         _ => {

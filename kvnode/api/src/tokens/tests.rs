@@ -102,18 +102,51 @@ fn secrets_do_not_show_in_debug_output() {
     insta::assert_snapshot!(format!("{token:?} {line:?}"), @r#"Token(…) Entry { role: Write, name: "app", hash: TokenHash(…) }"#);
 }
 
+/// 2031-01-01T00:00:00Z.
+const SHOP_EXPIRY: u64 = 1_924_992_000;
+
+fn shop_terms() -> Terms {
+    Terms::new(Some(SHOP_EXPIRY), NonZeroU32::new(50))
+}
+
+/// An entry with a key prefix and terms, and the unmarked line that an operator might write for it.
+fn shop_entry() -> (Entry, String) {
+    let (token, shop) = entry(Role::Write, "shop@shop/", 1);
+    let line = format!("write shop@shop/ {} rate=50 expires=2031-01-01T01:00:00+01:00\n", token.hash());
+    (shop.with_terms(shop_terms()), line)
+}
+
 #[test]
 fn prefix_and_terms_parse_on_an_unmarked_line() {
-    let (token, line) = entry(Role::Write, "shop@shop/", 1);
-    let text = format!("write shop@shop/ {} rate=50 expires=2031-01-01T01:00:00+01:00\n", token.hash());
-    let tokens = Tokens::parse(&text).expect("valid");
-    let terms = Terms::new(Some(1_924_992_000), NonZeroU32::new(50));
-    assert_eq!(tokens.entries(), [line.with_terms(terms)]);
-    let found = &tokens.entries()[0];
-    assert_eq!((found.owner(), found.prefix().as_deref(), found.terms()), ("shop", Some(&b"shop/"[..]), terms));
-    assert_eq!(found.line(), format!("write shop@shop/ {} expires=2031-01-01T00:00:00Z rate=50", token.hash()));
-    assert_eq!([1_924_991_999, 1_924_992_000].map(|now| terms.is_expired(now)), [false, true]);
-    assert_eq!(Tokens::parse(&format!("# {text}")), Ok(Tokens::default()), "commented out, it is revoked");
+    let (shop, line) = shop_entry();
+    let tokens = Tokens::parse(&line).expect("valid");
+    assert_eq!(tokens.entries(), [shop]);
+}
+
+#[test]
+fn entry_name_splits_into_owner_prefix_and_terms() {
+    let (shop, _) = shop_entry();
+    assert_eq!(shop.owner(), "shop");
+    assert_eq!(shop.prefix().as_deref(), Some(&b"shop/"[..]));
+    assert_eq!(shop.terms(), shop_terms());
+}
+
+#[test]
+fn terms_are_written_in_a_fixed_order_and_in_utc() {
+    let (shop, _) = shop_entry();
+    assert_eq!(shop.line(), format!("write shop@shop/ {} expires=2031-01-01T00:00:00Z rate=50", shop.hash));
+}
+
+#[test]
+fn token_expires_exactly_at_its_expiry_time() {
+    assert!(!shop_terms().is_expired(SHOP_EXPIRY - 1));
+    assert!(shop_terms().is_expired(SHOP_EXPIRY));
+}
+
+#[test]
+fn commenting_out_a_line_with_terms_revokes_its_token() {
+    let (_, line) = shop_entry();
+    assert_eq!(Tokens::parse(&format!("# {line}")), Ok(Tokens::default()));
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl BackupDocument {
 
     /// Returns the newest record, ignoring any that are more than a minute in the future.
     pub fn newest(records: impl IntoIterator<Item = Self>, now_micros: u64) -> Option<Self> {
-        records.into_iter().filter(|one| one.started_micros <= now_micros.saturating_add(MAX_AHEAD_MICROS)).max()
+        records.into_iter().filter(|record| record.started_micros <= now_micros.saturating_add(MAX_AHEAD_MICROS)).max()
     }
 
     /// Returns the seconds since the backup started.

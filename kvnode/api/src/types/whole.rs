@@ -19,8 +19,8 @@ pub(super) fn deserialize_optional_integer<'de, D: Deserializer<'de>, T: TryFrom
 
 fn parse<T: TryFrom<u64>, E: Error>(number: &Number) -> Result<T, E> {
     let text = number.to_string();
-    let whole: Option<u64> = text.strip_suffix(".0").unwrap_or(&text).parse().ok();
-    let fits = whole.and_then(|whole| T::try_from(whole).ok());
+    let integer: Option<u64> = text.strip_suffix(".0").unwrap_or(&text).parse().ok();
+    let fits = integer.and_then(|integer| T::try_from(integer).ok());
     fits.ok_or_else(|| E::custom(format!("{text} is not a non-negative integer, or is too large")))
 }
 
