@@ -54,12 +54,17 @@ impl SettingVariables {
     /// Returns a warning for each unknown variable that resembles a known one.
     #[must_use]
     pub fn typo_warnings(&self) -> Vec<String> {
-        let warning = |name: &String| {
+        let mut warnings = Vec::new();
+        for name in self.0.keys() {
             let known = known_variables().map(|(variable, _)| variable).chain(OTHER_VARIABLES.map(str::to_owned));
-            let (distance, nearest) = known.map(|variable| (strsim::levenshtein(name, &variable), variable)).min()?;
-            (1..=MAX_TYPO_DISTANCE).contains(&distance).then(|| format!("{name} is ignored; did you mean {nearest}?"))
-        };
-        self.0.keys().filter_map(warning).collect()
+            let nearest = known.map(|variable| (strsim::levenshtein(name, &variable), variable)).min();
+            if let Some((distance, nearest)) = nearest
+                && (1..=MAX_TYPO_DISTANCE).contains(&distance)
+            {
+                warnings.push(format!("{name} is ignored; did you mean {nearest}?"));
+            }
+        }
+        warnings
     }
 }
 

@@ -10,6 +10,7 @@ use super::raw::{ConfigError, RawSettings, SettingLocation};
 
 /// Pairs of a flag alias and the setting that it stands for.
 pub(crate) const ALIASES: [(&str, &str); 1] = [("engine", "storage-engine")];
+const MAX_TYPO_DISTANCE: usize = 3;
 
 /// Parses a file's text, adding valid keys to `settings` and problems to `errors`.
 pub fn collect_settings(path: &str, text: &str, settings: &mut RawSettings, errors: &mut Vec<ConfigError>) {
@@ -52,6 +53,7 @@ fn read_setting(name: &str, item: &Item) -> Result<(&'static str, Vec<String>), 
         });
     };
     let value = item.as_value().ok_or_else(|| "expected a value, found a table".to_owned())?;
+
     if *is_list && !value.is_str() {
         let array = value.as_array().ok_or_else(|| "expected a list of strings, [\"…\"]".to_owned())?;
         let texts: Option<Vec<String>> = array.iter().map(|entry| entry.as_str().map(str::to_owned)).collect();
@@ -69,7 +71,7 @@ fn suggest_setting(name: &str) -> Option<&'static str> {
     let name = name.replace('_', "-");
     let names = SETTINGS.iter().map(|(setting, _)| *setting).chain(ALIASES.map(|(alias, _)| alias));
     let (distance, setting) = names.map(|setting| (strsim::levenshtein(&name, setting), setting)).min()?;
-    (distance <= 3).then_some(setting)
+    (distance <= MAX_TYPO_DISTANCE).then_some(setting)
 }
 
 fn location_at(path: &str, text: &str, offset: usize) -> SettingLocation {

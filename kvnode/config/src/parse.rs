@@ -159,6 +159,7 @@ impl SettingsParser<'_> {
         self.value(name, default, parse_duration)
     }
 
+    /// Parses a setting that names one of `choices`. The first is the default.
     fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> T {
         self.value(name, choices[0].1, |text| match choices.iter().find(|(choice, _)| *choice == text) {
             Some((_, value)) => Ok(*value),
@@ -217,21 +218,23 @@ impl SettingsParser<'_> {
 
     fn credentials(&mut self) -> Option<Credentials> {
         let names = ["ca-file", "cert-file", "key-file", "gossip-key-file"];
-        let files: Vec<Option<String>> = names.iter().map(|name| self.text(name)).collect();
+        let files = names.map(|name| self.text(name));
         if files.iter().all(Option::is_none) {
             return None;
         }
+
         for (name, file) in names.iter().zip(&files) {
             if file.is_none() {
                 self.error(name, "required together with ca-file, cert-file, key-file and gossip-key-file".to_owned());
             }
         }
-        let mut files = files.into_iter().map(|file| file.map(PathBuf::from));
+
+        let [ca_file, cert_file, key_file, gossip_key_file] = files.map(|file| file.map(PathBuf::from));
         Some(Credentials {
-            ca_file: files.next()??,
-            cert_file: files.next()??,
-            key_file: files.next()??,
-            gossip_key_file: files.next()??,
+            ca_file: ca_file?,
+            cert_file: cert_file?,
+            key_file: key_file?,
+            gossip_key_file: gossip_key_file?,
         })
     }
 
@@ -350,11 +353,11 @@ impl SettingsParser<'_> {
     }
 
     fn limits(&mut self) -> Limits {
-        let small = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let to_usize = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         Limits {
-            max_value_bytes: small(self.bytes("max-value-size", 1 << 20, 1, 1 << 20)),
-            max_connections: small(self.number("max-connections", 4096, 1, 65_536)),
-            max_in_flight: small(self.number("max-in-flight", 1024, 1, 65_536)),
+            max_value_bytes: to_usize(self.bytes("max-value-size", 1 << 20, 1, 1 << 20)),
+            max_connections: to_usize(self.number("max-connections", 4096, 1, 65_536)),
+            max_in_flight: to_usize(self.number("max-in-flight", 1024, 1, 65_536)),
         }
     }
 }

@@ -32,16 +32,17 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses CIDR notation into an address and a prefix length. A bare address means a single host.
 pub fn parse_network(text: &str) -> Result<(IpAddr, u8), String> {
-    let wrong = || format!("expected an address or a network such as 10.0.9.0/24, found {text:?}");
+    let syntax_error = || format!("expected an address or a network such as 10.0.9.0/24, found {text:?}");
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-    let address: IpAddr = address.parse().map_err(|_| wrong())?;
+    let address: IpAddr = address.parse().map_err(|_| syntax_error())?;
     let (value, width) = match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
         IpAddr::V6(address) => (address.to_bits(), 128),
     };
-    let bits = bits.map_or(Ok(width), str::parse).ok().filter(|bits: &u8| *bits <= width).ok_or_else(wrong)?;
-    let rest = value & u128::MAX.checked_shr(128 - u32::from(width - bits)).unwrap_or(0);
-    if rest != 0 {
+    let bits = bits.map_or(Ok(width), str::parse).ok().filter(|bits: &u8| *bits <= width).ok_or_else(syntax_error)?;
+
+    let host_mask = u128::MAX.checked_shr(u128::BITS - u32::from(width - bits)).unwrap_or(0);
+    if value & host_mask != 0 {
         return Err(format!("{address} is an address within a network of {bits} bits; name the network's own"));
     }
     Ok((address, bits))
@@ -52,8 +53,12 @@ pub(crate) fn split_list(text: &str) -> Vec<String> {
     let text = text.trim();
     // A leading bracket may also belong to an IPv6 address.
     let starts_with_address = text.split_inclusive(']').next().is_some_and(|first| parse_ip(first).is_some());
-    let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|_| !starts_with_address);
-    let items = inner.unwrap_or(text).split(|letter: char| letter == ',' || letter.is_whitespace());
+    let inner = match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(inner) if !starts_with_address => inner,
+        _ => text,
+    };
+
+    let items = inner.split(|letter: char| letter == ',' || letter.is_whitespace());
     items.map(|item| item.trim_matches(['"', '\''])).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
@@ -64,18 +69,26 @@ pub(crate) fn parse_ip(text: &str) -> Option<IpAddr> {
 
 /// Converts a host with an optional port to `host:port`.
 pub(crate) fn parse_seed(text: &str) -> Result<String, String> {
-    let with_port = |host: &str, port: u16| {
-        let is_name = host.len() <= MAX_HOST_BYTES
-            && host.contains(|letter: char| !letter.is_ascii_digit())
-            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
-        let address = parse_ip(host).map(|ip| SocketAddr::new(ip, port).to_string());
-        address.or_else(|| is_name.then(|| format!("{host}:{port}")))
-    };
-    let address = text.parse::<SocketAddr>().ok().map(|address| address.to_string());
-    address
-        .or_else(|| text.rsplit_once(':').and_then(|(host, port)| with_port(host, port.parse().ok()?)))
-        .or_else(|| with_port(text, DEFAULT_PEER_PORT))
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Ok(address.to_string());
+    }
+
+    text.rsplit_once(':')
+        .and_then(|(host, port)| join_host_and_port(host, port.parse().ok()?))
+        .or_else(|| join_host_and_port(text, DEFAULT_PEER_PORT))
         .ok_or_else(|| format!("expected a host, or host:port such as 127.0.2.1:7946, found {text:?}"))
+}
+
+/// Returns `None` if `host` is neither an IP address nor a DNS name.
+fn join_host_and_port(host: &str, port: u16) -> Option<String> {
+    if let Some(ip) = parse_ip(host) {
+        return Some(SocketAddr::new(ip, port).to_string());
+    }
+
+    let is_name = host.len() <= MAX_HOST_BYTES
+        && host.contains(|letter: char| !letter.is_ascii_digit())
+        && host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+    is_name.then(|| format!("{host}:{port}"))
 }
 
 /// Converts a DNS name or an IP address to the form in which it is read back from a certificate.

@@ -41,7 +41,7 @@ pub fn take(path: &Path) -> Result<File, LockFileError> {
 
 fn acquire_with_pause(path: &Path, mut pause: impl FnMut()) -> Result<File, LockFileError> {
     let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-    let mut pauses = 0..MAX_RETRIES;
+    let mut retries = 0..MAX_RETRIES;
     loop {
         match file.try_lock() {
             Ok(()) => break,
@@ -50,11 +50,12 @@ fn acquire_with_pause(path: &Path, mut pause: impl FnMut()) -> Result<File, Lock
         }
         // Locking and writing are two steps. In between, the file is empty or names a process that has exited.
         let holder = read_holder_pid(&file);
-        if holder.is_some_and(is_running) || pauses.next().is_none() {
+        if holder.is_some_and(is_running) || retries.next().is_none() {
             return Err(LockFileError::Held(holder));
         }
         pause();
     }
+
     // Overwritten in place, because a full disk may not give a freed block back.
     let holder = format!("{}\n", std::process::id());
     file.write_all_at(holder.as_bytes(), 0)?;

@@ -47,12 +47,15 @@ impl StandardError {
         Ok(Self::of(file, log, MAX_LOG_BYTES, redirect))
     }
 
+    /// Wraps `file`, and rotates it only if `log` is its path.
     fn of(file: File, log: Option<PathBuf>, max_bytes: u64, redirect: fn(&File) -> io::Result<()>) -> Self {
         let rotation = log.and_then(|path| {
-            let own = file.metadata().ok()?;
+            let opened = file.metadata().ok()?;
             let named = fs::metadata(&path).ok()?;
-            let same = named.is_file() && (own.dev(), own.ino()) == (named.dev(), named.ino());
-            same.then_some(LogRotation { path, length: own.len(), max_bytes, redirect })
+            if !named.is_file() || !is_same_file(&opened, &named) {
+                return None;
+            }
+            Some(LogRotation { path, length: opened.len(), max_bytes, redirect })
         });
         Self { file, rotation }
     }
@@ -68,13 +71,15 @@ impl LogRotation {
     }
 }
 
+fn is_same_file(first: &fs::Metadata, second: &fs::Metadata) -> bool {
+    (first.dev(), first.ino()) == (second.dev(), second.ino())
+}
+
 /// Redirects standard error to `file`, and standard output too if it shared the old file.
 fn redirect(file: &File) -> io::Result<()> {
-    let same = |one: &fs::Metadata, other: &fs::Metadata| (one.dev(), one.ino()) == (other.dev(), other.ino());
-    let of = |descriptor: io::Result<std::os::fd::OwnedFd>| File::from(descriptor?).metadata();
-    let errors = of(io::stderr().as_fd().try_clone_to_owned())?;
-    let output = of(io::stdout().as_fd().try_clone_to_owned())?;
-    if same(&output, &errors) {
+    let stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?).metadata()?;
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?).metadata()?;
+    if is_same_file(&stdout, &stderr) {
         nix::unistd::dup2_stdout(file)?;
     }
     nix::unistd::dup2_stderr(file)?;
@@ -93,6 +98,7 @@ impl Write for StandardError {
                 self.file = file;
             }
         }
+
         let written = self.file.write(bytes)?;
         if let Some(rotation) = &mut self.rotation {
             rotation.length += written as u64;

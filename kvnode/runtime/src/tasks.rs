@@ -134,12 +134,12 @@ impl Tasks {
         self.inner.stopping.send_replace(true);
         loop {
             let idle = self.inner.idle.notified();
-            let left = self.inner.running.load(std::sync::atomic::Ordering::Acquire);
-            if left == 0 {
+            let running = self.inner.running.load(std::sync::atomic::Ordering::Acquire);
+            if running == 0 {
                 return 0;
             }
             if super::clock::until(deadline, idle).await.is_none() {
-                return left;
+                return running;
             }
         }
     }
