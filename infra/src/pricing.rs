@@ -143,15 +143,16 @@ pub fn monthly_cost_of_kept(gib: u32, secrets: u32) -> f64 {
 /// Describes the saving from `nat: none`. Returns `None` unless the resources include interface endpoints.
 #[must_use]
 pub fn describe_nat_savings(resources: &[DesiredResource]) -> Option<String> {
-    let zones = resources.iter().find_map(|one| match &one.spec {
+    let zones = resources.iter().find_map(|resource| match &resource.spec {
         Spec::InterfaceEndpoint(endpoint) => u32::try_from(endpoint.subnets.len()).ok(),
         _ => None,
     })?;
-    let endpoints = estimate(REGION, resources.iter().filter(|one| one.key.kind == Kind::InterfaceEndpoint)).monthly;
-    let gateways = f64::from(zones) * (NAT_GATEWAY_HOURLY + PUBLIC_ADDRESS_HOURLY) * HOURS_A_MONTH;
+    let endpoint_cost =
+        estimate(REGION, resources.iter().filter(|resource| resource.key.kind == Kind::InterfaceEndpoint)).monthly;
+    let gateway_cost = f64::from(zones) * (NAT_GATEWAY_HOURLY + PUBLIC_ADDRESS_HOURLY) * HOURS_A_MONTH;
     Some(format!(
-        "nat: none: VPC endpoints cost {endpoints:.0} USD a month, {:.0} less than a NAT gateway in each zone (prices of {REGION})",
-        gateways - endpoints
+        "nat: none: VPC endpoints cost {endpoint_cost:.0} USD a month, {:.0} less than a NAT gateway in each zone (prices of {REGION})",
+        gateway_cost - endpoint_cost
     ))
 }
 
@@ -159,19 +160,31 @@ pub fn describe_nat_savings(resources: &[DesiredResource]) -> Option<String> {
 #[doc(hidden)]
 #[must_use]
 pub fn describe_option_costs(resources: &[DesiredResource]) -> Vec<String> {
-    let days =
-        resources.iter().find_map(|one| if let Spec::Bucket(bucket) = &one.spec { bucket.backup_days } else { None });
-    // Each backup is stored three times for that long: listed, as an old version, and as an old version of the latest.
-    let backups = days.map(|days| {
+    let mut lines = Vec::new();
+    lines.extend(describe_nat_savings(resources));
+
+    let backup_days = resources.iter().find_map(|resource| match &resource.spec {
+        Spec::Bucket(bucket) => bucket.backup_days,
+        _ => None,
+    });
+    if let Some(days) = backup_days {
+        // Each backup is stored three times for that long: listed, as an old version, and as an old version of the
+        // latest.
         let monthly = f64::from(3 * days + 1) * S3_GIB_MONTH;
-        format!("backups: add {monthly:.2} USD a month for each GiB of one compressed backup (prices of {REGION})")
-    });
-    let alarms: Vec<_> = resources.iter().filter(|one| one.key.kind == Kind::Alarm).collect();
-    let alerts = (!alarms.is_empty()).then(|| {
+        lines.push(format!(
+            "backups: add {monthly:.2} USD a month for each GiB of one compressed backup (prices of {REGION})"
+        ));
+    }
+
+    let alarms: Vec<_> = resources.iter().filter(|resource| resource.key.kind == Kind::Alarm).collect();
+    if !alarms.is_empty() {
         let monthly = estimate(REGION, alarms.iter().copied()).monthly;
-        format!("alerts: {} alarms and their metrics cost {monthly:.2} USD a month (prices of {REGION})", alarms.len())
-    });
-    [describe_nat_savings(resources), backups, alerts].into_iter().flatten().collect()
+        lines.push(format!(
+            "alerts: {} alarms and their metrics cost {monthly:.2} USD a month (prices of {REGION})",
+            alarms.len()
+        ));
+    }
+    lines
 }
 
 enum Price {

@@ -118,9 +118,9 @@ fn retry_within(history: RetryHistory, limit: Duration, after: Duration) -> Retr
     if history.waited >= limit { RetryDecision::Stop } else { RetryDecision::Again { after } }
 }
 
-/// Returns a delay that doubles from `first` up to `most` milliseconds, with jitter of 50 to 100 %.
-fn backoff(history: RetryHistory, first: u64, most: u64) -> Duration {
-    let doubled = first.saturating_mul(1 << history.attempt.saturating_sub(1).min(16)).min(most);
+/// Returns a delay that doubles from `first_ms` up to `max_ms` milliseconds, with jitter of 50 to 100 %.
+fn backoff(history: RetryHistory, first_ms: u64, max_ms: u64) -> Duration {
+    let doubled = first_ms.saturating_mul(1 << history.attempt.saturating_sub(1).min(16)).min(max_ms);
     let half = doubled / 2;
     Duration::from_millis(half + history.jitter % (doubled - half + 1))
 }
@@ -259,11 +259,11 @@ pub fn decide_deletion(
     since_last_delete: Duration,
     limits: &ApplyLimits,
 ) -> DeleteDecision {
-    let late = waited >= limits.gone(kind);
+    let timed_out = waited >= limits.gone(kind);
     match condition {
         ResourceStatus::Gone => DeleteDecision::Done,
-        ResourceStatus::Deleting { state } if late => DeleteDecision::TimedOut { what: state.clone() },
-        _ if late => DeleteDecision::TimedOut { what: "to be deleted".to_owned() },
+        ResourceStatus::Deleting { state } if timed_out => DeleteDecision::TimedOut { what: state.clone() },
+        _ if timed_out => DeleteDecision::TimedOut { what: "to be deleted".to_owned() },
         ResourceStatus::Deleting { state } => {
             DeleteDecision::Again { after: poll_interval(waited), what: state.clone() }
         }

@@ -80,7 +80,7 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
                 None => std::future::pending().await,
             }
         });
-        let turn = poll_fn(|context| {
+        let event = poll_fn(|context| {
             if let Poll::Ready(Some((step, result))) = running.poll_next_unpin(context) {
                 return Poll::Ready(LoopEvent::Completed(step, result));
             }
@@ -92,7 +92,7 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
         })
         .await;
 
-        match turn {
+        match event {
             LoopEvent::Completed(step, result) => machine.finished(step, clock.now(), result),
             LoopEvent::Cancelled => {
                 cancelled = true;

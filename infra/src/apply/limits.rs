@@ -109,20 +109,20 @@ impl ApplyLimits {
     #[must_use]
     pub(super) fn for_kind(&self, kind: Kind) -> Self {
         // A deleted load balancer may hold its certificate for another 20 minutes.
-        let times = if kind == Kind::Certificate { 3 } else { 1 };
-        Self { blocked: self.blocked * times, ..self.clone() }
+        let factor = if kind == Kind::Certificate { 3 } else { 1 };
+        Self { blocked: self.blocked * factor, ..self.clone() }
     }
 
     /// Returns whether a test has disabled the safeguard.
     #[cfg(test)]
-    pub(super) fn is_disabled(&self, measure: ApplySafeguard) -> bool {
-        self.disabled_safeguard == Some(measure)
+    pub(super) fn is_disabled(&self, safeguard: ApplySafeguard) -> bool {
+        self.disabled_safeguard == Some(safeguard)
     }
 
     /// Safeguards cannot be disabled outside tests.
     #[cfg(not(test))]
     #[expect(clippy::unused_self, reason = "the test version reads a field")]
-    pub(super) const fn is_disabled(&self, _measure: ApplySafeguard) -> bool {
+    pub(super) const fn is_disabled(&self, _safeguard: ApplySafeguard) -> bool {
         false
     }
 }

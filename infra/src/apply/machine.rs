@@ -180,7 +180,9 @@ impl<'p> ApplyMachine<'p> {
 
         let mut dependents = vec![Vec::new(); plan.steps.len()];
         for (id, step) in plan.steps.iter().enumerate() {
-            step.after.iter().for_each(|&after| dependents[after].push(id));
+            for &dependency in &step.after {
+                dependents[dependency].push(id);
+            }
         }
         let unfinished_dependencies: Vec<usize> = plan.steps.iter().map(|step| step.after.len()).collect();
         let planned_deletions = plan.steps.iter().filter_map(|step| match &step.action {
@@ -244,8 +246,8 @@ impl<'p> ApplyMachine<'p> {
         while self.in_flight < self.concurrency_limit {
             let Some(step) = self.next_due_step(now) else { break };
             let Some(progress) = self.active.get(&step) else { continue };
-            let desired = &self.plan.steps[step];
-            let operation = progress.operation(desired, self.nonce_of(desired.kind()), &self.ids);
+            let planned = &self.plan.steps[step];
+            let operation = progress.operation(planned, self.nonce_of(planned.kind()), &self.ids);
             self.in_flight += 1;
             commands.push(StepCommand { step, operation, ids: Arc::clone(&self.ids) });
         }
@@ -258,8 +260,9 @@ impl<'p> ApplyMachine<'p> {
     /// Returns when to poll next if no result arrives first, or `None` if only results are awaited.
     #[must_use]
     pub fn wake(&self) -> Option<Duration> {
-        let timer = self.timers.first().map(|(at, _)| *at).filter(|_| self.in_flight < self.concurrency_limit);
-        let deadline = self.deadline.filter(|_| !self.stopping && !self.is_over());
+        let has_free_slot = self.in_flight < self.concurrency_limit;
+        let timer = if has_free_slot { self.timers.first().map(|(at, _)| *at) } else { None };
+        let deadline = if self.stopping || self.is_over() { None } else { self.deadline };
         [timer, deadline].into_iter().flatten().min()
     }
 
@@ -278,11 +281,13 @@ impl<'p> ApplyMachine<'p> {
             planned_deletions: &self.planned_deletions,
             jitter: mix_jitter(self.seed, step as u64, self.result_count),
         };
-        let mut news = Vec::new();
-        let next = progress.advance(&context, result, &mut news);
+        let mut events = Vec::new();
+        let next = progress.advance(&context, result, &mut events);
         let id = progress.id().to_owned();
 
-        news.into_iter().for_each(|one| self.emit(step, now, one));
+        for event in events {
+            self.emit(step, now, event);
+        }
         self.record_id(step, &id);
         match next {
             StepTransition::At(at) if self.stopping => self.defer_or_schedule(step, at, now),
@@ -317,7 +322,7 @@ impl<'p> ApplyMachine<'p> {
     #[must_use]
     pub fn into_outcome(self) -> ApplyOutcome {
         let mut outcome = self.outcome;
-        let ended: BTreeSet<StepId> = outcome
+        let started: BTreeSet<StepId> = outcome
             .done
             .iter()
             .chain(&outcome.left)
@@ -325,7 +330,7 @@ impl<'p> ApplyMachine<'p> {
             .chain(self.active.keys())
             .copied()
             .collect();
-        outcome.not_started = (0..self.plan.steps.len()).filter(|id| !ended.contains(id)).collect();
+        outcome.not_started = (0..self.plan.steps.len()).filter(|id| !started.contains(id)).collect();
         outcome.left.extend(self.active.keys());
         outcome.ids = Arc::unwrap_or_clone(self.ids);
         outcome
@@ -339,7 +344,16 @@ impl<'p> ApplyMachine<'p> {
         if self.stopping {
             return None;
         }
+
         let step = self.ready.pop_first()?;
+        debug_assert!(
+            self.plan.steps[step].after.iter().all(|dependency| self.outcome.done.contains(dependency)),
+            "step {step} starts before its dependencies are done"
+        );
+        debug_assert!(
+            !self.active.contains_key(&step) && !self.outcome.done.contains(&step),
+            "step {step} starts twice"
+        );
         self.active.insert(step, StepProgress::start(&self.plan.steps[step].action, now));
         self.emit(step, now, ApplyEventKind::Started);
         Some(step)
@@ -376,22 +390,24 @@ impl<'p> ApplyMachine<'p> {
                 self.planned_deletions.remove(&(key.kind, id.clone()));
             }
         }
+
         let took_ms = millis(now.saturating_sub(progress.started));
         self.emit(step, now, ApplyEventKind::Done { id, took_ms });
         self.outcome.done.push(step);
-        for &next in &self.dependents[step] {
-            self.unfinished_dependencies[next] -= 1;
-            if self.unfinished_dependencies[next] == 0 {
-                self.ready.insert(next);
+
+        for &dependent in &self.dependents[step] {
+            self.unfinished_dependencies[dependent] -= 1;
+            if self.unfinished_dependencies[dependent] == 0 {
+                self.ready.insert(dependent);
             }
         }
     }
 
     fn fail(&mut self, step: StepId, now: Duration, reason: StepFailureReason) {
         self.active.remove(&step);
-        let found = &self.plan.steps[step];
-        let key = found.key.clone();
-        let name = found.name.clone();
+        let planned = &self.plan.steps[step];
+        let key = planned.key.clone();
+        let name = planned.name.clone();
         self.emit(step, now, ApplyEventKind::Failed { reason: reason.clone() });
         self.outcome.failed.push(StepFailure { step, key, name, reason });
         self.stop(now);
@@ -426,6 +442,8 @@ impl<'p> ApplyMachine<'p> {
         let done = self.outcome.done.len();
         let failed = self.outcome.failed.len();
         let left = self.outcome.left.len();
+        debug_assert!(self.stopping || done == self.plan.steps.len(), "a run that was not stopped has dropped a step");
+
         let news = ApplyEventKind::Summary {
             done,
             failed,
@@ -445,8 +463,8 @@ fn validate_plan(plan: &Plan) -> Result<(), InvalidPlan> {
     if let Some(first) = plan.blockers.first() {
         return Err(InvalidPlan::Blocked { count: plan.blockers.len(), first: first.to_string() });
     }
-    for (step, found) in plan.steps.iter().enumerate() {
-        if let Some(&after) = found.after.iter().find(|&&after| after >= step) {
+    for (step, planned) in plan.steps.iter().enumerate() {
+        if let Some(&after) = planned.after.iter().find(|&&after| after >= step) {
             return Err(InvalidPlan::Order { step, after });
         }
     }

@@ -65,6 +65,13 @@ struct FailureCount {
     since: Duration,
 }
 
+/// When the cloud accepted the first and the last delete call.
+#[derive(Debug, Clone, Copy)]
+struct DeletionTimes {
+    first: Duration,
+    last: Duration,
+}
+
 /// The state of a step in progress.
 #[derive(Debug)]
 pub(super) struct StepProgress {
@@ -83,8 +90,7 @@ pub(super) struct StepProgress {
     recreate_after_delete: bool,
     /// Ids of failed resources, which must not be adopted.
     failed_ids: BTreeSet<String>,
-    /// When the first and the last deletion were accepted.
-    deleted: Option<(Duration, Duration)>,
+    deleted: Option<DeletionTimes>,
     holders: Vec<ResourceHolder>,
     reported: Option<String>,
     /// A persistent "not found" from configuring. The next poll shows whether the resource or a dependency is missing.
@@ -220,8 +226,8 @@ impl StepProgress {
     }
 
     fn poll_whether_gone(&mut self, context: &StepContext<'_>) -> StepTransition {
-        let first = self.deleted.map_or(context.now, |(first, _)| first);
-        self.deleted = Some((first, context.now));
+        let first = self.deleted.map_or(context.now, |deleted| deleted.first);
+        self.deleted = Some(DeletionTimes { first, last: context.now });
         self.enter(StepPhase::AwaitingDeletion, context.now)
     }
 
@@ -246,12 +252,12 @@ impl StepProgress {
         tries.count = tries.count.saturating_add(1);
         let attempt = tries.count;
         let waited = context.now.saturating_sub(tries.since);
-        let tried = RetryHistory { attempt, waited, jitter: context.jitter };
+        let history = RetryHistory { attempt, waited, jitter: context.jitter };
 
         let limits = context.limits.for_kind(context.step.kind());
         let decision = match self.explain_denial(context, operation, &failure) {
-            Some(cause) => decision::decide_after_denial(cause, tried, &limits),
-            None => decision::decide_after_failure(operation, failure.class, tried, &limits),
+            Some(cause) => decision::decide_after_denial(cause, history, &limits),
+            None => decision::decide_after_failure(operation, failure.class, history, &limits),
         };
         // The flag is set after the decision, because `explain_denial` must see only earlier denials.
         self.was_deletion_denied |= operation == OperationKind::Delete && failure.class == FailureClass::Denied;
@@ -299,8 +305,10 @@ impl StepProgress {
         if operation == OperationKind::Delete && may_have_deleted && !self.was_deletion_denied {
             return Some(DenialCause::RepeatedDeletion);
         }
-        (failure.action != "ec2:CreateTags" && depends_on_late_tag(context.plan, context.step))
-            .then_some(DenialCause::LateTag)
+        if failure.action != "ec2:CreateTags" && depends_on_late_tag(context.plan, context.step) {
+            return Some(DenialCause::LateTag);
+        }
+        None
     }
 
     /// Starts looking for a resource that may exist although its create call failed.
@@ -325,8 +333,8 @@ impl StepProgress {
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
         // A failed resource can survive its deletion if it was not yet visible to the delete call. Delete it again.
-        let in_the_way = self.is_lookup_after_conflict() && self.recreated < context.limits.recreations;
-        if let Some(id) = ids.iter().find(|id| self.failed_ids.contains(*id)).filter(|_| in_the_way) {
+        let may_delete_again = self.is_lookup_after_conflict() && self.recreated < context.limits.recreations;
+        if may_delete_again && let Some(id) = ids.iter().find(|id| self.failed_ids.contains(*id)) {
             self.id = Some(id.clone());
             self.recreate_after_delete = true;
             self.recreated += 1;
@@ -412,7 +420,7 @@ impl StepProgress {
                 });
                 self.mark_for_replacement();
                 // The deletion is already under way, so the step only waits for it.
-                self.deleted = Some((context.now, context.now));
+                self.deleted = Some(DeletionTimes { first: context.now, last: context.now });
                 self.enter(StepPhase::AwaitingDeletion, context.now)
             }
             ReadyDecision::Vanished => self.on_vanished(context, events),
@@ -446,6 +454,7 @@ impl StepProgress {
         self.missing = None;
         match self.replace(context, why, events) {
             failed @ StepTransition::Failed(_) => failed,
+            // The resource is gone already, so the deletion that `replace` has scheduled is skipped.
             _ => self.on_deleted(context),
         }
     }
@@ -477,9 +486,9 @@ impl StepProgress {
         condition: &ResourceStatus,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        let (first, last) = self.deleted.unwrap_or((self.since, self.since));
-        let waited = context.now.saturating_sub(first);
-        let since_last_delete = context.now.saturating_sub(last);
+        let deleted = self.deleted.unwrap_or(DeletionTimes { first: self.since, last: self.since });
+        let waited = context.now.saturating_sub(deleted.first);
+        let since_last_delete = context.now.saturating_sub(deleted.last);
         match decision::decide_deletion(context.step.kind(), condition, waited, since_last_delete, context.limits) {
             DeleteDecision::Done => self.on_deleted(context),
             DeleteDecision::Again { after, what } => self.wait(context, after, what, events),
@@ -501,8 +510,8 @@ impl StepProgress {
         let since = self.tries.get(&FailureClass::InUse).map_or(context.now, |tries| tries.since);
         // Holders are only informational, so keep the previous list if the query failed.
         let holders = holders.unwrap_or_else(|_| self.holders.clone());
-        let first = self.tries.get(&FailureClass::InUse).is_some_and(|tries| tries.count == 1);
-        if first || holders != self.holders {
+        let is_first_refusal = self.tries.get(&FailureClass::InUse).is_some_and(|tries| tries.count == 1);
+        if is_first_refusal || holders != self.holders {
             events.push(ApplyEventKind::Blocked {
                 holders: holders.clone(),
                 since_ms: millis(since),

@@ -41,39 +41,38 @@ impl Plan {
     }
 
     fn build(manager: &str, desired: &[DesiredResource], observed: &ObservedCluster, outdated: &[NodeName]) -> Self {
-        let survey = OwnedResources::of(observed);
-        let matching = Matching::of(desired, &survey);
+        let owned = OwnedResources::of(observed);
+        let matching = Matching::of(desired, &owned);
 
-        let unseen: BTreeSet<Kind> = observed.unseen.iter().flat_map(|unseen| unseen.kinds.clone()).collect();
-        let foreign = name_conflicts(desired, &survey, &matching, &observed.cluster);
-        let names: BTreeSet<&ResourceKey> = foreign.iter().filter_map(conflicting_resource_key).collect();
-        let blocked = |resource: &DesiredResource| unseen.contains(&resource.key.kind) || names.contains(&resource.key);
+        let unreadable_kinds: BTreeSet<Kind> =
+            observed.unseen.iter().flat_map(|unreadable| unreadable.kinds.clone()).collect();
+        let conflicts = name_conflicts(desired, &owned, &matching, &observed.cluster);
+        let conflicting_keys: BTreeSet<&ResourceKey> = conflicts.iter().filter_map(conflicting_resource_key).collect();
+        let is_blocked = |resource: &DesiredResource| {
+            unreadable_kinds.contains(&resource.key.kind) || conflicting_keys.contains(&resource.key)
+        };
 
-        let mut decisions = PlanDecisions::between(desired, &survey, &matching, &blocked);
-        outdated.iter().for_each(|node| {
-            decisions.replace(
-                &ResourceKey::new(Kind::Instance, node.as_str()),
-                "its image has changed, or the node is being repaired",
-            );
-        });
+        let mut decisions = PlanDecisions::between(desired, &owned, &matching, &is_blocked);
+        for node in outdated {
+            let instance = ResourceKey::new(Kind::Instance, node.as_str());
+            decisions.replace(&instance, "its image has changed, or the node is being repaired");
+        }
         let steps = order_steps(&mut decisions);
 
-        let kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
-        let relevant = observed.unseen.iter().filter(|unseen| unseen.kinds.iter().any(|kind| kinds.contains(kind)));
+        let desired_kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
+        let relevant = observed
+            .unseen
+            .iter()
+            .filter(|unreadable| unreadable.kinds.iter().any(|kind| desired_kinds.contains(kind)));
         let mut blockers: Vec<Blocker> = relevant.cloned().map(Blocker::Unseen).collect();
-        blockers.extend(other_manager_blockers(&survey, manager));
-        blockers.extend(foreign.iter().cloned());
-        blockers.extend(immutable_setting_blockers(desired, &survey, &matching));
+        blockers.extend(other_manager_blockers(&owned, manager));
+        blockers.extend(conflicts.iter().cloned());
+        blockers.extend(immutable_setting_blockers(desired, &owned, &matching));
 
         // This must follow `order_steps`, which can turn an update into a replacement, whose old id must not be used.
         let ids = (0..desired.len())
-            .filter(|at| {
-                matches!(
-                    decisions.actions[*at],
-                    PlannedAction::Same | PlannedAction::Update(_) | PlannedAction::Await(_)
-                )
-            })
-            .filter_map(|at| Some((desired[at].key.clone(), survey.found[matching.kept[at]?].id.clone())))
+            .filter(|index| decisions.actions[*index].keeps_resource())
+            .filter_map(|index| Some((desired[index].key.clone(), owned.found[matching.kept[index]?].id.clone())))
             .collect();
 
         Self {
@@ -97,12 +96,12 @@ impl Plan {
     /// Like [`Plan::removal`], for a cluster whose `ManagedBy` tag is `manager`.
     #[must_use]
     pub fn removal_as(manager: &str, observed: &ObservedCluster, keep_data: bool) -> Self {
-        let survey = OwnedResources::of(observed);
-        let matching = Matching::none(&survey);
-        let mut decisions = PlanDecisions::removal(&survey, &matching, keep_data);
+        let owned = OwnedResources::of(observed);
+        let matching = Matching::none(&owned);
+        let mut decisions = PlanDecisions::removal(&owned, &matching, keep_data);
         let steps = order_steps(&mut decisions);
         let mut blockers: Vec<Blocker> = observed.unseen.iter().cloned().map(Blocker::Unseen).collect();
-        blockers.extend(other_manager_blockers(&survey, manager));
+        blockers.extend(other_manager_blockers(&owned, manager));
         Self {
             format: FORMAT,
             cluster: observed.cluster.clone(),
@@ -137,13 +136,13 @@ fn order_steps(decisions: &mut PlanDecisions<'_>) -> Vec<PlanStep> {
 fn replace_updates_in_cycle(decisions: &mut PlanDecisions<'_>, cycle: &[StepNode]) -> bool {
     let mut changed = false;
     for node in cycle {
-        if let StepNode::Make(at) = node
-            && let PlannedAction::Update(changes) = &decisions.actions[*at]
-            && decisions.desired[*at].key.kind != Kind::Volume
+        if let StepNode::Make(index) = node
+            && let PlannedAction::Update(changes) = &decisions.actions[*index]
+            && decisions.desired[*index].key.kind != Kind::Volume
         {
             let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
             let why = format!("changing {} requires replacing the resource", fields.join(", "));
-            decisions.actions[*at] = PlannedAction::Replace(why);
+            decisions.actions[*index] = PlannedAction::Replace(why);
             changed = true;
         }
     }
@@ -152,29 +151,30 @@ fn replace_updates_in_cycle(decisions: &mut PlanDecisions<'_>, cycle: &[StepNode
 }
 
 fn build_steps(decisions: &PlanDecisions<'_>, graph: &StepGraph<'_, '_>, order: &[usize]) -> Vec<PlanStep> {
-    let mut place: Vec<StepId> = vec![0; graph.nodes.len()];
+    let mut step_ids: Vec<StepId> = vec![0; graph.nodes.len()];
     for (id, node) in order.iter().enumerate() {
-        place[*node] = id;
+        step_ids[*node] = id;
     }
     order
         .iter()
         .map(|node| {
             // Edges dropped to break a cycle are no longer in the graph, so all dependencies are earlier steps.
-            let after = graph.dependencies(*node).map(|first| place[first]).collect();
+            let after: BTreeSet<StepId> = graph.dependencies(*node).map(|dependency| step_ids[dependency]).collect();
+            debug_assert!(after.iter().all(|id| *id < step_ids[*node]), "a step precedes one of its dependencies");
             match graph.nodes[*node] {
-                StepNode::Make(at) => desired_step(decisions, at, after),
-                StepNode::Delete(at) => delete_step(decisions, at, after),
+                StepNode::Make(index) => desired_step(decisions, index, after),
+                StepNode::Delete(index) => delete_step(decisions, index, after),
             }
         })
         .collect()
 }
 
-fn desired_step(decisions: &PlanDecisions<'_>, at: usize, after: BTreeSet<StepId>) -> PlanStep {
-    let resource = decisions.desired[at].clone();
-    let id = || decisions.matching.kept[at].map(|found| decisions.survey.found[found].id.clone()).unwrap_or_default();
+fn desired_step(decisions: &PlanDecisions<'_>, index: usize, after: BTreeSet<StepId>) -> PlanStep {
+    let resource = decisions.desired[index].clone();
+    let id = || decisions.matching.kept[index].map(|found| decisions.owned.found[found].id.clone()).unwrap_or_default();
     let key = resource.key.clone();
     let name = resource.name.clone();
-    let (action, because, risk) = match &decisions.actions[at] {
+    let (action, because, risk) = match &decisions.actions[index] {
         PlannedAction::Update(changes) => {
             let because = changes.iter().map(super::compare::describe_difference).collect::<Vec<_>>().join("; ");
             let risk = risk::update_risk(key.kind, changes);
@@ -191,18 +191,18 @@ fn desired_step(decisions: &PlanDecisions<'_>, at: usize, after: BTreeSet<StepId
     PlanStep { key, name, action, because, risk, after }
 }
 
-fn delete_step(decisions: &PlanDecisions<'_>, at: ObservedIndex, after: BTreeSet<StepId>) -> PlanStep {
-    let found: &ObservedResource = decisions.survey.found[at];
-    let status = decisions.matching.statuses[at];
+fn delete_step(decisions: &PlanDecisions<'_>, index: ObservedIndex, after: BTreeSet<StepId>) -> PlanStep {
+    let found: &ObservedResource = decisions.owned.found[index];
+    let status = decisions.matching.statuses[index];
     let (key, name) = match status {
         MatchStatus::Kept(desired) => (decisions.desired[desired].key.clone(), decisions.desired[desired].name.clone()),
         _ => (ResourceKey::new(found.kind(), found.id.clone()), found.name.clone()),
     };
-    let idle = matches!(found.condition, ResourceStatus::Failed { .. }) || is_unused_duplicate(decisions, at);
+    let idle = matches!(found.condition, ResourceStatus::Failed { .. }) || is_unused_duplicate(decisions, index);
     PlanStep {
         key,
         name: if name.is_empty() { found.id.clone() } else { name },
-        because: decisions.deletions[at].clone().unwrap_or_default(),
+        because: decisions.deletions[index].clone().unwrap_or_default(),
         risk: risk::deletion_risk(found.kind(), idle),
         action: StepAction::Delete { found: found.clone() },
         after,
@@ -211,17 +211,16 @@ fn delete_step(decisions: &PlanDecisions<'_>, at: ObservedIndex, after: BTreeSet
 
 /// Returns whether a resource is a duplicate that is used only by its own children and by other idle duplicates. The
 /// recursion ends because references point to earlier kinds.
-fn is_unused_duplicate(decisions: &PlanDecisions<'_>, at: ObservedIndex) -> bool {
-    let survey = decisions.survey;
-    let second = |at: ObservedIndex| matches!(decisions.matching.statuses[at], MatchStatus::Duplicate(_));
-    let came_with_it = |user: ObservedIndex| {
-        survey.deleted_with[user] == Some(at) && survey.found[user].kind() != Kind::VolumeAttachment
+fn is_unused_duplicate(decisions: &PlanDecisions<'_>, index: ObservedIndex) -> bool {
+    let owned = decisions.owned;
+    let is_duplicate = matches!(decisions.matching.statuses[index], MatchStatus::Duplicate(_));
+    let is_child = |user: ObservedIndex| {
+        owned.deleted_with[user] == Some(index) && owned.found[user].kind() != Kind::VolumeAttachment
     };
-    let harmless = |user: &ObservedIndex| {
-        is_unused_duplicate(decisions, *user) || (came_with_it(*user) && survey.users[*user].is_empty())
+    let is_idle = |user: &ObservedIndex| {
+        is_unused_duplicate(decisions, *user) || (is_child(*user) && owned.users[*user].is_empty())
     };
-    let default = is_default_group(&survey.found[at].spec);
-    (second(at) || default) && survey.users[at].iter().all(harmless)
+    (is_duplicate || is_default_group(&owned.found[index].spec)) && owned.users[index].iter().all(is_idle)
 }
 
 /// Returns `desired` with its `ManagedBy` tags set to `manager`, for comparison with a cluster built by that engine.
@@ -234,21 +233,26 @@ pub fn with_manager_tag(manager: &str, desired: &[DesiredResource]) -> Vec<Desir
     desired
 }
 
-fn other_manager_blockers(survey: &OwnedResources<'_>, own_manager: &str) -> Vec<Blocker> {
-    let manager =
-        |found: &&ObservedResource| found.tags.get(MANAGED_BY).filter(|manager| *manager != own_manager).cloned();
-    let all = survey.found.iter();
-    all.filter_map(|found| Some(Blocker::OtherManager { id: found.id.clone(), manager: manager(found)? })).collect()
+fn other_manager_blockers(owned: &OwnedResources<'_>, own_manager: &str) -> Vec<Blocker> {
+    let mut blockers = Vec::new();
+    for found in &owned.found {
+        if let Some(manager) = found.tags.get(MANAGED_BY)
+            && manager != own_manager
+        {
+            blockers.push(Blocker::OtherManager { id: found.id.clone(), manager: manager.clone() });
+        }
+    }
+    blockers
 }
 
 /// Returns a blocker for each desired name that a foreign resource already has.
 fn name_conflicts(
     desired: &[DesiredResource],
-    survey: &OwnedResources<'_>,
+    owned: &OwnedResources<'_>,
     matching: &Matching,
     cluster: &str,
 ) -> Vec<Blocker> {
-    let by_name: std::collections::HashMap<(Kind, &str), &ObservedResource> = survey
+    let by_name: std::collections::HashMap<(Kind, &str), &ObservedResource> = owned
         .foreign
         .iter()
         .flat_map(|found| [((found.kind(), found.name.as_str()), *found), ((found.kind(), found.id.as_str()), *found)])
@@ -289,35 +293,36 @@ fn path_mtu_notes(desired: &[DesiredResource]) -> Vec<PlanNote> {
             _ => false,
         })
     };
-    let lists = desired.iter().filter(|resource| resource.key.kind == Kind::NetworkAcl);
-    let full = lists.filter(|list| {
-        [Direction::In, Direction::Out].into_iter().any(|direction| !allows_path_mtu(&list.key, direction))
+    let acls = desired.iter().filter(|resource| resource.key.kind == Kind::NetworkAcl);
+    let full_acls = acls.filter(|acl| {
+        [Direction::In, Direction::Out].into_iter().any(|direction| !allows_path_mtu(&acl.key, direction))
     });
     let text = "the rules in cluster.yaml use all its entries, so ICMP \"fragmentation needed\" is blocked and large \
         responses may never arrive through a tunnel. Merge some rules";
-    full.map(|list| PlanNote { key: list.key.clone(), name: list.name.clone(), text: text.to_owned() }).collect()
+    full_acls.map(|acl| PlanNote { key: acl.key.clone(), name: acl.name.clone(), text: text.to_owned() }).collect()
 }
 
 /// Returns blockers for changes to replicas or partitions. Existing nodes keep those values, so new ones would
 /// disagree.
 fn immutable_setting_blockers(
     desired: &[DesiredResource],
-    survey: &OwnedResources<'_>,
+    owned: &OwnedResources<'_>,
     matching: &Matching,
 ) -> Vec<Blocker> {
-    let reported = |spec: &Spec| match spec {
+    let boot_settings = |spec: &Spec| match spec {
         Spec::Instance(instance) => instance.started_with,
         _ => None,
     };
-    let kept = desired.iter().zip(&matching.kept).filter_map(|(resource, kept)| {
-        let desired = reported(&resource.spec)?;
-        let formed = reported(&survey.found[(*kept)?].spec)?;
+    let settings = desired.iter().zip(&matching.kept).filter_map(|(resource, kept)| {
+        let desired = boot_settings(&resource.spec)?;
+        let formed = boot_settings(&owned.found[(*kept)?].spec)?;
         Some([
             ("replicas", u32::from(formed.replicas), u32::from(desired.replicas)),
             ("partitions", formed.partitions, desired.partitions),
         ])
     });
-    let changed: BTreeSet<(&str, u32, u32)> = kept.flatten().filter(|(_, formed, desired)| formed != desired).collect();
+    let changed: BTreeSet<(&str, u32, u32)> =
+        settings.flatten().filter(|(_, formed, desired)| formed != desired).collect();
     let blocker = |(what, formed, desired): (&str, u32, u32)| Blocker::Fixed {
         what: what.to_owned(),
         formed: formed.to_string(),

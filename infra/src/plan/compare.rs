@@ -16,46 +16,47 @@ pub(super) fn differences(desired: &DesiredResource, found: &ObservedResource, s
     let upgraded = role_upgrade::upgraded(spec, &desired.spec);
     let spec = upgraded.as_ref().unwrap_or(spec);
 
-    let mut all: Vec<FieldDifference> = spec
+    let mut differences: Vec<FieldDifference> = spec
         .fields()
         .into_iter()
         .zip(desired.spec.fields())
-        .filter(|(seen, expected)| seen.value.differs(&expected.value))
-        .map(|(seen, expected)| FieldDifference {
+        .filter(|(observed, expected)| observed.value.differs(&expected.value))
+        .map(|(observed, expected)| FieldDifference {
             field: expected.name.to_owned(),
-            from: seen.value.to_string(),
+            from: observed.value.to_string(),
             to: expected.value.to_string(),
-            on_change: if would_shrink_volume(desired.key.kind, &seen.value, &expected.value) {
+            on_change: if would_shrink_volume(desired.key.kind, &observed.value, &expected.value) {
                 OnChange::Leave
             } else {
                 expected.on_change
             },
         })
         .collect();
-    let tags = desired.tags.iter().filter(|(tag, value)| *tag != USER_DATA_TAG && found.tags.get(*tag) != Some(*value));
-    all.extend(tags.map(|(tag, value)| FieldDifference {
+    let wrong_tags =
+        desired.tags.iter().filter(|(tag, value)| *tag != USER_DATA_TAG && found.tags.get(*tag) != Some(*value));
+    differences.extend(wrong_tags.map(|(tag, value)| FieldDifference {
         field: format!("tag {tag}"),
         from: found.tags.get(tag).cloned().unwrap_or_else(|| "none".to_owned()),
         to: value.clone(),
         on_change: OnChange::Configure,
     }));
-    all
+    differences
 }
 
 /// Volumes can only grow, so an attempt to shrink one would fail on every run.
-const fn would_shrink_volume(kind: Kind, seen: &FieldValue, expected: &FieldValue) -> bool {
-    match (kind, seen, expected) {
-        (Kind::Volume, FieldValue::Number(seen), FieldValue::Number(expected)) => *expected < *seen,
+const fn would_shrink_volume(kind: Kind, observed: &FieldValue, expected: &FieldValue) -> bool {
+    match (kind, observed, expected) {
+        (Kind::Volume, FieldValue::Number(observed), FieldValue::Number(expected)) => *expected < *observed,
         _ => false,
     }
 }
 
 /// Returns whether `spec` can become `desired` without a replacement.
 pub(super) fn can_update_in_place(desired: &DesiredResource, spec: &Spec) -> bool {
-    let same = |(seen, expected): (crate::resource::SpecField, crate::resource::SpecField)| {
-        expected.on_change != OnChange::Replace || !seen.value.differs(&expected.value)
+    let needs_no_replacement = |(observed, expected): (crate::resource::SpecField, crate::resource::SpecField)| {
+        expected.on_change != OnChange::Replace || !observed.value.differs(&expected.value)
     };
-    spec.kind() == desired.key.kind && spec.fields().into_iter().zip(desired.spec.fields()).all(same)
+    spec.kind() == desired.key.kind && spec.fields().into_iter().zip(desired.spec.fields()).all(needs_no_replacement)
 }
 
 /// Describes a difference, for example `tag Owner is bob, desired kvctl`.

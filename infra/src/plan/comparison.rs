@@ -58,31 +58,31 @@ impl<'a> ResourceComparison<'a> {
     /// Matches observed resources to desired ones and compares them.
     #[must_use]
     pub fn of(desired: &'a [DesiredResource], observed: &'a ObservedCluster) -> Self {
-        let survey = OwnedResources::of(observed);
-        let matching = Matching::of(desired, &survey);
+        let owned = OwnedResources::of(observed);
+        let matching = Matching::of(desired, &owned);
         let mut comparison =
             Self { kept: BTreeMap::new(), missing: Vec::new(), seconds: Vec::new(), extras: Vec::new() };
 
         for (resource, kept) in desired.iter().zip(&matching.kept) {
-            let Some(at) = *kept else {
+            let Some(index) = *kept else {
                 comparison.missing.push(resource);
                 continue;
             };
-            let found = survey.found[at];
-            let differences = differences(resource, found, &matching.spec_with_keys(&survey, desired, at));
-            let _none = comparison.kept.insert(&resource.key, MatchedResource { resource, found, differences });
+            let found = owned.found[index];
+            let differences = differences(resource, found, &matching.spec_with_keys(&owned, desired, index));
+            comparison.kept.insert(&resource.key, MatchedResource { resource, found, differences });
         }
 
-        for (at, standing) in matching.statuses.iter().enumerate() {
-            let found = survey.found[at];
-            match standing {
+        for (index, status) in matching.statuses.iter().enumerate() {
+            let found = owned.found[index];
+            match status {
                 MatchStatus::Kept(_) | MatchStatus::Deleting => {}
                 MatchStatus::Duplicate(kept) => {
-                    comparison.seconds.push(DuplicateResource { found, kept: survey.found[*kept] });
+                    comparison.seconds.push(DuplicateResource { found, kept: owned.found[*kept] });
                 }
                 MatchStatus::Extra => {
-                    let spec = matching.spec_with_keys(&survey, desired, at);
-                    let follows = has_undesired_parent(&survey, &matching, at);
+                    let spec = matching.spec_with_keys(&owned, desired, index);
+                    let follows = has_undesired_parent(&owned, &matching, index);
                     comparison.extras.push(ExtraResource { found, spec, follows });
                 }
             }
@@ -93,10 +93,10 @@ impl<'a> ResourceComparison<'a> {
 }
 
 /// Returns whether a resource is part of another one that is not kept.
-fn has_undesired_parent(survey: &OwnedResources<'_>, matching: &Matching, at: ObservedIndex) -> bool {
-    let spec = &survey.found[at].spec;
-    let part = spec.kind().identity() == IdentifiedBy::Content || is_default_group(spec);
-    part && survey.uses[at].iter().any(|used| !matches!(matching.statuses[*used], MatchStatus::Kept(_)))
+fn has_undesired_parent(owned: &OwnedResources<'_>, matching: &Matching, index: ObservedIndex) -> bool {
+    let spec = &owned.found[index].spec;
+    let is_child = spec.kind().identity() == IdentifiedBy::Content || is_default_group(spec);
+    is_child && owned.uses[index].iter().any(|used| !matches!(matching.statuses[*used], MatchStatus::Kept(_)))
 }
 
 #[cfg(test)]

@@ -27,10 +27,17 @@ pub(super) enum PlannedAction {
     Blocked,
 }
 
+impl PlannedAction {
+    /// Whether the resource exists and is not replaced.
+    pub(super) const fn keeps_resource(&self) -> bool {
+        matches!(self, Self::Same | Self::Update(_) | Self::Await(_))
+    }
+}
+
 /// The planned actions, not yet ordered.
 pub(super) struct PlanDecisions<'a> {
     pub(super) desired: &'a [DesiredResource],
-    pub(super) survey: &'a OwnedResources<'a>,
+    pub(super) owned: &'a OwnedResources<'a>,
     pub(super) matching: &'a Matching,
     /// The action for each desired resource, indexed like `desired`.
     pub(super) actions: Vec<PlannedAction>,
@@ -45,25 +52,25 @@ impl<'a> PlanDecisions<'a> {
     /// Decides all actions. Missing resources for which `blocked` is true are not created.
     pub(super) fn between(
         desired: &'a [DesiredResource],
-        survey: &'a OwnedResources<'a>,
+        owned: &'a OwnedResources<'a>,
         matching: &'a Matching,
         blocked: &dyn Fn(&DesiredResource) -> bool,
     ) -> Self {
         let mut decisions = Self {
             desired,
-            survey,
+            owned,
             matching,
             actions: Vec::with_capacity(desired.len()),
-            deletions: vec![None; survey.found.len()],
+            deletions: vec![None; owned.found.len()],
             notes: Vec::new(),
-            specs: (0..survey.found.len()).map(|at| matching.spec_with_keys(survey, desired, at)).collect(),
+            specs: (0..owned.found.len()).map(|index| matching.spec_with_keys(owned, desired, index)).collect(),
         };
 
-        for (at, resource) in desired.iter().enumerate() {
-            let action = match matching.kept[at] {
-                Some(found) => decisions.compare(at, found),
+        for (index, resource) in desired.iter().enumerate() {
+            let action = match matching.kept[index] {
+                Some(found) => decisions.compare(index, found),
                 None if blocked(resource) => PlannedAction::Blocked,
-                None => decisions.create(at),
+                None => decisions.create(index),
             };
             decisions.actions.push(action);
         }
@@ -74,23 +81,23 @@ impl<'a> PlanDecisions<'a> {
     }
 
     /// Deletes all the cluster's resources, except volumes and parameters if `keep_data`.
-    pub(super) fn removal(survey: &'a OwnedResources<'a>, matching: &'a Matching, keep_data: bool) -> Self {
+    pub(super) fn removal(owned: &'a OwnedResources<'a>, matching: &'a Matching, keep_data: bool) -> Self {
         let mut decisions = Self {
             desired: &[],
-            survey,
+            owned,
             matching,
             actions: Vec::new(),
-            deletions: vec![None; survey.found.len()],
+            deletions: vec![None; owned.found.len()],
             notes: Vec::new(),
             specs: Vec::new(),
         };
-        for (at, found) in survey.found.iter().enumerate() {
+        for (index, found) in owned.found.iter().enumerate() {
             if let ResourceStatus::Deleting { state } = &found.condition {
-                decisions.note_found(at, format!("it is already being deleted ({state})"));
+                decisions.note_found(index, format!("it is already being deleted ({state})"));
             } else if keep_data && may_hold_data(found.kind()) {
-                decisions.note_found(at, "it is kept, because it holds data".to_owned());
-            } else if matching.statuses[at] != MatchStatus::Deleting && !decisions.attaches_retained_volume(at) {
-                decisions.deletions[at] = Some("the cluster is being removed".to_owned());
+                decisions.note_found(index, "it is kept, because it holds data".to_owned());
+            } else if matching.statuses[index] != MatchStatus::Deleting && !decisions.attaches_retained_volume(index) {
+                decisions.deletions[index] = Some("the cluster is being removed".to_owned());
             }
         }
         decisions
@@ -98,40 +105,40 @@ impl<'a> PlanDecisions<'a> {
 
     /// Forces the replacement of a resource that would otherwise be kept.
     pub(super) fn replace(&mut self, key: &ResourceKey, why: &str) {
-        let at = self.desired.iter().position(|resource| resource.key == *key);
-        if let Some(at) = at.filter(|at| {
-            matches!(self.actions[*at], PlannedAction::Same | PlannedAction::Update(_) | PlannedAction::Await(_))
-        }) {
-            self.actions[at] = PlannedAction::Replace(why.to_owned());
+        let Some(index) = self.desired.iter().position(|resource| resource.key == *key) else { return };
+        if self.actions[index].keeps_resource() {
+            self.actions[index] = PlannedAction::Replace(why.to_owned());
             self.cascade();
         }
     }
 
-    fn compare(&mut self, at: DesiredIndex, found_at: ObservedIndex) -> PlannedAction {
-        let resource = &self.desired[at];
-        let found = self.survey.found[found_at];
-        let all = differences(resource, found, &self.specs[found_at]);
+    fn compare(&mut self, index: DesiredIndex, found_index: ObservedIndex) -> PlannedAction {
+        let resource = &self.desired[index];
+        let found = self.owned.found[found_index];
+        let differing = differences(resource, found, &self.specs[found_index]);
 
         // A volume may hold data, and a default security group lives as long as its VPC.
-        let stays = resource.key.kind == Kind::Volume || is_default_group(&found.spec);
+        let is_irreplaceable = resource.key.kind == Kind::Volume || is_default_group(&found.spec);
         if let ResourceStatus::Failed { reason } = &found.condition {
-            if !stays {
+            if !is_irreplaceable {
                 return PlannedAction::Replace(format!("it failed: {reason}"));
             }
-            self.note(at, format!("it failed: {reason}; it is replaced only on request"));
+            self.note(index, format!("it failed: {reason}; it is replaced only on request"));
         }
-        let must = all.iter().find(|difference| difference.on_change == OnChange::Replace);
-        if let Some(difference) = must.filter(|_| !stays) {
+        let immutable_change = differing.iter().find(|difference| difference.on_change == OnChange::Replace);
+        if let Some(difference) = immutable_change
+            && !is_irreplaceable
+        {
             return PlannedAction::Replace(format!(
                 "{}, which cannot be changed in place",
                 describe_difference(difference)
             ));
         }
 
-        let (left, changes): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|difference| difference.on_change == OnChange::Leave);
-        for difference in &left {
-            self.note(at, format!("{}; it is left as it is", describe_difference(difference)));
+        let (report_only, changes): (Vec<_>, Vec<_>) =
+            differing.into_iter().partition(|difference| difference.on_change == OnChange::Leave);
+        for difference in &report_only {
+            self.note(index, format!("{}; it is left as it is", describe_difference(difference)));
         }
 
         match (&found.condition, changes.is_empty()) {
@@ -141,11 +148,11 @@ impl<'a> PlanDecisions<'a> {
         }
     }
 
-    fn create(&mut self, at: DesiredIndex) -> PlannedAction {
-        let Some(old) = self.matching.deleting.get(&at) else {
+    fn create(&mut self, index: DesiredIndex) -> PlannedAction {
+        let Some(old) = self.matching.deleting.get(&index) else {
             return PlannedAction::Create("it does not exist".to_owned());
         };
-        let found = self.survey.found[*old];
+        let found = self.owned.found[*old];
         let state = match &found.condition {
             ResourceStatus::Deleting { state } => state,
             _ => "together with its parent resource",
@@ -155,13 +162,13 @@ impl<'a> PlanDecisions<'a> {
 
     /// Marks duplicate and undesired resources for deletion.
     fn delete_undesired(&mut self) {
-        for at in 0..self.survey.found.len() {
-            let found = self.survey.found[at];
-            let why = match self.matching.statuses[at] {
+        for index in 0..self.owned.found.len() {
+            let found = self.owned.found[index];
+            let why = match self.matching.statuses[index] {
                 MatchStatus::Kept(_) | MatchStatus::Deleting => continue,
                 MatchStatus::Duplicate(kept) => {
-                    let users = self.survey.dependents(kept);
-                    let kept = &self.survey.found[kept].id;
+                    let users = self.owned.dependents(kept);
+                    let kept = &self.owned.found[kept].id;
                     match users {
                         0 => format!("a duplicate; {kept} is kept"),
                         1 => format!("a duplicate; {kept} is in use by 1 resource"),
@@ -171,109 +178,110 @@ impl<'a> PlanDecisions<'a> {
                 MatchStatus::Extra => "not part of the cluster".to_owned(),
             };
             if may_hold_data(found.kind()) {
-                self.note_found(at, format!("{why}; it is kept, because it may hold data"));
-            } else if !self.stays_with_parent(at) {
-                self.deletions[at] = Some(why);
+                self.note_found(index, format!("{why}; it is kept, because it may hold data"));
+            } else if !self.stays_with_parent(index) {
+                self.deletions[index] = Some(why);
             }
         }
     }
 
     /// Returns whether an undesired resource is left alone because its parent stays.
-    fn stays_with_parent(&self, at: ObservedIndex) -> bool {
-        let found = self.survey.found[at];
-        let parent = self.survey.deleted_with[at];
+    fn stays_with_parent(&self, index: ObservedIndex) -> bool {
+        let found = self.owned.found[index];
+        let parent = self.owned.deleted_with[index];
         match &found.spec {
             // Other objects in a bucket are the user's data.
             Spec::Object(_) => parent.is_none_or(|bucket| self.deletions[bucket].is_none()),
             Spec::SecurityGroup(group) if group.default => parent.is_none_or(|vpc| self.deletions[vpc].is_none()),
             Spec::SecurityGroupRule(_) => parent.is_some_and(|group| {
-                is_default_group(&self.survey.found[group].spec)
+                is_default_group(&self.owned.found[group].spec)
                     && !self.is_kept(group)
                     && self.deletions[group].is_none()
             }),
             // Deleting an association reverts the subnet to the VPC's default ACL, which it may already use.
             Spec::NetworkAclAssociation(association) => {
-                self.survey.find(Kind::NetworkAcl, &association.acl).is_none()
+                self.owned.find(Kind::NetworkAcl, &association.acl).is_none()
                     && parent.is_none_or(|subnet| self.deletions[subnet].is_none())
             }
-            Spec::VolumeAttachment(_) => self.attaches_retained_volume(at),
+            Spec::VolumeAttachment(_) => self.attaches_retained_volume(index),
             _ => false,
         }
     }
 
     /// Returns whether a resource attaches an undesired but retained volume to an instance that stays.
-    fn attaches_retained_volume(&self, at: ObservedIndex) -> bool {
-        let Spec::VolumeAttachment(attachment) = &self.survey.found[at].spec else { return false };
-        let of_kept_data = self
-            .survey
+    fn attaches_retained_volume(&self, index: ObservedIndex) -> bool {
+        let Spec::VolumeAttachment(attachment) = &self.owned.found[index].spec else { return false };
+        let is_volume_retained = self
+            .owned
             .find(Kind::Volume, &attachment.volume)
             .is_some_and(|volume| !self.is_kept(volume) && self.deletions[volume].is_none());
-        of_kept_data && self.survey.deleted_with[at].is_none_or(|instance| self.deletions[instance].is_none())
+        is_volume_retained && self.owned.deleted_with[index].is_none_or(|instance| self.deletions[instance].is_none())
     }
 
-    fn is_kept(&self, at: ObservedIndex) -> bool {
-        matches!(self.matching.statuses[at], MatchStatus::Kept(_))
+    fn is_kept(&self, index: ObservedIndex) -> bool {
+        matches!(self.matching.statuses[index], MatchStatus::Kept(_))
     }
 
     /// Returns whether a resource is deleted together with its parent, and so needs no step.
-    pub(super) fn is_deleted_with_parent(&self, at: ObservedIndex) -> bool {
-        let Some(parent) = self.survey.deleted_with[at].filter(|parent| self.deletions[*parent].is_some()) else {
+    pub(super) fn is_deleted_with_parent(&self, index: ObservedIndex) -> bool {
+        let Some(parent) = self.owned.deleted_with[index].filter(|parent| self.deletions[*parent].is_some()) else {
             return false;
         };
         // Groups that refer to each other cannot be deleted in any order, so such rules are deleted first.
-        self.survey.found[at].kind() != Kind::SecurityGroupRule
-            || !self.survey.uses[at].iter().any(|used| *used != parent && self.deletions[*used].is_some())
+        self.owned.found[index].kind() != Kind::SecurityGroupRule
+            || !self.owned.uses[index].iter().any(|used| *used != parent && self.deletions[*used].is_some())
     }
 
     /// Cascades replacements and deletions to the resources that refer to the affected ones.
     pub(super) fn cascade(&mut self) {
-        let mut next: Vec<ObservedIndex> = Vec::new();
-        for (at, action) in self.actions.iter().enumerate() {
-            if let (PlannedAction::Replace(why), Some(found)) = (action, self.matching.kept[at])
+        for (index, action) in self.actions.iter().enumerate() {
+            if let (PlannedAction::Replace(why), Some(found)) = (action, self.matching.kept[index])
                 && self.deletions[found].is_none()
             {
                 self.deletions[found] = Some(why.clone());
             }
         }
-        next.extend((0..self.deletions.len()).filter(|at| self.deletions[*at].is_some()));
-        while let Some(gone) = next.pop() {
-            for user in self.survey.users[gone].clone() {
-                if let Some(why) = self.cascade_to_dependent(gone, user) {
-                    if let MatchStatus::Kept(at) = self.matching.statuses[user] {
-                        self.actions[at] = PlannedAction::Replace(why.clone());
+
+        let mut pending: Vec<ObservedIndex> =
+            (0..self.deletions.len()).filter(|index| self.deletions[*index].is_some()).collect();
+        while let Some(deleted) = pending.pop() {
+            for user in self.owned.users[deleted].clone() {
+                if let Some(why) = self.cascade_to_dependent(deleted, user) {
+                    if let MatchStatus::Kept(index) = self.matching.statuses[user] {
+                        self.actions[index] = PlannedAction::Replace(why.clone());
                     }
                     self.deletions[user] = Some(why);
-                    next.push(user);
+                    pending.push(user);
                 }
             }
         }
     }
 
-    /// Applies the deletion of `gone` to `user`, a kept resource that refers to it. Returns a reason if `user` must be
+    /// Applies a deletion to `user`, a kept resource that refers to `deleted`. Returns a reason if `user` must be
     /// replaced, and otherwise records any update that it needs.
-    fn cascade_to_dependent(&mut self, gone: ObservedIndex, user: ObservedIndex) -> Option<String> {
-        let MatchStatus::Kept(at) = self.matching.statuses[user] else { return None };
-        if self.deletions[user].is_some() || self.desired[at].key.kind == Kind::Volume {
+    fn cascade_to_dependent(&mut self, deleted: ObservedIndex, user: ObservedIndex) -> Option<String> {
+        let MatchStatus::Kept(index) = self.matching.statuses[user] else { return None };
+        if self.deletions[user].is_some() || self.desired[index].key.kind == Kind::Volume {
             return None;
         }
 
-        let name = self.label(gone);
-        if self.survey.deleted_with[user] == Some(gone) {
+        let name = self.label(deleted);
+        if self.owned.deleted_with[user] == Some(deleted) {
             return Some(format!("it is deleted together with {name}"));
         }
 
-        let MatchStatus::Kept(replaced) = self.matching.statuses[gone] else { return None };
+        let MatchStatus::Kept(replaced) = self.matching.statuses[deleted] else { return None };
         let reference = Reference::Key(self.desired[replaced].key.clone());
         // `fields` has references as keys, for matching. The observed fields have the ids, for the old value.
         let fields = self.specs[user].fields();
-        let naming = fields.iter().zip(self.survey.found[user].spec.fields());
+        let field_pairs = fields.iter().zip(self.owned.found[user].spec.fields());
         let mut changes = Vec::new();
-        for (field, seen) in naming.filter(|(field, _)| refers_to(&field.value, &reference)) {
+        for (field, observed) in field_pairs.filter(|(field, _)| refers_to(&field.value, &reference)) {
             match field.on_change {
                 OnChange::Replace => return Some(format!("it refers to {name}, which is being replaced")),
                 OnChange::Configure => changes.push(FieldDifference {
                     field: field.name.to_owned(),
-                    from: seen.value.to_string(),
+                    from: observed.value.to_string(),
                     to: field.value.to_string(),
                     on_change: OnChange::Configure,
                 }),
@@ -281,40 +289,40 @@ impl<'a> PlanDecisions<'a> {
             }
         }
 
-        self.add_changes(at, changes);
+        self.add_changes(index, changes);
         None
     }
 
-    fn add_changes(&mut self, at: DesiredIndex, changes: Vec<FieldDifference>) {
+    fn add_changes(&mut self, index: DesiredIndex, changes: Vec<FieldDifference>) {
         if changes.is_empty() {
             return;
         }
-        if let PlannedAction::Update(known) = &mut self.actions[at] {
+        if let PlannedAction::Update(planned) = &mut self.actions[index] {
             for change in changes {
-                if known.iter().all(|one| one.field != change.field) {
-                    known.push(change);
+                if planned.iter().all(|earlier| earlier.field != change.field) {
+                    planned.push(change);
                 }
             }
         } else {
-            self.actions[at] = PlannedAction::Update(changes);
+            self.actions[index] = PlannedAction::Update(changes);
         }
     }
 
     /// Returns the name of an observed resource for messages.
-    pub(super) fn label(&self, at: ObservedIndex) -> String {
-        match self.matching.statuses[at] {
+    pub(super) fn label(&self, index: ObservedIndex) -> String {
+        match self.matching.statuses[index] {
             MatchStatus::Kept(desired) => self.desired[desired].key.to_string(),
-            _ => format!("{} {}", self.survey.found[at].kind().noun(), self.survey.found[at].id),
+            _ => format!("{} {}", self.owned.found[index].kind().noun(), self.owned.found[index].id),
         }
     }
 
-    fn note(&mut self, at: DesiredIndex, text: String) {
-        let resource = &self.desired[at];
+    fn note(&mut self, index: DesiredIndex, text: String) {
+        let resource = &self.desired[index];
         self.notes.push(PlanNote { key: resource.key.clone(), name: resource.name.clone(), text });
     }
 
-    fn note_found(&mut self, at: ObservedIndex, text: String) {
-        let found = self.survey.found[at];
+    fn note_found(&mut self, index: ObservedIndex, text: String) {
+        let found = self.owned.found[index];
         self.notes.push(PlanNote {
             key: ResourceKey::new(found.kind(), found.id.clone()),
             name: found.name.clone(),
@@ -329,8 +337,8 @@ const fn may_hold_data(kind: Kind) -> bool {
 
 fn refers_to(value: &FieldValue, reference: &Reference) -> bool {
     match value {
-        FieldValue::Reference(one) => one == reference,
-        FieldValue::References(several) => several.contains(reference),
+        FieldValue::Reference(target) => target == reference,
+        FieldValue::References(targets) => targets.contains(reference),
         FieldValue::Unknown
         | FieldValue::Absent
         | FieldValue::Text(_)

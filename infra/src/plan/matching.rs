@@ -39,22 +39,24 @@ pub(super) struct Matching {
 
 impl Matching {
     /// Returns the matching when no resource is desired.
-    pub(super) fn none(survey: &OwnedResources<'_>) -> Self {
-        Self::of(&[], survey)
+    pub(super) fn none(owned: &OwnedResources<'_>) -> Self {
+        Self::of(&[], owned)
     }
 
-    pub(super) fn of(desired: &[DesiredResource], survey: &OwnedResources<'_>) -> Self {
-        let names = DesiredLookup::of(desired);
+    pub(super) fn of(desired: &[DesiredResource], owned: &OwnedResources<'_>) -> Self {
+        let lookup = DesiredLookup::of(desired);
         let mut matching = Self {
-            statuses: vec![MatchStatus::Extra; survey.found.len()],
+            statuses: vec![MatchStatus::Extra; owned.found.len()],
             kept: vec![None; desired.len()],
             deleting: BTreeMap::new(),
         };
+
+        // `found` is sorted by kind, so each kind is one range of it.
         let mut start = 0;
-        while start < survey.found.len() {
-            let kind = survey.found[start].kind();
-            let end = start + survey.found[start..].iter().take_while(|one| one.kind() == kind).count();
-            matching.match_kind(desired, survey, &names, start..end);
+        while start < owned.found.len() {
+            let kind = owned.found[start].kind();
+            let end = start + owned.found[start..].iter().take_while(|found| found.kind() == kind).count();
+            matching.match_kind(desired, owned, &lookup, start..end);
             start = end;
         }
         matching
@@ -63,67 +65,68 @@ impl Matching {
     fn match_kind(
         &mut self,
         desired: &[DesiredResource],
-        survey: &OwnedResources<'_>,
-        names: &DesiredLookup<'_>,
-        all: std::ops::Range<ObservedIndex>,
+        owned: &OwnedResources<'_>,
+        lookup: &DesiredLookup<'_>,
+        range: std::ops::Range<ObservedIndex>,
     ) {
-        let mut groups: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
+        let mut candidates: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
         let mut unmatched = Vec::new();
-        for at in all {
-            let key = self.desired_of(survey, names, desired, at);
-            if self.is_being_deleted(survey, at) {
-                self.statuses[at] = MatchStatus::Deleting;
-                self.deleting.extend(key.map(|key| (key, at)));
-            } else if let Some(key) = key {
-                groups.entry(key).or_default().push(at);
+        for index in range {
+            let desired_index = self.desired_of(owned, lookup, desired, index);
+            if self.is_being_deleted(owned, index) {
+                self.statuses[index] = MatchStatus::Deleting;
+                self.deleting.extend(desired_index.map(|desired_index| (desired_index, index)));
+            } else if let Some(desired_index) = desired_index {
+                candidates.entry(desired_index).or_default().push(index);
             } else {
-                unmatched.push(at);
+                unmatched.push(index);
             }
         }
 
         // If the `kvstore:role` tag was changed, match by name, unless another resource has that role. Several may
         // match.
-        let mut named: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
-        for at in unmatched {
-            let found = survey.found[at];
+        let mut by_name: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
+        for index in unmatched {
+            let found = owned.found[index];
             if found.kind().identity() == IdentifiedBy::Tag
-                && let Some(key) = names.named(found.kind(), &found.name)
-                && !groups.contains_key(&key)
+                && let Some(desired_index) = lookup.named(found.kind(), &found.name)
+                && !candidates.contains_key(&desired_index)
                 && !is_default_group(&found.spec)
             {
-                named.entry(key).or_default().push(at);
+                by_name.entry(desired_index).or_default().push(index);
             }
         }
-        groups.append(&mut named);
+        candidates.append(&mut by_name);
 
-        for (key, group) in groups {
-            self.keep_one(desired, key, survey, &group);
+        for (desired_index, group) in candidates {
+            self.keep_one(desired, desired_index, owned, &group);
         }
     }
 
-    fn is_being_deleted(&self, survey: &OwnedResources<'_>, at: ObservedIndex) -> bool {
-        matches!(survey.found[at].condition, ResourceStatus::Deleting { .. })
-            || survey.deleted_with[at].is_some_and(|carrier| self.statuses[carrier] == MatchStatus::Deleting)
+    fn is_being_deleted(&self, owned: &OwnedResources<'_>, index: ObservedIndex) -> bool {
+        matches!(owned.found[index].condition, ResourceStatus::Deleting { .. })
+            || owned.deleted_with[index].is_some_and(|parent| self.statuses[parent] == MatchStatus::Deleting)
     }
 
     fn desired_of(
         &self,
-        survey: &OwnedResources<'_>,
-        names: &DesiredLookup<'_>,
+        owned: &OwnedResources<'_>,
+        lookup: &DesiredLookup<'_>,
         desired: &[DesiredResource],
-        at: ObservedIndex,
+        index: ObservedIndex,
     ) -> Option<DesiredIndex> {
-        let found = survey.found[at];
+        let found = owned.found[index];
         let kind = found.kind();
         if is_default_group(&found.spec) {
-            let vpc = survey.deleted_with[at]?;
-            return names.default_group.filter(|_| matches!(self.statuses[vpc], MatchStatus::Kept(_)));
+            let vpc = owned.deleted_with[index]?;
+            let is_vpc_kept = matches!(self.statuses[vpc], MatchStatus::Kept(_));
+            return if is_vpc_kept { lookup.default_group } else { None };
         }
         match kind.identity() {
-            IdentifiedBy::Tag => names.key(&ResourceKey::new(kind, found.role()?)),
-            IdentifiedBy::Name => names.named(kind, &found.name).or_else(|| names.named(kind, &found.id)),
+            IdentifiedBy::Tag => lookup.key(&ResourceKey::new(kind, found.role()?)),
+            IdentifiedBy::Name => lookup.named(kind, &found.name).or_else(|| lookup.named(kind, &found.id)),
             IdentifiedBy::Content => {
-                names.key(&ResourceKey::new(kind, self.spec_with_keys(survey, desired, at).derived_role()?))
+                lookup.key(&ResourceKey::new(kind, self.spec_with_keys(owned, desired, index).derived_role()?))
             }
         }
     }
@@ -131,61 +134,74 @@ impl Matching {
     /// Returns an observed resource's settings, with the ids of kept resources translated to keys.
     pub(super) fn spec_with_keys(
         &self,
-        survey: &OwnedResources<'_>,
+        owned: &OwnedResources<'_>,
         desired: &[DesiredResource],
-        at: ObservedIndex,
+        index: ObservedIndex,
     ) -> Spec {
-        survey.found[at].spec.map_references(&mut |kind, reference| match survey
-            .find(kind, reference)
-            .map(|named| self.statuses[named])
-        {
-            Some(MatchStatus::Kept(key)) => Reference::Key(desired[key].key.clone()),
-            _ => reference.clone(),
+        owned.found[index].spec.map_references(&mut |kind, reference| {
+            let status = owned.find(kind, reference).map(|target| self.statuses[target]);
+            match status {
+                Some(MatchStatus::Kept(kept)) => Reference::Key(desired[kept].key.clone()),
+                _ => reference.clone(),
+            }
         })
     }
 
     fn keep_one(
         &mut self,
         desired: &[DesiredResource],
-        key: DesiredIndex,
-        survey: &OwnedResources<'_>,
-        group: &[ObservedIndex],
+        desired_index: DesiredIndex,
+        owned: &OwnedResources<'_>,
+        candidates: &[ObservedIndex],
     ) {
-        let best = match group {
+        let best = match candidates {
             [only] => Some(*only),
-            several => several.iter().copied().max_by_key(|at| self.rank_duplicate(desired, key, survey, *at)),
+            several => {
+                several.iter().copied().max_by_key(|index| self.rank_duplicate(desired, desired_index, owned, *index))
+            }
         };
         let Some(best) = best else { return };
-        for at in group {
-            self.statuses[*at] = if *at == best { MatchStatus::Kept(key) } else { MatchStatus::Duplicate(best) };
+        for index in candidates {
+            self.statuses[*index] =
+                if *index == best { MatchStatus::Kept(desired_index) } else { MatchStatus::Duplicate(best) };
         }
-        self.kept[key] = Some(best);
+        self.kept[desired_index] = Some(best);
     }
 
-    /// Ranks a duplicate; the highest is kept. In order: has not failed, needs no replacement, is attached, has the
-    /// most dependents, has the fewest differences, is ready. The smallest id breaks ties, so every run keeps the same
-    /// one.
     fn rank_duplicate<'s>(
         &self,
         desired: &[DesiredResource],
-        key: DesiredIndex,
-        survey: &'s OwnedResources<'_>,
-        at: ObservedIndex,
-    ) -> (bool, bool, bool, usize, Reverse<usize>, bool, Reverse<&'s str>) {
-        let found = survey.found[at];
-        let spec = self.spec_with_keys(survey, desired, at);
+        desired_index: DesiredIndex,
+        owned: &'s OwnedResources<'_>,
+        index: ObservedIndex,
+    ) -> DuplicateRank<'s> {
+        let found = owned.found[index];
+        let spec = self.spec_with_keys(owned, desired, index);
         // A VPC has one internet gateway, which cannot be detached while public addresses are in use.
-        let is_attached = !matches!(&spec, Spec::InternetGateway(_)) || spec == desired[key].spec;
-        (
-            !matches!(found.condition, ResourceStatus::Failed { .. }),
-            can_update_in_place(&desired[key], &spec),
+        let is_attached = !matches!(&spec, Spec::InternetGateway(_)) || spec == desired[desired_index].spec;
+        DuplicateRank {
+            is_intact: !matches!(found.condition, ResourceStatus::Failed { .. }),
+            can_update_in_place: can_update_in_place(&desired[desired_index], &spec),
             is_attached,
-            survey.dependents(at),
-            Reverse(differences(&desired[key], found, &spec).len()),
-            found.condition == ResourceStatus::Ready,
-            Reverse(found.id.as_str()),
-        )
+            dependents: owned.dependents(index),
+            differences: Reverse(differences(&desired[desired_index], found, &spec).len()),
+            is_ready: found.condition == ResourceStatus::Ready,
+            id: Reverse(found.id.as_str()),
+        }
     }
+}
+
+/// The criteria for choosing among duplicates, most important first. The highest rank is kept.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct DuplicateRank<'a> {
+    is_intact: bool,
+    can_update_in_place: bool,
+    is_attached: bool,
+    dependents: usize,
+    differences: Reverse<usize>,
+    is_ready: bool,
+    /// The smallest id breaks ties, so every run keeps the same resource.
+    id: Reverse<&'a str>,
 }
 
 /// An index of the desired resources by key and by name.
@@ -198,11 +214,11 @@ struct DesiredLookup<'a> {
 impl<'a> DesiredLookup<'a> {
     fn of(desired: &'a [DesiredResource]) -> Self {
         Self {
-            keys: desired.iter().enumerate().map(|(at, resource)| (&resource.key, at)).collect(),
+            keys: desired.iter().enumerate().map(|(index, resource)| (&resource.key, index)).collect(),
             names: desired
                 .iter()
                 .enumerate()
-                .map(|(at, resource)| ((resource.key.kind, resource.name.as_str()), at))
+                .map(|(index, resource)| ((resource.key.kind, resource.name.as_str()), index))
                 .collect(),
             default_group: desired.iter().position(|resource| is_default_group(&resource.spec)),
         }

@@ -36,9 +36,9 @@ pub(super) struct StepGraph<'d, 'a> {
     after: Vec<BTreeSet<StepIndex>>,
     /// Soft dependencies, which are dropped if they form a cycle.
     soft_after: Vec<BTreeSet<StepIndex>>,
-    makes: Vec<Option<StepIndex>>,
-    deletes: Vec<Option<StepIndex>>,
-    desired_at: HashMap<&'a ResourceKey, DesiredIndex>,
+    make_steps: Vec<Option<StepIndex>>,
+    delete_steps: Vec<Option<StepIndex>>,
+    desired_by_key: HashMap<&'a ResourceKey, DesiredIndex>,
 }
 
 impl<'d, 'a> StepGraph<'d, 'a> {
@@ -48,17 +48,22 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             nodes: Vec::new(),
             after: Vec::new(),
             soft_after: Vec::new(),
-            makes: vec![None; decisions.desired.len()],
-            deletes: vec![None; decisions.survey.found.len()],
-            desired_at: decisions.desired.iter().enumerate().map(|(at, resource)| (&resource.key, at)).collect(),
+            make_steps: vec![None; decisions.desired.len()],
+            delete_steps: vec![None; decisions.owned.found.len()],
+            desired_by_key: decisions
+                .desired
+                .iter()
+                .enumerate()
+                .map(|(index, resource)| (&resource.key, index))
+                .collect(),
         };
         graph.add_nodes();
-        for at in 0..decisions.desired.len() {
-            graph.wait_for_references(at);
+        for index in 0..decisions.desired.len() {
+            graph.wait_for_references(index);
         }
-        for at in 0..decisions.survey.found.len() {
-            graph.wait_for_users(at);
-            graph.wait_for_public_addresses(at);
+        for index in 0..decisions.owned.found.len() {
+            graph.wait_for_users(index);
+            graph.wait_for_public_addresses(index);
         }
         graph.wait_for_released_claims();
         graph.add_rules_first();
@@ -67,16 +72,16 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     }
 
     fn add_nodes(&mut self) {
-        for (at, action) in self.decisions.actions.iter().enumerate() {
+        for (index, action) in self.decisions.actions.iter().enumerate() {
             if !matches!(action, PlannedAction::Same | PlannedAction::Blocked) {
-                self.makes[at] = Some(self.nodes.len());
-                self.nodes.push(StepNode::Make(at));
+                self.make_steps[index] = Some(self.nodes.len());
+                self.nodes.push(StepNode::Make(index));
             }
         }
-        for at in 0..self.decisions.deletions.len() {
-            if self.decisions.deletions[at].is_some() && !self.decisions.is_deleted_with_parent(at) {
-                self.deletes[at] = Some(self.nodes.len());
-                self.nodes.push(StepNode::Delete(at));
+        for index in 0..self.decisions.deletions.len() {
+            if self.decisions.deletions[index].is_some() && !self.decisions.is_deleted_with_parent(index) {
+                self.delete_steps[index] = Some(self.nodes.len());
+                self.nodes.push(StepNode::Delete(index));
             }
         }
         self.after = vec![BTreeSet::new(); self.nodes.len()];
@@ -84,67 +89,73 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     }
 
     /// Returns the step that deletes an observed resource, directly or through its parent.
-    fn deleting_step(&self, at: ObservedIndex) -> Option<StepIndex> {
-        let mut at = at;
+    fn deleting_step(&self, index: ObservedIndex) -> Option<StepIndex> {
+        let mut index = index;
         // Walks up, for example from rule to listener to load balancer. Parents are of earlier kinds, so this ends.
-        while self.decisions.deletions[at].is_some() && self.deletes[at].is_none() {
-            at = self.decisions.survey.deleted_with[at]?;
+        while self.decisions.deletions[index].is_some() && self.delete_steps[index].is_none() {
+            index = self.decisions.owned.deleted_with[index]?;
         }
-        self.deletes[at]
+        self.delete_steps[index]
     }
 
-    fn will_be_created(&self, at: DesiredIndex) -> bool {
-        matches!(self.decisions.actions[at], PlannedAction::Create(_) | PlannedAction::Replace(_))
+    fn will_be_created(&self, index: DesiredIndex) -> bool {
+        matches!(self.decisions.actions[index], PlannedAction::Create(_) | PlannedAction::Replace(_))
     }
 
     /// Returns whether the resource is an existing internet gateway that will be attached.
-    fn will_be_attached(&self, at: DesiredIndex) -> bool {
-        self.decisions.desired[at].key.kind == Kind::InternetGateway
-            && matches!(self.decisions.actions[at], PlannedAction::Update(_))
+    fn will_be_attached(&self, index: DesiredIndex) -> bool {
+        self.decisions.desired[index].key.kind == Kind::InternetGateway
+            && matches!(self.decisions.actions[index], PlannedAction::Update(_))
     }
 
     /// Returns the desired resource that an observed one is matched to.
-    fn successor(&self, at: ObservedIndex) -> Option<DesiredIndex> {
-        match self.decisions.matching.statuses[at] {
+    fn successor(&self, index: ObservedIndex) -> Option<DesiredIndex> {
+        match self.decisions.matching.statuses[index] {
             MatchStatus::Kept(desired) => Some(desired),
             _ => None,
         }
     }
 
-    fn add_dependency(&mut self, step: Option<StepIndex>, first: Option<StepIndex>) {
-        if let (Some(step), Some(first)) = (step, first)
-            && step != first
+    fn add_dependency(&mut self, step: Option<StepIndex>, dependency: Option<StepIndex>) {
+        if let (Some(step), Some(dependency)) = (step, dependency)
+            && step != dependency
         {
-            let _new = self.after[step].insert(first);
+            self.after[step].insert(dependency);
         }
     }
 
     /// Orders a step after the resources that it refers to. A creation also follows its `needs` and the deletion of the
     /// resource that it replaces.
-    fn wait_for_references(&mut self, at: DesiredIndex) {
-        let Some(step) = self.makes[at] else { return };
-        let resource = &self.decisions.desired[at];
-        let is_created = self.will_be_created(at);
-        let named = resource.spec.references().into_iter().filter_map(|reference| reference.key().cloned());
-        let needed = resource.needs.iter().filter(|_| is_created).cloned();
-        for key in named.chain(needed) {
-            let first = self.desired_at.get(&key).and_then(|at| self.makes[*at]);
-            self.add_dependency(Some(step), first);
+    fn wait_for_references(&mut self, index: DesiredIndex) {
+        let Some(step) = self.make_steps[index] else { return };
+        let resource = &self.decisions.desired[index];
+        let is_created = self.will_be_created(index);
+
+        let mut keys: Vec<ResourceKey> =
+            resource.spec.references().into_iter().filter_map(|reference| reference.key().cloned()).collect();
+        if is_created {
+            keys.extend_from_slice(&resource.needs);
         }
-        if let Some(old) =
-            self.decisions.matching.kept[at].filter(|_| is_created && !creates_before_delete(resource.key.kind))
+        for key in keys {
+            let dependency = self.desired_by_key.get(&key).and_then(|index| self.make_steps[*index]);
+            self.add_dependency(Some(step), dependency);
+        }
+
+        if is_created
+            && !creates_before_delete(resource.key.kind)
+            && let Some(old) = self.decisions.matching.kept[index]
         {
             self.add_dependency(Some(step), self.deleting_step(old));
         }
     }
 
     /// Orders a deletion after the steps that delete or update the resources that refer to it.
-    fn wait_for_users(&mut self, at: ObservedIndex) {
-        let Some(step) = self.deleting_step(at) else { return };
-        let survey = self.decisions.survey;
-        let kind = survey.found[at].kind();
-        let replaced = self.successor(at).is_some_and(|desired| self.will_be_created(desired));
-        for user in &survey.users[at] {
+    fn wait_for_users(&mut self, index: ObservedIndex) {
+        let Some(step) = self.deleting_step(index) else { return };
+        let owned = self.decisions.owned;
+        let kind = owned.found[index].kind();
+        let replaced = self.successor(index).is_some_and(|desired| self.will_be_created(desired));
+        for user in &owned.users[index] {
             if self.decisions.deletions[*user].is_some() {
                 self.add_dependency(Some(step), self.deleting_step(*user));
                 continue;
@@ -153,8 +164,8 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             if !matches!(self.decisions.actions[desired], PlannedAction::Update(_)) {
                 continue;
             }
-            let update = self.makes[desired];
-            match survey.found[*user].kind() {
+            let update = self.make_steps[desired];
+            match owned.found[*user].kind() {
                 // A route may dangle briefly, but is updated first if its new target can already exist.
                 Kind::Route if replaced && !creates_before_delete(kind) => {}
                 Kind::Route => self.add_soft_dependency(Some(step), update),
@@ -163,25 +174,25 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
-    fn add_soft_dependency(&mut self, step: Option<StepIndex>, first: Option<StepIndex>) {
-        if let (Some(step), Some(first)) = (step, first) {
-            let _new = self.soft_after[step].insert(first);
+    fn add_soft_dependency(&mut self, step: Option<StepIndex>, dependency: Option<StepIndex>) {
+        if let (Some(step), Some(dependency)) = (step, dependency) {
+            self.soft_after[step].insert(dependency);
         }
     }
 
     /// An internet gateway cannot be detached while its VPC has public addresses in use.
-    fn wait_for_public_addresses(&mut self, at: ObservedIndex) {
-        let survey = self.decisions.survey;
-        let Spec::InternetGateway(gateway) = &survey.found[at].spec else { return };
-        let Some(vpc) = gateway.vpc.as_ref().and_then(|vpc| survey.find(Kind::Vpc, vpc)) else { return };
-        let Some(step) = self.deletes[at] else { return };
-        let subnets = survey.users[vpc].iter().filter(|user| survey.found[**user].kind() == Kind::Subnet);
-        for holder in subnets.flat_map(|subnet| &survey.users[*subnet]) {
-            match survey.found[*holder].kind() {
+    fn wait_for_public_addresses(&mut self, index: ObservedIndex) {
+        let owned = self.decisions.owned;
+        let Spec::InternetGateway(gateway) = &owned.found[index].spec else { return };
+        let Some(vpc) = gateway.vpc.as_ref().and_then(|vpc| owned.find(Kind::Vpc, vpc)) else { return };
+        let Some(step) = self.delete_steps[index] else { return };
+        let subnets = owned.users[vpc].iter().filter(|user| owned.found[**user].kind() == Kind::Subnet);
+        for holder in subnets.flat_map(|subnet| &owned.users[*subnet]) {
+            match owned.found[*holder].kind() {
                 Kind::NatGateway => {
                     self.add_dependency(Some(step), self.deleting_step(*holder));
-                    let addresses = survey.uses[*holder].iter();
-                    for address in addresses.filter(|used| survey.found[**used].kind() == Kind::ElasticIp) {
+                    let addresses = owned.uses[*holder].iter();
+                    for address in addresses.filter(|used| owned.found[**used].kind() == Kind::ElasticIp) {
                         self.add_dependency(Some(step), self.deleting_step(*address));
                     }
                 }
@@ -193,92 +204,89 @@ impl<'d, 'a> StepGraph<'d, 'a> {
 
     /// Orders a step that claims a unique name, address or attachment after the deletion that releases it.
     fn wait_for_released_claims(&mut self) {
-        let survey = self.decisions.survey;
-        let mut leaving: BTreeMap<ExclusiveClaim<'_>, Vec<StepIndex>> = BTreeMap::new();
+        let owned = self.decisions.owned;
+        let mut released_by: BTreeMap<ExclusiveClaim<'_>, Vec<StepIndex>> = BTreeMap::new();
         // Subnets conflict whenever their blocks overlap, which a claim cannot express.
-        let mut subnets = Vec::new();
-        for (at, found) in survey.found.iter().enumerate() {
-            let Some(step) = self.deleting_step(at).filter(|_| !creates_before_delete(found.kind())) else { continue };
-            for claim in self.released_claims(at) {
-                leaving.entry(claim).or_default().push(step);
+        let mut deleted_subnets = Vec::new();
+        for (index, found) in owned.found.iter().enumerate() {
+            let Some(step) = self.deleting_step(index) else { continue };
+            if creates_before_delete(found.kind()) {
+                continue;
+            }
+            if let Some(claim) = self.released_claim(index) {
+                released_by.entry(claim).or_default().push(step);
             }
             if let Spec::Subnet(subnet) = &found.spec {
-                subnets.push((subnet.cidr, step));
+                deleted_subnets.push((subnet.cidr, step));
             }
         }
 
-        let takers =
-            (0..self.decisions.desired.len()).filter(|at| self.will_be_created(*at) || self.will_be_attached(*at));
-        for at in takers.collect::<Vec<DesiredIndex>>() {
-            let resource = &self.decisions.desired[at];
-            let mut first: Vec<StepIndex> = Vec::new();
-            for claim in self.required_claims(at) {
-                first.extend(leaving.get(&claim).into_iter().flatten());
+        let claimants = (0..self.decisions.desired.len())
+            .filter(|index| self.will_be_created(*index) || self.will_be_attached(*index));
+        for index in claimants.collect::<Vec<DesiredIndex>>() {
+            let resource = &self.decisions.desired[index];
+            let mut releases: Vec<StepIndex> = Vec::new();
+            if let Some(claim) = self.required_claim(index) {
+                releases.extend(released_by.get(&claim).into_iter().flatten());
             }
             if let Spec::Subnet(subnet) = &resource.spec {
-                let overlap = |other: &ipnet::Ipv4Net| other.contains(&subnet.cidr) || subnet.cidr.contains(other);
-                first.extend(subnets.iter().filter(|(cidr, _)| overlap(cidr)).map(|(_, step)| *step));
+                let overlaps = |other: &ipnet::Ipv4Net| other.contains(&subnet.cidr) || subnet.cidr.contains(other);
+                releases.extend(deleted_subnets.iter().filter(|(cidr, _)| overlaps(cidr)).map(|(_, step)| *step));
             }
-            for step in first {
-                self.add_dependency(self.makes[at], Some(step));
+            for step in releases {
+                self.add_dependency(self.make_steps[index], Some(step));
             }
         }
     }
 
-    fn released_claims(&self, at: ObservedIndex) -> Vec<ExclusiveClaim<'a>> {
-        let survey = self.decisions.survey;
-        let key_of = |kind, reference: &Reference| survey.find(kind, reference).and_then(|named| self.successor(named));
-        let found = survey.found[at];
+    fn released_claim(&self, index: ObservedIndex) -> Option<ExclusiveClaim<'a>> {
+        let owned = self.decisions.owned;
+        let desired_index =
+            |kind, reference: &Reference| owned.find(kind, reference).and_then(|target| self.successor(target));
+        let found = owned.found[index];
         match &found.spec {
-            _ if has_unique_name(found.kind()) => vec![ExclusiveClaim::Name(found.kind(), &found.name)],
+            _ if has_unique_name(found.kind()) => Some(ExclusiveClaim::Name(found.kind(), &found.name)),
             Spec::InternetGateway(gateway) => {
-                let vpc = gateway.vpc.as_ref().and_then(|vpc| key_of(Kind::Vpc, vpc));
-                vpc.map(ExclusiveClaim::Gateway).into_iter().collect()
+                let vpc = gateway.vpc.as_ref().and_then(|vpc| desired_index(Kind::Vpc, vpc));
+                vpc.map(ExclusiveClaim::Gateway)
             }
             Spec::NatGateway(gateway) => {
-                key_of(Kind::ElasticIp, &gateway.address).map(ExclusiveClaim::PublicAddress).into_iter().collect()
+                desired_index(Kind::ElasticIp, &gateway.address).map(ExclusiveClaim::PublicAddress)
             }
-            Spec::Instance(instance) => vec![ExclusiveClaim::Address(instance.address)],
-            Spec::GatewayEndpoint(endpoint) => vec![ExclusiveClaim::Service(&endpoint.service)],
-            Spec::InterfaceEndpoint(endpoint) => vec![ExclusiveClaim::Service(&endpoint.service)],
-            Spec::FlowLog(log) => key_of(Kind::Vpc, &log.vpc).map(ExclusiveClaim::FlowLog).into_iter().collect(),
-            Spec::VolumeAttachment(attachment) => key_of(Kind::Instance, &attachment.instance)
-                .map(|instance| ExclusiveClaim::Device(instance, &attachment.device))
-                .into_iter()
-                .collect(),
-            _ => Vec::new(),
+            Spec::Instance(instance) => Some(ExclusiveClaim::Address(instance.address)),
+            Spec::GatewayEndpoint(endpoint) => Some(ExclusiveClaim::Service(&endpoint.service)),
+            Spec::InterfaceEndpoint(endpoint) => Some(ExclusiveClaim::Service(&endpoint.service)),
+            Spec::FlowLog(log) => desired_index(Kind::Vpc, &log.vpc).map(ExclusiveClaim::FlowLog),
+            Spec::VolumeAttachment(attachment) => desired_index(Kind::Instance, &attachment.instance)
+                .map(|instance| ExclusiveClaim::Device(instance, &attachment.device)),
+            _ => None,
         }
     }
 
-    fn required_claims(&self, at: DesiredIndex) -> Vec<ExclusiveClaim<'a>> {
-        let resource = &self.decisions.desired[at];
-        let desired = |reference: &Reference| reference.key().and_then(|key| self.desired_at.get(key)).copied();
-        let mut claims = Vec::new();
+    fn required_claim(&self, index: DesiredIndex) -> Option<ExclusiveClaim<'a>> {
+        let resource = &self.decisions.desired[index];
+        let desired_index =
+            |reference: &Reference| reference.key().and_then(|key| self.desired_by_key.get(key)).copied();
         match &resource.spec {
-            _ if has_unique_name(resource.key.kind) => {
-                claims.push(ExclusiveClaim::Name(resource.key.kind, &resource.name));
-            }
-            Spec::InternetGateway(gateway) => {
-                claims.extend(gateway.vpc.as_ref().and_then(desired).map(ExclusiveClaim::Gateway));
-            }
-            Spec::NatGateway(gateway) => claims.extend(desired(&gateway.address).map(ExclusiveClaim::PublicAddress)),
-            Spec::Instance(instance) => claims.push(ExclusiveClaim::Address(instance.address)),
-            Spec::GatewayEndpoint(endpoint) => claims.push(ExclusiveClaim::Service(&endpoint.service)),
-            Spec::InterfaceEndpoint(endpoint) => claims.push(ExclusiveClaim::Service(&endpoint.service)),
-            Spec::FlowLog(log) => claims.extend(desired(&log.vpc).map(ExclusiveClaim::FlowLog)),
+            _ if has_unique_name(resource.key.kind) => Some(ExclusiveClaim::Name(resource.key.kind, &resource.name)),
+            Spec::InternetGateway(gateway) => gateway.vpc.as_ref().and_then(desired_index).map(ExclusiveClaim::Gateway),
+            Spec::NatGateway(gateway) => desired_index(&gateway.address).map(ExclusiveClaim::PublicAddress),
+            Spec::Instance(instance) => Some(ExclusiveClaim::Address(instance.address)),
+            Spec::GatewayEndpoint(endpoint) => Some(ExclusiveClaim::Service(&endpoint.service)),
+            Spec::InterfaceEndpoint(endpoint) => Some(ExclusiveClaim::Service(&endpoint.service)),
+            Spec::FlowLog(log) => desired_index(&log.vpc).map(ExclusiveClaim::FlowLog),
             Spec::VolumeAttachment(attachment) => {
-                claims.extend(desired(&attachment.instance).map(|at| ExclusiveClaim::Device(at, &attachment.device)));
+                desired_index(&attachment.instance).map(|instance| ExclusiveClaim::Device(instance, &attachment.device))
             }
-            _ => {}
+            _ => None,
         }
-        claims
     }
 
     /// Deletes the alarms on the nodes' own metrics before any instance, whose silence would raise them.
     fn delete_alarms_first(&mut self) {
         let deletions = |is_chosen: fn(&Spec) -> bool| -> Vec<StepIndex> {
-            let all = self.decisions.survey.found.iter().zip(&self.deletes);
-            all.filter(|(found, _)| is_chosen(&found.spec)).filter_map(|(_, step)| *step).collect()
+            let steps = self.decisions.owned.found.iter().zip(&self.delete_steps);
+            steps.filter(|(found, _)| is_chosen(&found.spec)).filter_map(|(_, step)| *step).collect()
         };
         let alarms = deletions(|spec| matches!(spec, Spec::Alarm(alarm) if alarm.watched.is_none()));
         for instance in deletions(|spec| matches!(spec, Spec::Instance(_))) {
@@ -289,23 +297,31 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     /// Adds the missing entries of a group, route table or ACL before removing its extra ones, so that traffic that is
     /// allowed both before and after is never interrupted.
     fn add_rules_first(&mut self) {
-        let mut made: BTreeMap<DesiredIndex, Vec<StepIndex>> = BTreeMap::new();
-        for (at, resource) in self.decisions.desired.iter().enumerate().filter(|(at, _)| self.will_be_created(*at)) {
-            if let (Some(parent), Some(step)) = (resource.spec.rule_container(), self.makes[at])
-                && let Some(parent) = parent.key().and_then(|key| self.desired_at.get(key))
+        let mut additions_by_container: BTreeMap<DesiredIndex, Vec<StepIndex>> = BTreeMap::new();
+        for (index, resource) in
+            self.decisions.desired.iter().enumerate().filter(|(index, _)| self.will_be_created(*index))
+        {
+            if let (Some(parent), Some(step)) = (resource.spec.rule_container(), self.make_steps[index])
+                && let Some(parent) = parent.key().and_then(|key| self.desired_by_key.get(key))
             {
-                made.entry(*parent).or_default().push(step);
+                additions_by_container.entry(*parent).or_default().push(step);
             }
         }
-        for (at, found) in self.decisions.survey.found.iter().enumerate() {
-            let Some(parent) = self.decisions.survey.deleted_with[at].filter(|_| found.spec.rule_container().is_some())
-            else {
+
+        for (index, found) in self.decisions.owned.found.iter().enumerate() {
+            if found.spec.rule_container().is_none() {
+                continue;
+            }
+            let container = self.decisions.owned.deleted_with[index].and_then(|parent| self.successor(parent));
+            let Some(additions) = container.and_then(|container| additions_by_container.get(&container)) else {
                 continue;
             };
-            let own = self.successor(at);
-            for first in self.successor(parent).and_then(|parent| made.get(&parent)).into_iter().flatten() {
-                if own.is_none_or(|own| self.makes[own] != Some(*first)) {
-                    self.add_soft_dependency(self.deletes[at], Some(*first));
+
+            // A rule's own replacement must follow its deletion.
+            let replacement = self.successor(index).and_then(|desired| self.make_steps[desired]);
+            for &addition in additions {
+                if Some(addition) != replacement {
+                    self.add_soft_dependency(self.delete_steps[index], Some(addition));
                 }
             }
         }

@@ -32,8 +32,8 @@ impl Plan {
     #[must_use]
     pub fn stopped_nodes(&self) -> Vec<&str> {
         let stopped = self.steps.iter().filter_map(|step| match &step.action {
-            StepAction::Delete { found } => {
-                serving_instance(step, &found.spec).map(|_| found.role().unwrap_or(&found.id))
+            StepAction::Delete { found } if serving_instance(step, &found.spec).is_some() => {
+                Some(found.role().unwrap_or(&found.id))
             }
             _ => None,
         });
@@ -45,21 +45,21 @@ impl Plan {
     #[must_use]
     pub fn outage(&self, replicas: u8) -> Option<Outage> {
         let instances = || self.steps.iter().filter(|step| step.kind() == Kind::Instance);
-        let made: BTreeMap<&ResourceKey, &Instance> =
+        let created: BTreeMap<&ResourceKey, &Instance> =
             instances().filter_map(|step| Some((&step.key, created_instance(step)?))).collect();
-        let stays: BTreeSet<&str> =
-            self.ids.iter().map(|(key, _)| key).chain(made.keys().copied()).filter_map(instance_role).collect();
+        let remaining_nodes: BTreeSet<&str> =
+            self.ids.iter().map(|(key, _)| key).chain(created.keys().copied()).filter_map(instance_role).collect();
 
         let spare = usize::from(replicas.saturating_sub(1) / 2);
         let mut outage = Outage { anew: Vec::new(), gone: Vec::new(), missing: 0, spare, other_ports: false };
         for step in instances() {
             let StepAction::Delete { found } = &step.action else { continue };
             let Some(old) = serving_instance(step, &found.spec) else { continue };
-            if let Some(new) = made.get(&step.key) {
+            if let Some(new) = created.get(&step.key) {
                 outage.anew.push(step.key.role.clone());
                 let ports = new.started_with.zip(old.started_with);
                 outage.other_ports |= ports.is_some_and(|(new, old)| new.ports() != old.ports());
-            } else if !found.tags.get(ROLE_TAG).is_some_and(|role| stays.contains(role.as_str())) {
+            } else if !found.tags.get(ROLE_TAG).is_some_and(|role| remaining_nodes.contains(role.as_str())) {
                 // The node keeps no other instance, so this is not just a duplicate.
                 outage.gone.push(step.name.clone());
             }
@@ -68,8 +68,8 @@ impl Plan {
         // A replaced instance also has a create step, and must not be counted twice.
         outage.missing =
             instances().filter(|step| is_down_before(step) && !outage.anew.contains(&step.key.role)).count();
-        let too_many = !outage.anew.is_empty() && outage.anew.len() + outage.missing > spare;
-        (too_many || !outage.gone.is_empty()).then_some(outage)
+        let loses_quorum = !outage.anew.is_empty() && outage.anew.len() + outage.missing > spare;
+        (loses_quorum || !outage.gone.is_empty()).then_some(outage)
     }
 }
 

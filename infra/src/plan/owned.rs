@@ -29,61 +29,62 @@ pub(super) struct OwnedResources<'a> {
 
 impl<'a> OwnedResources<'a> {
     pub(super) fn of(observed: &'a ObservedCluster) -> Self {
-        let mut all: Vec<&ObservedResource> =
-            observed.found.iter().filter(|one| one.condition != ResourceStatus::Gone).collect();
-        all.sort_by(|one, other| (one.kind(), &one.id).cmp(&(other.kind(), &other.id)));
-        all.dedup_by(|one, other| one.kind() == other.kind() && one.id == other.id);
+        let mut existing: Vec<&ObservedResource> =
+            observed.found.iter().filter(|resource| resource.condition != ResourceStatus::Gone).collect();
+        existing.sort_by(|a, b| (a.kind(), &a.id).cmp(&(b.kind(), &b.id)));
+        existing.dedup_by(|a, b| a.kind() == b.kind() && a.id == b.id);
 
-        let mut survey = Self {
-            found: Vec::with_capacity(all.len()),
+        let mut owned = Self {
+            found: Vec::with_capacity(existing.len()),
             uses: Vec::new(),
             users: Vec::new(),
             deleted_with: Vec::new(),
             foreign: Vec::new(),
-            index_by_id: HashMap::with_capacity(all.len()),
+            index_by_id: HashMap::with_capacity(existing.len()),
         };
 
         // Kinds are sorted so that parents come before their children.
-        for one in all {
-            if survey.is_ours(one, &observed.cluster) {
-                let _none = survey.index_by_id.insert((one.kind(), one.id.as_str()), survey.found.len());
-                survey.found.push(one);
-            } else if one.kind().identity() == IdentifiedBy::Name {
-                survey.foreign.push(one);
+        for resource in existing {
+            if owned.is_ours(resource, &observed.cluster) {
+                owned.index_by_id.insert((resource.kind(), resource.id.as_str()), owned.found.len());
+                owned.found.push(resource);
+            } else if resource.kind().identity() == IdentifiedBy::Name {
+                owned.foreign.push(resource);
             }
         }
 
-        survey.index_references();
-        survey
+        owned.index_references();
+        owned
     }
 
-    fn is_ours(&self, one: &ObservedResource, cluster: &str) -> bool {
-        let inside = |kind: Kind, parent: &Reference| self.find(kind, parent).is_some();
-        match (&one.spec, one.spec.parent_with_kind()) {
-            (_, Some((kind, parent))) => inside(kind, parent),
-            (Spec::SecurityGroup(group), _) if group.default || is_untagged_cluster_group(one, cluster) => {
-                inside(Kind::Vpc, &group.vpc)
+    fn is_ours(&self, resource: &ObservedResource, cluster: &str) -> bool {
+        let is_owned = |kind: Kind, parent: &Reference| self.find(kind, parent).is_some();
+        match (&resource.spec, resource.spec.parent_with_kind()) {
+            (_, Some((kind, parent))) => is_owned(kind, parent),
+            (Spec::SecurityGroup(group), _) if group.default || is_untagged_cluster_group(resource, cluster) => {
+                is_owned(Kind::Vpc, &group.vpc)
             }
-            _ => one.cluster() == Some(cluster),
+            _ => resource.cluster() == Some(cluster),
         }
     }
 
     fn index_references(&mut self) {
         self.users = vec![Vec::new(); self.found.len()];
-        for (at, one) in self.found.iter().enumerate() {
-            let uses: BTreeSet<ObservedIndex> = one
+        for (index, resource) in self.found.iter().enumerate() {
+            let uses: BTreeSet<ObservedIndex> = resource
                 .spec
                 .typed_references()
                 .iter()
                 .filter_map(|(kind, reference)| self.find(*kind, reference))
                 .collect();
             for used in &uses {
-                if *used != at {
-                    self.users[*used].push(at);
+                if *used != index {
+                    self.users[*used].push(index);
                 }
             }
-            self.uses.push(uses.into_iter().filter(|used| *used != at).collect());
-            self.deleted_with.push(one.spec.deleted_with().and_then(|(kind, reference)| self.find(kind, reference)));
+            self.uses.push(uses.into_iter().filter(|used| *used != index).collect());
+            self.deleted_with
+                .push(resource.spec.deleted_with().and_then(|(kind, reference)| self.find(kind, reference)));
         }
     }
 
@@ -96,17 +97,17 @@ impl<'a> OwnedResources<'a> {
     }
 
     /// Counts a resource's direct and transitive dependents.
-    pub(super) fn dependents(&self, at: ObservedIndex) -> usize {
-        let mut seen = BTreeSet::from([at]);
-        let mut next = vec![at];
-        while let Some(one) = next.pop() {
-            next.extend(self.users[one].iter().filter(|user| seen.insert(**user)));
+    pub(super) fn dependents(&self, index: ObservedIndex) -> usize {
+        let mut seen = BTreeSet::from([index]);
+        let mut pending = vec![index];
+        while let Some(current) = pending.pop() {
+            pending.extend(self.users[current].iter().filter(|user| seen.insert(**user)));
         }
         seen.len() - 1
     }
 }
 
 /// Returns whether a security group has one of the cluster's group names but no cluster tag.
-fn is_untagged_cluster_group(one: &ObservedResource, cluster: &str) -> bool {
-    one.cluster().is_none() && group_names(cluster).contains(&one.name)
+fn is_untagged_cluster_group(resource: &ObservedResource, cluster: &str) -> bool {
+    resource.cluster().is_none() && group_names(cluster).contains(&resource.name)
 }

@@ -42,14 +42,14 @@ impl Plan {
                 now: current_sources(drift, id, rule),
             })
         };
-        let made = self.steps.iter().filter_map(|step| match &step.action {
+        let created_rules = self.steps.iter().filter_map(|step| match &step.action {
             StepAction::Create { resource } => match &resource.spec {
                 Spec::SecurityGroupRule(rule) => Some(rule),
                 _ => None,
             },
             _ => None,
         });
-        made.filter_map(opening).collect()
+        created_rules.filter_map(opening).collect()
     }
 }
 
@@ -68,23 +68,23 @@ fn public_source(rule: &SecurityGroupRule) -> Option<&str> {
 }
 
 fn current_sources(drift: &Plan, group: &str, desired: &SecurityGroupRule) -> Vec<String> {
-    let own = Reference::Id(group.to_owned());
-    let same = |rule: &SecurityGroupRule| {
+    let group_id = Reference::Id(group.to_owned());
+    let covers_same_traffic = |rule: &SecurityGroupRule| {
         (&rule.group, rule.direction, &rule.protocol, rule.ports)
-            == (&own, desired.direction, &desired.protocol, desired.ports)
+            == (&group_id, desired.direction, &desired.protocol, desired.ports)
     };
-    let unwanted = drift.steps.iter().filter_map(|step| match &step.action {
+    let deleted_peers = drift.steps.iter().filter_map(|step| match &step.action {
         StepAction::Delete { found } => match &found.spec {
-            Spec::SecurityGroupRule(rule) if same(rule) => Some(&rule.peer),
+            Spec::SecurityGroupRule(rule) if covers_same_traffic(rule) => Some(&rule.peer),
             _ => None,
         },
         _ => None,
     });
-    let reported = |peer: &Peer| match peer {
+    let describe = |peer: &Peer| match peer {
         Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
         Peer::Group(group) => group.to_string(),
     };
-    unwanted.map(reported).collect()
+    deleted_peers.map(describe).collect()
 }
 
 fn format_packets(rule: &SecurityGroupRule) -> String {

@@ -45,16 +45,20 @@ impl Plan {
         let mut text = String::new();
         let replaced = self.replaced();
         let rows: Vec<StepRow> = self.steps.iter().map(|step| row(step, &replaced)).collect();
-        let width = |of: fn(&StepRow) -> &str| rows.iter().map(|row| of(row).chars().count()).max().unwrap_or(0);
-        let verb = width(|row| row.verb);
-        let noun = width(|row| row.noun);
-        let name = width(|row| &row.name).min(MAX_NAME_COLUMN);
+        let width =
+            |column: fn(&StepRow) -> &str| rows.iter().map(|row| column(row).chars().count()).max().unwrap_or(0);
+        let verb_width = width(|row| row.verb);
+        let noun_width = width(|row| row.noun);
+        let name_width = width(|row| &row.name).min(MAX_NAME_COLUMN);
         for row in &rows {
-            let line = format!("  {:<verb$}  {:<noun$}  {:<name$}  {}", row.verb, row.noun, row.name, row.detail);
+            let line = format!(
+                "  {:<verb_width$}  {:<noun_width$}  {:<name_width$}  {}",
+                row.verb, row.noun, row.name, row.detail
+            );
             text.push_str(line.trim_end());
             text.push('\n');
             for change in &row.changes {
-                let _infallible = writeln!(text, "  {:<verb$}    {change}", "");
+                let _infallible = writeln!(text, "  {:<verb_width$}    {change}", "");
             }
         }
         for blocker in &self.blockers {

@@ -45,8 +45,8 @@ impl ObservedCluster {
     /// Whether a node has a running instance with a usable volume attached.
     #[must_use]
     pub fn can_serve(&self, node: &NodeName) -> bool {
-        let mut own = live_instances(self).filter(|(found, _)| found.role() == Some(node.as_str()));
-        self.has_usable_volume(node) && own.any(|(found, instance)| instance.running && has_volume(found, self))
+        let mut instances = live_instances(self).filter(|(found, _)| found.role() == Some(node.as_str()));
+        self.has_usable_volume(node) && instances.any(|(found, instance)| instance.running && has_volume(found, self))
     }
 }
 

@@ -58,13 +58,14 @@ impl Plan {
             return Err(PlanLoadError::TooLong { bytes: text.len() });
         }
         // Check the format version first, because other versions may have different fields.
-        let any: serde_json::Value = serde_json::from_str(text).map_err(PlanLoadError::Unreadable)?;
-        match any.get("format").and_then(serde_json::Value::as_u64) {
+        let document: serde_json::Value = serde_json::from_str(text).map_err(PlanLoadError::Unreadable)?;
+        match document.get("format").and_then(serde_json::Value::as_u64) {
             Some(found) if found != u64::from(FORMAT) => return Err(PlanLoadError::Format { found }),
             _ => {}
         }
-        let plan: Self = serde_json::from_value(any).map_err(PlanLoadError::Unreadable)?;
-        let waits_for_later = |(at, step): (usize, &super::PlanStep)| step.after.iter().any(|first| *first >= at);
+        let plan: Self = serde_json::from_value(document).map_err(PlanLoadError::Unreadable)?;
+        let waits_for_later =
+            |(index, step): (usize, &super::PlanStep)| step.after.iter().any(|dependency| *dependency >= index);
         match plan.steps.iter().enumerate().position(waits_for_later) {
             Some(step) => Err(PlanLoadError::Order { step }),
             None => Ok(plan),

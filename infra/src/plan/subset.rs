@@ -12,20 +12,21 @@ impl Plan {
     /// kept.
     #[must_use]
     pub fn only(&self, chosen: &BTreeSet<StepId>) -> Self {
-        let mut all: BTreeSet<StepId> = BTreeSet::new();
-        let mut next: Vec<StepId> = chosen.iter().copied().filter(|step| *step < self.steps.len()).collect();
-        while let Some(step) = next.pop() {
-            if all.insert(step) {
-                next.extend(&self.steps[step].after);
+        let mut included: BTreeSet<StepId> = BTreeSet::new();
+        let mut pending: Vec<StepId> = chosen.iter().copied().filter(|step| *step < self.steps.len()).collect();
+        while let Some(step) = pending.pop() {
+            if included.insert(step) {
+                pending.extend(&self.steps[step].after);
             }
         }
-        let order = self.sort_deletions_last(&all);
-        let place: BTreeMap<StepId, StepId> = order.iter().enumerate().map(|(new, old)| (*old, new)).collect();
-        let moved = |old: &StepId| PlanStep {
-            after: self.steps[*old].after.iter().map(|first| place[first]).collect(),
+
+        let order = self.sort_deletions_last(&included);
+        let new_ids: BTreeMap<StepId, StepId> = order.iter().enumerate().map(|(new, old)| (*old, new)).collect();
+        let renumber = |old: &StepId| PlanStep {
+            after: self.steps[*old].after.iter().map(|dependency| new_ids[dependency]).collect(),
             ..self.steps[*old].clone()
         };
-        Self { steps: order.iter().map(moved).collect(), notes: Vec::new(), ..self.clone() }
+        Self { steps: order.iter().map(renumber).collect(), notes: Vec::new(), ..self.clone() }
     }
 
     /// Returns a plan of the steps that satisfy `is_chosen`, and their dependencies.
@@ -67,15 +68,15 @@ impl Plan {
     }
 
     /// Sorts the steps in dependency order, picking a deletion only when no other step is ready.
-    fn sort_deletions_last(&self, all: &BTreeSet<StepId>) -> Vec<StepId> {
-        let mut left = all.clone();
-        let mut order = Vec::with_capacity(all.len());
-        while !left.is_empty() {
-            let ready = left.iter().copied().filter(|step| self.steps[*step].after.is_disjoint(&left));
+    fn sort_deletions_last(&self, steps: &BTreeSet<StepId>) -> Vec<StepId> {
+        let mut remaining = steps.clone();
+        let mut order = Vec::with_capacity(steps.len());
+        while !remaining.is_empty() {
+            let ready = remaining.iter().copied().filter(|step| self.steps[*step].after.is_disjoint(&remaining));
             let next = ready.min_by_key(|step| (matches!(self.steps[*step].action, StepAction::Delete { .. }), *step));
             // Steps depend only on earlier ones, so the first remaining step is always ready.
-            let next = next.or_else(|| left.first().copied()).unwrap_or_default();
-            let _known = left.remove(&next);
+            let next = next.or_else(|| remaining.first().copied()).unwrap_or_default();
+            remaining.remove(&next);
             order.push(next);
         }
         order

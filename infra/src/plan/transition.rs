@@ -68,27 +68,18 @@ impl NodeTransition {
     #[must_use]
     pub fn between(origin: &TransitionState, desired: &Network, observed: &ObservedCluster) -> Self {
         let mut next = TransitionState::at_rest(desired);
-        let count = |draft: &NetworkSpec, zone: &str| {
-            draft.zones.iter().find(|one| one.name == zone).map_or(0, |one| one.nodes)
-        };
 
         let mut leaving = Vec::new();
         // Without a volume there is no ring, whatever was desired before.
         if observed.of(Kind::Volume).any(|volume| volume.role().is_some()) {
-            let seen =
+            let observed_zones =
                 live_instances(observed).filter_map(|(found, _)| observed_zone_of(found.role()?, desired, observed));
-            for zone in origin.network.zones.iter().cloned().chain(seen) {
-                match next.network.zones.iter_mut().find(|known| known.name == zone.name) {
-                    Some(known) => known.nodes = known.nodes.max(zone.nodes),
-                    None => next.network.zones.push(zone),
-                }
+            for zone in origin.network.zones.iter().cloned().chain(observed_zones) {
+                merge_zone(&mut next.network, zone);
             }
 
-            for zone in &next.network.zones {
-                let names = zone.node_names(desired.region()).skip(count(desired.draft(), &zone.name).into());
-                leaving.extend(names.filter_map(|name| name.parse::<NodeName>().ok()));
-            }
-            let grows = desired.draft().zones.iter().any(|zone| zone.nodes > count(&origin.network, &zone.name));
+            leaving = undesired_nodes(&next.network, desired);
+            let grows = desired.draft().zones.iter().any(|zone| zone.nodes > node_count(&origin.network, &zone.name));
             next.ring_unsettled = origin.ring_unsettled || grows || !leaving.is_empty();
         }
         next.retired = leaving.iter().map(ToString::to_string).filter(|node| origin.retired.contains(node)).collect();
@@ -96,26 +87,28 @@ impl NodeTransition {
         let NetworkSpec { image, instance_type, .. } = desired.draft();
         for (found, instance) in live_instances(observed) {
             next.replaced.extend(origin.replaced.get(&found.id).cloned());
-            let made_with = origin.images.get(&found.id).unwrap_or(&origin.network.image);
-            if made_with != image && instance.image != *image {
-                next.images.insert(found.id.clone(), made_with.clone());
+            let launch_image = origin.images.get(&found.id).unwrap_or(&origin.network.image);
+            if launch_image != image && instance.image != *image {
+                next.images.insert(found.id.clone(), launch_image.clone());
             }
         }
 
         let mut absent = Vec::new();
         let mut outdated = Vec::new();
         for node in desired.nodes() {
-            let own = live_instances(observed).filter(|(found, _)| found.role() == Some(node.name.as_str()));
+            let instances = live_instances(observed).filter(|(found, _)| found.role() == Some(node.name.as_str()));
             // If a node has several instances, the one with the volume counts.
-            let own = own.max_by_key(|(found, _)| has_volume(found, observed));
-            if !own.is_some_and(|(found, instance)| instance.running && has_volume(found, observed)) {
+            let Some((found, instance)) = instances.max_by_key(|(found, _)| has_volume(found, observed)) else {
+                absent.push(node.name.clone());
+                continue;
+            };
+            if !instance.running || !has_volume(found, observed) {
                 absent.push(node.name.clone());
             }
-            if own.is_some_and(|(found, one)| {
-                one.instance_type != *instance_type
-                    || next.images.contains_key(&found.id)
-                    || next.replaced.contains(&found.id)
-            }) {
+            if instance.instance_type != *instance_type
+                || next.images.contains_key(&found.id)
+                || next.replaced.contains(&found.id)
+            {
                 outdated.push(node.name.clone());
             }
         }
@@ -149,12 +142,13 @@ impl NodeTransition {
         let network = &self.origin.network;
         let replicas = usize::from(network.replicas);
         let replicas_per_zone = replicas.div_ceil(before.network.zones.len().max(1));
-        let is_missed =
+        let is_down_in_ring =
             |name: &String| !self.origin.retired.contains(name) && down.iter().any(|node| node.as_str() == name);
-        let missing_in =
-            |zone: &AwsZoneSpec| zone.node_names(&network.region).filter(is_missed).count().min(replicas_per_zone);
-        let missing: usize = network.zones.iter().map(missing_in).sum();
-        if 2 * missing < replicas { down } else { Vec::new() }
+        let replicas_down_in = |zone: &AwsZoneSpec| {
+            zone.node_names(&network.region).filter(is_down_in_ring).count().min(replicas_per_zone)
+        };
+        let replicas_down: usize = network.zones.iter().map(replicas_down_in).sum();
+        if 2 * replicas_down < replicas { down } else { Vec::new() }
     }
 
     /// The outdated nodes that may be serving, and those that certainly are not.
@@ -172,19 +166,23 @@ impl Plan {
     #[must_use]
     pub fn stage(desired: &[DesiredResource], observed: &ObservedCluster, replaced: &[NodeName]) -> Self {
         let mut desired = desired.to_vec();
-        for resource in desired.iter_mut().filter(|one| replaced.iter().all(|node| node.as_str() != one.key.role)) {
+        for resource in
+            desired.iter_mut().filter(|resource| replaced.iter().all(|node| node.as_str() != resource.key.role))
+        {
             let Spec::Instance(spec) = &mut resource.spec else { continue };
-            if let Some((_, own)) = live_instances(observed).find(|(found, _)| found.role() == Some(&resource.key.role))
+            if let Some((_, current)) =
+                live_instances(observed).find(|(found, _)| found.role() == Some(&resource.key.role))
             {
-                spec.instance_type.clone_from(&own.instance_type);
+                spec.instance_type.clone_from(&current.instance_type);
             }
         }
+
         let plan = Self::replacing(&desired, observed, replaced);
-        let now = plan.steps.iter().enumerate().filter(|(_, step)| {
+        let stage_steps = plan.steps.iter().enumerate().filter(|(_, step)| {
             !matches!(step.kind(), Kind::TargetRegistration | Kind::Alarm)
                 || matches!(step.action, StepAction::Delete { .. })
         });
-        plan.only(&now.map(|(at, _)| at).collect::<BTreeSet<_>>())
+        plan.only(&stage_steps.map(|(id, _)| id).collect::<BTreeSet<_>>())
     }
 
     /// Returns the plan without the steps for `nodes`, and for the zones that have no other nodes.
@@ -192,11 +190,11 @@ impl Plan {
     #[must_use]
     pub fn avoiding(&self, nodes: &[NodeName], network: &Network) -> Self {
         let zones = network.zones().iter().map(|zone| &zone.name);
-        let zones: Vec<_> = zones
+        let avoided_zones: Vec<_> = zones
             .filter(|zone| network.nodes().iter().all(|node| node.zone != **zone || nodes.contains(&node.name)))
             .collect();
         self.filtered(|step| {
-            !is_machine_of(&step.key, nodes) && !zones.iter().any(|zone| step.key.role.contains(zone.as_str()))
+            !is_machine_of(&step.key, nodes) && !avoided_zones.iter().any(|zone| step.key.role.contains(zone.as_str()))
         })
     }
 
@@ -221,6 +219,29 @@ pub fn is_machine_of(key: &ResourceKey, nodes: &[NodeName]) -> bool {
         && nodes.iter().any(|node| node.as_str() == key.role)
 }
 
+fn node_count(network: &NetworkSpec, zone_name: &str) -> u8 {
+    network.zones.iter().find(|zone| zone.name == zone_name).map_or(0, |zone| zone.nodes)
+}
+
+/// Adds `zone` to `network`. A zone that is already there gets the larger number of nodes.
+fn merge_zone(network: &mut NetworkSpec, zone: AwsZoneSpec) {
+    match network.zones.iter_mut().find(|known| known.name == zone.name) {
+        Some(known) => known.nodes = known.nodes.max(zone.nodes),
+        None => network.zones.push(zone),
+    }
+}
+
+/// Returns the nodes of `network` that `desired` lacks.
+fn undesired_nodes(network: &NetworkSpec, desired: &Network) -> Vec<NodeName> {
+    let mut nodes = Vec::new();
+    for zone in &network.zones {
+        let staying = usize::from(node_count(desired.draft(), &zone.name));
+        let names = zone.node_names(desired.region()).skip(staying);
+        nodes.extend(names.filter_map(|name| name.parse::<NodeName>().ok()));
+    }
+    nodes
+}
+
 /// Returns the instances that are neither deleted nor being deleted.
 pub(super) fn live_instances(observed: &ObservedCluster) -> impl Iterator<Item = (&ObservedResource, &Instance)> {
     observed.found.iter().filter_map(|found| match (&found.spec, &found.condition) {
@@ -232,7 +253,10 @@ pub(super) fn live_instances(observed: &ObservedCluster) -> impl Iterator<Item =
 
 pub(super) fn has_volume(instance: &ObservedResource, observed: &ObservedCluster) -> bool {
     let id = Reference::Id(instance.id.clone());
-    observed.found.iter().any(|found| matches!(&found.spec, Spec::VolumeAttachment(one) if one.instance == id))
+    observed
+        .found
+        .iter()
+        .any(|found| matches!(&found.spec, Spec::VolumeAttachment(attachment) if attachment.instance == id))
 }
 
 /// Reconstructs the zone of `node` from the observed subnets, with just enough nodes to include it.

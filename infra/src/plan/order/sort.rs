@@ -22,7 +22,7 @@ impl StepGraph<'_, '_> {
         for step in &cycle {
             self.soft_after[*step].retain(|dependency| !cycle.contains(dependency));
         }
-        self.try_sort().map_err(|cycle| DependencyCycle(cycle.into_iter().map(|at| self.nodes[at]).collect()))
+        self.try_sort().map_err(|cycle| DependencyCycle(cycle.into_iter().map(|step| self.nodes[step]).collect()))
     }
 
     /// Like [`StepGraph::sort`], but drops edges that close a cycle. This is the last resort for desired resources with
@@ -35,7 +35,7 @@ impl StepGraph<'_, '_> {
                     for step in &cycle {
                         self.after[*step].retain(|dependency| !(cycle.contains(dependency) && *dependency > *step));
                         self.soft_after[*step].clear();
-                        let _itself = self.after[*step].remove(step);
+                        self.after[*step].remove(step);
                     }
                 }
             }
@@ -43,57 +43,60 @@ impl StepGraph<'_, '_> {
     }
 
     fn try_sort(&self) -> Result<Vec<StepIndex>, BTreeSet<StepIndex>> {
-        let mut waiting: Vec<usize> = vec![0; self.nodes.len()];
-        let mut unlocks: Vec<Vec<StepIndex>> = vec![Vec::new(); self.nodes.len()];
-        for (at, waits) in waiting.iter_mut().enumerate() {
-            for dependency in self.dependencies(at) {
-                unlocks[dependency].push(at);
-                *waits += 1;
+        let mut unmet_count: Vec<usize> = vec![0; self.nodes.len()];
+        let mut dependents: Vec<Vec<StepIndex>> = vec![Vec::new(); self.nodes.len()];
+        for (step, count) in unmet_count.iter_mut().enumerate() {
+            for dependency in self.dependencies(step) {
+                dependents[dependency].push(step);
+                *count += 1;
             }
         }
+
         let mut ready: BTreeSet<(Rank, StepIndex)> =
-            (0..self.nodes.len()).filter(|at| waiting[*at] == 0).map(|at| (self.rank(at), at)).collect();
+            (0..self.nodes.len()).filter(|step| unmet_count[*step] == 0).map(|step| (self.rank(step), step)).collect();
         let mut order = Vec::with_capacity(self.nodes.len());
-        while let Some((_, at)) = ready.pop_first() {
-            order.push(at);
-            for next in &unlocks[at] {
-                waiting[*next] -= 1;
-                if waiting[*next] == 0 {
-                    let _new = ready.insert((self.rank(*next), *next));
+        while let Some((_, step)) = ready.pop_first() {
+            order.push(step);
+            for dependent in &dependents[step] {
+                unmet_count[*dependent] -= 1;
+                if unmet_count[*dependent] == 0 {
+                    ready.insert((self.rank(*dependent), *dependent));
                 }
             }
         }
-        if order.len() == self.nodes.len() { Ok(order) } else { Err(self.cycle_members(&waiting, &unlocks)) }
+        if order.len() == self.nodes.len() { Ok(order) } else { Err(self.cycle_members(&unmet_count, &dependents)) }
     }
 
     /// Returns the steps that never became ready, excluding those that are merely downstream of a cycle.
-    fn cycle_members(&self, waiting: &[usize], unlocks: &[Vec<StepIndex>]) -> BTreeSet<StepIndex> {
-        let mut core: BTreeSet<StepIndex> = (0..waiting.len()).filter(|at| waiting[*at] > 0).collect();
-        let mut needed: Vec<usize> =
-            unlocks.iter().map(|next| next.iter().filter(|at| core.contains(at)).count()).collect();
-        let mut unneeded: Vec<StepIndex> = core.iter().copied().filter(|at| needed[*at] == 0).collect();
-        while let Some(at) = unneeded.pop() {
-            let _was = core.remove(&at);
-            for dependency in self.dependencies(at).filter(|dependency| waiting[*dependency] > 0) {
-                needed[dependency] -= 1;
-                if needed[dependency] == 0 {
-                    unneeded.push(dependency);
+    fn cycle_members(&self, unmet_count: &[usize], dependents: &[Vec<StepIndex>]) -> BTreeSet<StepIndex> {
+        let mut members: BTreeSet<StepIndex> = (0..unmet_count.len()).filter(|step| unmet_count[*step] > 0).collect();
+        let mut dependent_count: Vec<usize> =
+            dependents.iter().map(|steps| steps.iter().filter(|step| members.contains(step)).count()).collect();
+
+        // A step that no remaining step depends on is in no cycle. Removing it may expose further ones.
+        let mut leaves: Vec<StepIndex> = members.iter().copied().filter(|step| dependent_count[*step] == 0).collect();
+        while let Some(step) = leaves.pop() {
+            members.remove(&step);
+            for dependency in self.dependencies(step).filter(|dependency| unmet_count[*dependency] > 0) {
+                dependent_count[dependency] -= 1;
+                if dependent_count[dependency] == 0 {
+                    leaves.push(dependency);
                 }
             }
         }
-        core
+        members
     }
 
     /// Returns a step's hard and soft dependencies, without duplicates.
-    pub(in crate::plan) fn dependencies(&self, at: StepIndex) -> impl Iterator<Item = StepIndex> + '_ {
-        self.after[at].union(&self.soft_after[at]).copied()
+    pub(in crate::plan) fn dependencies(&self, step: StepIndex) -> impl Iterator<Item = StepIndex> + '_ {
+        self.after[step].union(&self.soft_after[step]).copied()
     }
 
     /// Ranks creations and updates by kind, followed by deletions in reverse order of kind.
-    fn rank(&self, at: StepIndex) -> Rank {
-        match self.nodes[at] {
+    fn rank(&self, step: StepIndex) -> Rank {
+        match self.nodes[step] {
             StepNode::Make(desired) => (false, self.decisions.desired[desired].key.kind as usize),
-            StepNode::Delete(found) => (true, usize::MAX - self.decisions.survey.found[found].kind() as usize),
+            StepNode::Delete(found) => (true, usize::MAX - self.decisions.owned.found[found].kind() as usize),
         }
     }
 }
