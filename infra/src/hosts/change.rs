@@ -15,13 +15,13 @@ impl HostsSpec {
     /// position has changed.
     #[must_use]
     pub fn after(mut self, known: &Hosts) -> Self {
-        let named: BTreeSet<String> =
+        let explicit_names: BTreeSet<String> =
             self.zones.iter().flat_map(|zone| &zone.hosts).filter_map(|host| host.name.clone()).collect();
-        let nameless = self.zones.iter_mut().flat_map(|zone| &mut zone.hosts).filter(|host| host.name.is_none());
-        for host in nameless {
-            let has_same_address = |one: &&Host| host.address.parse() == Ok(*one.node.api.ip());
-            let name = known.hosts().iter().find(has_same_address).map(|one| one.node.name.to_string());
-            host.name = name.filter(|name| !named.contains(name));
+        let unnamed_hosts = self.zones.iter_mut().flat_map(|zone| &mut zone.hosts).filter(|host| host.name.is_none());
+        for host in unnamed_hosts {
+            let has_same_address = |current: &&Host| host.address.parse() == Ok(*current.node.api.ip());
+            let name = known.hosts().iter().find(has_same_address).map(|current| current.node.name.to_string());
+            host.name = name.filter(|name| !explicit_names.contains(name));
         }
         self
     }
@@ -45,7 +45,7 @@ impl Hosts {
         known: &Self,
         others: impl IntoIterator<Item = &'a Host>,
     ) -> Result<Self, Vec<ValidationError>> {
-        let mut both = self.draft.clone();
+        let mut combined = self.draft.clone();
         let mut setup = self.setup.clone();
         for host in others {
             let ssh_jump = known.jump(host).map(|jump| jump.to_string());
@@ -54,27 +54,28 @@ impl Hosts {
             // Without a setting of its own, a leaving host would get the new file's directory.
             let data_dir =
                 known.data_dir(host).or_else(|| setup.data_dir.as_ref().map(|_| DEFAULT_DATA_DIR.to_owned()));
-            let own = HostOverrides { ssh_jump, own_volume: known.own_volume(host), data_dir, ..known.setup_of(host) };
-            if own != HostOverrides::default() {
-                setup.hosts.insert(host.node.api.ip().to_string(), own);
+            let overrides =
+                HostOverrides { ssh_jump, own_volume: known.own_volume(host), data_dir, ..known.setup_of(host) };
+            if overrides != HostOverrides::default() {
+                setup.hosts.insert(host.node.api.ip().to_string(), overrides);
             }
 
-            let draft = HostSpec {
+            let spec = HostSpec {
                 name: Some(host.node.name.to_string()),
                 address: host.node.api.ip().to_string(),
                 ssh_host: Some(host.ssh_host.clone()),
                 ssh_port: Some(host.ssh_port),
                 ssh_user: Some(host.ssh_user.clone()),
             };
-            match both.zones.iter_mut().find(|zone| zone.name == host.node.zone.as_str()) {
-                Some(zone) => zone.hosts.push(draft),
-                None => both.zones.push(HostZoneSpec { name: host.node.zone.to_string(), hosts: vec![draft] }),
+            match combined.zones.iter_mut().find(|zone| zone.name == host.node.zone.as_str()) {
+                Some(zone) => zone.hosts.push(spec),
+                None => combined.zones.push(HostZoneSpec { name: host.node.zone.to_string(), hosts: vec![spec] }),
             }
         }
 
         // The zone outage check applies to the old and new layouts, not to the transitional one.
-        both.accept_zone_outage |= !survives_zone_loss(&to_topology_spec(&both));
-        Self::parse_with(both, setup)
+        combined.accept_zone_outage |= !survives_zone_loss(&to_topology_spec(&combined));
+        Self::parse_with(combined, setup)
     }
 }
 

@@ -22,7 +22,11 @@ pub(super) fn parse(draft: HostsSpec, setup: HostsOptions) -> Result<Hosts, Vec<
     let host_keys = parse_host_key_policy(&draft.ssh.host_keys, &mut problems);
     let clients = parse_cidrs(&draft.client_cidrs, "client_cidrs", &mut problems);
     let monitoring = parse_cidrs(&draft.monitoring_cidrs, "monitoring_cidrs", &mut problems);
-    let (Some(host_keys), true) = (host_keys, problems.is_empty()) else { return Err(problems) };
+    let Some(host_keys) = host_keys else { return Err(problems) };
+    if !problems.is_empty() {
+        return Err(problems);
+    }
+
     let hosts = build_hosts(&draft, &setup, &addresses, &names)?;
     let nodes = hosts.iter().map(|host| host.node.clone()).collect();
     let topology = Topology::of_nodes(to_topology_spec(&draft), nodes)?;
@@ -55,10 +59,10 @@ fn check_layout(draft: &HostsSpec) -> Vec<ValidationError> {
         return vec![validation_error("zones", "there are no machines", fix)];
     }
     let mut problems = layout::check(&to_topology_spec(draft)).err().unwrap_or_default();
-    for one in &mut problems {
+    for problem in &mut problems {
         // The topology's `nodes` key is called `hosts` in this provider's file.
-        if let Some(zone) = one.path.strip_suffix(".nodes") {
-            one.path = format!("{zone}.hosts");
+        if let Some(zone) = problem.path.strip_suffix(".nodes") {
+            problem.path = format!("{zone}.hosts");
         }
     }
     problems
@@ -66,7 +70,7 @@ fn check_layout(draft: &HostsSpec) -> Vec<ValidationError> {
 
 /// Returns the hosts' addresses in order, omitting those that do not parse.
 fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<Ipv4Addr> {
-    let mut known: Vec<(String, Ipv4Addr)> = Vec::new();
+    let mut parsed: Vec<(String, Ipv4Addr)> = Vec::new();
     for (path, host) in draft.hosts_with_paths() {
         let path = format!("{path}.address");
         let Ok(address) = host.address.parse::<Ipv4Addr>() else {
@@ -86,37 +90,37 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
                 "for example 10.0.0.11",
             ));
         }
-        if let Some((other, _)) = known.iter().find(|(_, other)| *other == address) {
+        if let Some((other, _)) = parsed.iter().find(|(_, other)| *other == address) {
             problems.push(validation_error(&path, format!("{address} is {other} too"), "each machine runs one node"));
         }
-        known.push((path, address));
+        parsed.push((path, address));
     }
 
     // All hosts on loopback is a valid single-machine test setup. In a mixture, nodes cannot reach each other.
-    let loopback = known.iter().filter(|(_, address)| address.is_loopback()).count();
-    if loopback > 0 && loopback < known.len() {
-        for (path, address) in known.iter().filter(|(_, address)| address.is_loopback()) {
+    let loopback_count = parsed.iter().filter(|(_, address)| address.is_loopback()).count();
+    if loopback_count > 0 && loopback_count < parsed.len() {
+        for (path, address) in parsed.iter().filter(|(_, address)| address.is_loopback()) {
             let reason = format!("{address} is reachable only from its own machine");
             problems.push(validation_error(path, reason, "give the address that the others see"));
         }
     }
 
-    known.into_iter().map(|(_, address)| address).collect()
+    parsed.into_iter().map(|(_, address)| address).collect()
 }
 
 /// Returns the node names in order, omitting invalid ones.
 fn check_names(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<NodeName> {
     let mut names: Vec<NodeName> = Vec::new();
-    let mut chosen: Vec<NodeName> = Vec::new();
+    let mut explicit_names: Vec<NodeName> = Vec::new();
 
     for (index, zone) in draft.zones.iter().enumerate() {
-        for (place, host) in zone.hosts.iter().enumerate() {
-            let path = format!("zones[{index}].hosts[{place}].name");
-            let name = host.name.clone().unwrap_or_else(|| layout::node_name(&zone.name, place + 1));
+        for (position, host) in zone.hosts.iter().enumerate() {
+            let path = format!("zones[{index}].hosts[{position}].name");
+            let name = host.name.clone().unwrap_or_else(|| layout::node_name(&zone.name, position + 1));
             match name.parse::<NodeName>() {
                 Ok(name) => {
                     // Two generated names clash only if their zone names do, which is reported separately.
-                    if names.contains(&name) && (host.name.is_some() || chosen.contains(&name)) {
+                    if names.contains(&name) && (host.name.is_some() || explicit_names.contains(&name)) {
                         problems.push(validation_error(
                             path,
                             format!("node {name} is named twice"),
@@ -124,7 +128,7 @@ fn check_names(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<No
                         ));
                     }
                     if host.name.is_some() {
-                        chosen.push(name.clone());
+                        explicit_names.push(name.clone());
                     }
                     names.push(name);
                 }
@@ -173,8 +177,8 @@ fn check_port(path: &str, port: u16, problems: &mut Vec<ValidationError>) {
 }
 
 fn parse_host_key_policy(text: &str, problems: &mut Vec<ValidationError>) -> Option<HostKeyPolicy> {
-    let known = [HostKeyPolicy::AcceptNew, HostKeyPolicy::Known].into_iter().find(|one| one.word() == text);
-    if known.is_none() {
+    let parsed = [HostKeyPolicy::AcceptNew, HostKeyPolicy::Known].into_iter().find(|policy| policy.word() == text);
+    if parsed.is_none() {
         let reason = format!("{text:?} is not a host key policy");
         problems.push(validation_error(
             "ssh.host_keys",
@@ -182,7 +186,7 @@ fn parse_host_key_policy(text: &str, problems: &mut Vec<ValidationError>) -> Opt
             "accept-new or known; a changed key is always refused",
         ));
     }
-    known
+    parsed
 }
 
 fn parse_cidrs(texts: &[String], key: &str, problems: &mut Vec<ValidationError>) -> Vec<Ipv4Net> {
@@ -201,15 +205,15 @@ fn build_hosts(
     names: &[NodeName],
 ) -> Result<Vec<Host>, Vec<ValidationError>> {
     // `parse` calls this only if it found no problem, so the lists have one name and one address for each host.
-    let mut places = names.iter().zip(addresses);
+    let mut names_and_addresses = names.iter().zip(addresses);
     let mut hosts = Vec::new();
     for (index, zone) in draft.zones.iter().enumerate() {
-        let name: ZoneName = zone
+        let zone_name: ZoneName = zone
             .name
             .parse()
             .map_err(|error| vec![layout::invalid_name_error(&format!("zones[{index}].name"), &error)])?;
-        for (host, (node, address)) in zone.hosts.iter().zip(&mut places) {
-            let at = |port| SocketAddrV4::new(*address, port);
+        for (host, (node_name, address)) in zone.hosts.iter().zip(&mut names_and_addresses) {
+            let socket = |port| SocketAddrV4::new(*address, port);
             let ports = draft.ports;
             let ssh_host = host.ssh_host.clone().unwrap_or_else(|| host.address.clone());
             let login = setup.ssh_logins.get(&ssh_host).cloned().unwrap_or_default();
@@ -218,11 +222,11 @@ fn build_hosts(
 
             hosts.push(Host {
                 node: TopologyNode {
-                    name: node.clone(),
-                    zone: name.clone(),
-                    api: at(ports.api),
-                    peer: at(ports.peer),
-                    gossip: at(ports.gossip),
+                    name: node_name.clone(),
+                    zone: zone_name.clone(),
+                    api: socket(ports.api),
+                    peer: socket(ports.peer),
+                    gossip: socket(ports.gossip),
                 },
                 ssh_host,
                 ssh_port: host.ssh_port.or(configured_port).unwrap_or(draft.ssh.port),

@@ -105,7 +105,7 @@ impl Hosts {
     #[must_use]
     pub fn jump(&self, host: &Host) -> Option<JumpHost> {
         let text = self.setup_of(host).ssh_jump.or_else(|| self.setup.jump.clone())?;
-        JumpHost::parse(&text).filter(|_| text != setup::NO_JUMP)
+        if text == setup::NO_JUMP { None } else { JumpHost::parse(&text) }
     }
 
     /// The address that a host's node binds, if the file names one.

@@ -114,8 +114,8 @@ impl fmt::Display for JumpHost {
 
 /// Whether ssh takes this as one argument that is not an option.
 pub(super) fn is_safe_ssh_argument(word: &str) -> bool {
-    let plain = |one: char| one.is_ascii_alphanumeric() || "._-:".contains(one);
-    !word.is_empty() && !word.starts_with('-') && word.chars().all(plain)
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-:".contains(letter);
+    !word.is_empty() && !word.starts_with('-') && word.chars().all(is_plain)
 }
 
 impl HostsOptions {
@@ -128,11 +128,11 @@ impl HostsOptions {
         }
 
         for (path, host) in draft.hosts_with_paths() {
-            let Some(own) = self.hosts.get(&host.address) else { continue };
-            check_jump(&format!("{path}.ssh_jump"), own.ssh_jump.as_deref(), problems);
-            check_data_dir(&format!("{path}.data_dir"), own.data_dir.as_deref(), problems);
+            let Some(overrides) = self.hosts.get(&host.address) else { continue };
+            check_jump(&format!("{path}.ssh_jump"), overrides.ssh_jump.as_deref(), problems);
+            check_data_dir(&format!("{path}.data_dir"), overrides.data_dir.as_deref(), problems);
             let is_usable = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_multicast() || ip.is_broadcast());
-            if let Some(text) = own.listen_address.as_ref().filter(|text| !text.parse().is_ok_and(is_usable)) {
+            if let Some(text) = overrides.listen_address.as_ref().filter(|text| !text.parse().is_ok_and(is_usable)) {
                 let reason = format!("{text:?} is not an IPv4 address that other hosts can be forwarded to");
                 problems.push(validation_error(
                     format!("{path}.listen_address"),

@@ -99,23 +99,24 @@ impl Default for HostsSpec {
 impl HostsSpec {
     /// Every host with its path in cluster.yaml.
     pub(super) fn hosts_with_paths(&self) -> impl Iterator<Item = (String, &HostSpec)> {
-        self.zones.iter().enumerate().flat_map(|(zone, one)| {
-            let path = move |host: usize| format!("zones[{zone}].hosts[{host}]");
-            one.hosts.iter().enumerate().map(move |(host, draft)| (path(host), draft))
+        self.zones.iter().enumerate().flat_map(|(zone_index, zone)| {
+            let path = move |index: usize| format!("zones[{zone_index}].hosts[{index}]");
+            zone.hosts.iter().enumerate().map(move |(index, host)| (path(index), host))
         })
     }
 
     /// Returns a draft with placeholder hosts in these zones, for the user to edit.
     #[must_use]
     pub fn example(zones: &[topology::LocalZoneSpec]) -> Self {
-        let mut last = 10_u16;
-        let mut host = || {
-            last += 1;
-            HostSpec { address: format!("{EXAMPLE_NETWORK}.{last}"), ..HostSpec::default() }
+        let mut last_octet = 10_u16;
+        let mut next_host = || {
+            last_octet += 1;
+            HostSpec { address: format!("{EXAMPLE_NETWORK}.{last_octet}"), ..HostSpec::default() }
         };
-        let zones = zones
-            .iter()
-            .map(|zone| HostZoneSpec { name: zone.name.clone(), hosts: (0..zone.nodes).map(|_| host()).collect() });
+        let zones = zones.iter().map(|zone| HostZoneSpec {
+            name: zone.name.clone(),
+            hosts: (0..zone.nodes).map(|_| next_host()).collect(),
+        });
         Self { zones: zones.collect(), ..Self::default() }
     }
 }

@@ -111,8 +111,8 @@ impl RuleEntries {
 
     /// Allows the request to leave a subnet for the rest of the VPC.
     fn allow_outbound(&mut self, side: AclSide, vpc: Ipv4Net) {
-        let passes = self.has_only_high_ports() && (self.tcp || side == AclSide::Public);
-        if !passes {
+        let is_built_in = self.has_only_high_ports() && (self.tcp || side == AclSide::Public);
+        if !is_built_in {
             self.add(side, Direction::Out, EntryPurpose::Peer, self.ports, vpc);
         }
     }
@@ -146,39 +146,55 @@ fn entries_for_rule(vpc: Ipv4Net, number: u16, rule: &TrafficRule) -> Vec<ExtraA
     };
 
     let mut needs = RuleEntries { number, tcp, ports, entries: Vec::new() };
-    let own = AclSide::of(rule.group);
-    let (cidr, others, outside) = locate_peer(vpc, rule);
-    needs.add(own, rule.direction, EntryPurpose::Own, ports, cidr);
+    let own_acl = AclSide::of(rule.group);
+    let peer = locate_peer(vpc, rule);
+    needs.add(own_acl, rule.direction, EntryPurpose::Own, ports, peer.cidr);
 
     match rule.direction {
         Direction::In => {
             // Built-in entries already allow TCP replies from public subnets to anywhere, and from private ones to the
             // VPC.
-            let passes = if own == AclSide::Public { tcp || !outside } else { tcp && !outside };
-            if !passes {
-                needs.add(own, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, cidr);
+            let is_reply_built_in = match own_acl {
+                AclSide::Public => tcp || !peer.is_external,
+                AclSide::Private => tcp && !peer.is_external,
+            };
+            if !is_reply_built_in {
+                needs.add(own_acl, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, peer.cidr);
             }
-            others.into_iter().for_each(|side| needs.allow_outbound(side, vpc));
+            for &side in &peer.acls {
+                needs.allow_outbound(side, vpc);
+            }
         }
         Direction::Out => {
-            others.iter().for_each(|side| needs.allow_inbound(*side, vpc));
-            if outside && own == AclSide::Private {
-                allow_through_nat(&mut needs, vpc, cidr, others.is_empty());
+            for &side in &peer.acls {
+                needs.allow_inbound(side, vpc);
+            }
+            if peer.is_external && own_acl == AclSide::Private {
+                allow_through_nat(&mut needs, vpc, &peer);
             }
         }
     }
     needs.entries
 }
 
-/// Returns the addresses of a rule's peer, the ACLs that it may be behind, and whether it may be outside the VPC. Each
-/// cluster group is behind one ACL; foreign groups and CIDR blocks may be behind either.
-fn locate_peer(vpc: Ipv4Net, rule: &TrafficRule) -> (Ipv4Net, Vec<AclSide>, bool) {
+/// Where the peer of a rule may be.
+struct PeerLocation {
+    cidr: Ipv4Net,
+    /// The ACLs that it may be behind; empty if it is entirely outside the VPC.
+    acls: Vec<AclSide>,
+    /// Whether some of its addresses are outside the VPC.
+    is_external: bool,
+}
+
+/// Each cluster group is behind one ACL; foreign groups and CIDR blocks may be behind either.
+fn locate_peer(vpc: Ipv4Net, rule: &TrafficRule) -> PeerLocation {
     match rule.other {
-        RulePeer::Group(group) => (vpc, vec![AclSide::of(group)], false),
-        RulePeer::Foreign(_) => (vpc, AclSide::BOTH.to_vec(), false),
+        RulePeer::Group(group) => PeerLocation { cidr: vpc, acls: vec![AclSide::of(group)], is_external: false },
+        RulePeer::Foreign(_) => PeerLocation { cidr: vpc, acls: AclSide::BOTH.to_vec(), is_external: false },
         RulePeer::Cidr(cidr) => {
-            let meets = cidr.contains(&vpc) || vpc.contains(&cidr);
-            (cidr, if meets { AclSide::BOTH.to_vec() } else { Vec::new() }, !vpc.contains(&cidr))
+            let overlaps_vpc = cidr.contains(&vpc) || vpc.contains(&cidr);
+            let acls = if overlaps_vpc { AclSide::BOTH.to_vec() } else { Vec::new() };
+            PeerLocation { cidr, acls, is_external: !vpc.contains(&cidr) }
         }
     }
 }
@@ -195,38 +211,56 @@ const fn icmp_reply(message: PortRange) -> Option<PortRange> {
 /// Returns the entries for an ICMP rule. The built-in entries allow only "fragmentation needed", so each ACL on the
 /// path needs entries for the message and its reply.
 fn icmp_entries(vpc: Ipv4Net, number: u16, rule: &TrafficRule, message: PortRange) -> Vec<ExtraAclEntry> {
-    let own = AclSide::of(rule.group);
-    let (cidr, mut others, outside) = locate_peer(vpc, rule);
-    let back = if rule.direction == Direction::In { Direction::Out } else { Direction::In };
-    let through_gateway = rule.direction == Direction::Out && own == AclSide::Private && outside;
-    if through_gateway && others.is_empty() {
-        others.push(AclSide::Public);
+    let own_acl = AclSide::of(rule.group);
+    let mut peer = locate_peer(vpc, rule);
+    let through_nat = rule.direction == Direction::Out && own_acl == AclSide::Private && peer.is_external;
+    if through_nat && peer.acls.is_empty() {
+        peer.acls.push(AclSide::Public);
     }
-    let mut all = vec![(own, rule.direction, EntryPurpose::Own, Some(message), cidr)];
-    all.push((own, back, EntryPurpose::Reply, icmp_reply(message), cidr));
-    for side in others {
-        all.push((side, back, EntryPurpose::Peer, Some(message), vpc));
-        all.push((side, rule.direction, EntryPurpose::Reply, icmp_reply(message), vpc));
-    }
-    if through_gateway {
-        all.push((AclSide::Public, Direction::Out, EntryPurpose::Forwarded, Some(message), cidr));
-        all.push((AclSide::Public, Direction::In, EntryPurpose::Reply, icmp_reply(message), cidr));
-    }
-    let entry = |(side, direction, purpose, message, cidr): (_, _, EntryPurpose, Option<PortRange>, _)| {
-        let number = number + purpose as u16;
-        Some(ExtraAclEntry { side, direction, number, protocol: AclProtocol::Icmp, ports: message?, cidr })
+
+    let mut entries = Vec::new();
+    let mut allow_with_reply = |side: AclSide, direction: Direction, purpose: EntryPurpose, cidr: Ipv4Net| {
+        let request = ExtraAclEntry {
+            side,
+            direction,
+            number: number + purpose as u16,
+            protocol: AclProtocol::Icmp,
+            ports: message,
+            cidr,
+        };
+        entries.push(request);
+        if let Some(reply) = icmp_reply(message) {
+            let number = number + EntryPurpose::Reply as u16;
+            entries.push(ExtraAclEntry { direction: opposite(direction), number, ports: reply, ..request });
+        }
     };
-    all.into_iter().filter_map(entry).collect()
+
+    allow_with_reply(own_acl, rule.direction, EntryPurpose::Own, peer.cidr);
+    for &side in &peer.acls {
+        allow_with_reply(side, opposite(rule.direction), EntryPurpose::Peer, vpc);
+    }
+    if through_nat {
+        allow_with_reply(AclSide::Public, Direction::Out, EntryPurpose::Forwarded, peer.cidr);
+    }
+    entries
+}
+
+const fn opposite(direction: Direction) -> Direction {
+    match direction {
+        Direction::In => Direction::Out,
+        Direction::Out => Direction::In,
+    }
 }
 
 /// Allows the path through the NAT gateway, inbound from the instance and outbound to the internet, where necessary.
-fn allow_through_nat(needs: &mut RuleEntries, vpc: Ipv4Net, cidr: Ipv4Net, alone: bool) {
+fn allow_through_nat(needs: &mut RuleEntries, vpc: Ipv4Net, peer: &PeerLocation) {
     let ports = needs.ports;
-    if alone && !needs.has_only_high_ports() {
+    // If the peer overlaps the VPC, `allow_inbound` has already added this entry.
+    if peer.acls.is_empty() && !needs.has_only_high_ports() {
         needs.add(AclSide::Public, Direction::In, EntryPurpose::Peer, ports, vpc);
     }
     if !(needs.tcp && needs.has_only_high_ports()) {
-        needs.add(AclSide::Public, Direction::Out, EntryPurpose::Forwarded, ports, cidr);
+        needs.add(AclSide::Public, Direction::Out, EntryPurpose::Forwarded, ports, peer.cidr);
     }
 }
 
@@ -253,10 +287,10 @@ pub(super) fn check_entry_quota(
     for entry in entries(vpc, rules) {
         *counts.entry((entry.side, entry.direction)).or_default() += 1;
     }
-    let crowded = counts
+    let over_quota = counts
         .into_iter()
         .find(|((side, direction), count)| side.built_in_entries(*direction, clients) + count > MAX_ACL_ENTRIES);
-    if let Some(((side, direction), count)) = crowded {
+    if let Some(((side, direction), count)) = over_quota {
         let room = MAX_ACL_ENTRIES.saturating_sub(side.built_in_entries(direction, clients));
         let reason =
             format!("the rules need {count} entries in one direction of a network ACL, which has room for {room}");

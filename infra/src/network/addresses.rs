@@ -27,6 +27,13 @@ const RESERVED_BLOCKS: [(&str, [u8; 4], u8); 4] = [
 /// The (private, public) subnets of each zone, in zone order.
 pub(super) type SubnetPairs = Vec<(Ipv4Net, Ipv4Net)>;
 
+/// One of a zone's two subnets.
+#[derive(Clone, Copy)]
+enum ZoneSubnet {
+    Private,
+    Public,
+}
+
 impl NetworkSpec {
     /// Fills in unspecified blocks from `known`, the current specification. Existing zones keep their blocks. New zones
     /// avoid those of leaving zones, because both exist while data moves.
@@ -46,12 +53,13 @@ impl NetworkSpec {
         if leaving.is_empty() {
             return;
         }
-        let both = Self { zones: [self.zones.clone(), leaving].concat(), ..self.clone() };
+        let combined = Self { zones: [self.zones.clone(), leaving].concat(), ..self.clone() };
         // Errors are ignored here; `Network::parse` reports them.
-        let pairs =
-            parse_vpc_cidr(&both, &mut Vec::new()).and_then(|vpc| allocate_subnets(&both, vpc, &mut Vec::new()));
+        let pairs = parse_vpc_cidr(&combined, &mut Vec::new())
+            .and_then(|vpc| allocate_subnets(&combined, vpc, &mut Vec::new()));
         for (zone, (private, public)) in self.zones.iter_mut().zip(pairs.unwrap_or_default()) {
-            (zone.private_cidr, zone.public_cidr) = (Some(private.to_string()), Some(public.to_string()));
+            zone.private_cidr = Some(private.to_string());
+            zone.public_cidr = Some(public.to_string());
         }
     }
 }
@@ -105,14 +113,16 @@ pub(super) fn allocate_subnets(
     errors: &mut Vec<ValidationError>,
 ) -> Option<SubnetPairs> {
     // All explicit blocks are collected first, so that the allocator also avoids those of later zones.
-    let before = errors.len();
+    let errors_before = errors.len();
     let mut taken: Vec<(String, Ipv4Net)> = Vec::new();
-    let mut given = |index: usize, zone: &AwsZoneSpec, public: bool| {
-        let (text, name) =
-            if public { (&zone.public_cidr, "public_cidr") } else { (&zone.private_cidr, "private_cidr") };
+    let mut parse_explicit = |index: usize, zone: &AwsZoneSpec, subnet: ZoneSubnet| {
+        let (text, name) = match subnet {
+            ZoneSubnet::Private => (&zone.private_cidr, "private_cidr"),
+            ZoneSubnet::Public => (&zone.public_cidr, "public_cidr"),
+        };
         let path = format!("zones[{index}].{name}");
         let net = parse_cidr(text.as_deref()?, &path, errors)?;
-        check_subnet(net, vpc, public, &path, &taken, errors);
+        check_subnet(net, vpc, subnet, &path, &taken, errors);
         taken.push((path, net));
         Some(net)
     };
@@ -120,17 +130,20 @@ pub(super) fn allocate_subnets(
         .zones
         .iter()
         .enumerate()
-        .map(|(index, zone)| (given(index, zone, false), given(index, zone, true)))
+        .map(|(index, zone)| {
+            (parse_explicit(index, zone, ZoneSubnet::Private), parse_explicit(index, zone, ZoneSubnet::Public))
+        })
         .collect();
-    if errors.len() > before {
+    if errors.len() > errors_before {
         return None;
     }
 
-    let size = subnet_prefix_len(vpc, draft.zones.len());
-    let mut free = SubnetAllocator { vpc, size, taken: taken.into_iter().map(|(_, net)| net).collect() };
+    let prefix_len = subnet_prefix_len(vpc, draft.zones.len());
+    let mut allocator = SubnetAllocator { vpc, prefix_len, taken: taken.into_iter().map(|(_, net)| net).collect() };
     let private: Vec<_> =
-        explicit.iter().map(|(private, _)| private.or_else(|| free.take(MAX_PRIVATE_PREFIX))).collect();
-    let public: Vec<_> = explicit.iter().map(|(_, public)| public.or_else(|| free.take(MAX_PUBLIC_PREFIX))).collect();
+        explicit.iter().map(|(private, _)| private.or_else(|| allocator.take(MAX_PRIVATE_PREFIX))).collect();
+    let public: Vec<_> =
+        explicit.iter().map(|(_, public)| public.or_else(|| allocator.take(MAX_PUBLIC_PREFIX))).collect();
 
     let pairs: Option<SubnetPairs> =
         private.into_iter().zip(public).map(|(private, public)| private.zip(public)).collect();
@@ -148,7 +161,7 @@ pub(super) fn allocate_subnets(
 fn check_subnet(
     net: Ipv4Net,
     vpc: Ipv4Net,
-    public: bool,
+    subnet: ZoneSubnet,
     path: &str,
     taken: &[(String, Ipv4Net)],
     errors: &mut Vec<ValidationError>,
@@ -161,13 +174,13 @@ fn check_subnet(
         ));
     }
 
-    let longest = if public { MAX_PUBLIC_PREFIX } else { MAX_PRIVATE_PREFIX };
-    if net.prefix_len() > longest {
-        let reason = format!(
-            "{net} is too small; a {} subnet must be at least a /{longest}",
-            if public { "public" } else { "private" }
-        );
-        errors.push(validation_error(path, reason, format!("{} for example", widen_to_prefix(net, longest))));
+    let (kind, max_prefix) = match subnet {
+        ZoneSubnet::Private => ("private", MAX_PRIVATE_PREFIX),
+        ZoneSubnet::Public => ("public", MAX_PUBLIC_PREFIX),
+    };
+    if net.prefix_len() > max_prefix {
+        let reason = format!("{net} is too small; a {kind} subnet must be at least a /{max_prefix}");
+        errors.push(validation_error(path, reason, format!("{} for example", widen_to_prefix(net, max_prefix))));
     }
 
     if let Some((other, overlapped)) = taken.iter().find(|(_, other)| other.contains(&net) || net.contains(other)) {
@@ -193,17 +206,17 @@ fn subnet_prefix_len(vpc: Ipv4Net, zones: usize) -> u8 {
 
 struct SubnetAllocator {
     vpc: Ipv4Net,
-    size: u8,
+    prefix_len: u8,
     taken: Vec<Ipv4Net>,
 }
 
 impl SubnetAllocator {
-    /// Allocates the first free block. Returns `None` if none is left or its prefix would be longer than `longest`.
-    fn take(&mut self, longest: u8) -> Option<Ipv4Net> {
-        if self.size > longest {
+    /// Allocates the first free block. Returns `None` if none is left or its prefix would be longer than `max_prefix`.
+    fn take(&mut self, max_prefix: u8) -> Option<Ipv4Net> {
+        if self.prefix_len > max_prefix {
             return None;
         }
-        let mut blocks = self.vpc.subnets(self.size).ok()?;
+        let mut blocks = self.vpc.subnets(self.prefix_len).ok()?;
         let free =
             blocks.find(|block| !self.taken.iter().any(|other| other.contains(block) || block.contains(other)))?;
         self.taken.push(free);

@@ -41,25 +41,29 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     check_zones(&draft, &mut errors);
 
     // Subnets can be allocated only for a valid number of zones.
-    let possible = vpc.filter(|_| (1..=MAX_ZONES).contains(&draft.zones.len()));
-    let is_own = existing.vpc_id.is_none();
-    let pairs = possible.and_then(|vpc| match is_own {
-        true => addresses::allocate_subnets(&draft, vpc, &mut errors),
-        false => existing_vpc::parse_subnets(&draft, &existing, &mut errors),
-    });
+    let is_zone_count_valid = (1..=MAX_ZONES).contains(&draft.zones.len());
+    let owns_vpc = existing.vpc_id.is_none();
+    let subnets = match vpc {
+        Some(vpc) if is_zone_count_valid && owns_vpc => addresses::allocate_subnets(&draft, vpc, &mut errors),
+        Some(_) if is_zone_count_valid => existing_vpc::parse_subnets(&draft, &existing, &mut errors),
+        _ => None,
+    };
     existing_vpc::check(&draft, &existing, &mut errors);
-    if let Some(pairs) = pairs.as_ref().filter(|_| is_own) {
-        check_subnet_capacity(&draft, pairs, &mut errors);
+    if owns_vpc && let Some(subnets) = &subnets {
+        check_subnet_capacity(&draft, subnets, &mut errors);
     }
 
     check_replicas_and_ports(&draft, &mut errors);
     check_instances(&draft, &mut errors);
 
     let clients = parse_client_cidrs(&draft, &mut errors);
-    let reference = vpc.map_or_else(Vec::new, |vpc| rules::built_in_rules(&draft, is_own.then_some(vpc), &clients));
-    let extra = rules::parse_extra(&draft, &reference, &mut errors);
+    let built_in = vpc.map_or_else(Vec::new, |vpc| rules::built_in_rules(&draft, owns_vpc.then_some(vpc), &clients));
+    let extra = rules::parse_extra(&draft, &built_in, &mut errors);
     // The ACLs of an existing VPC are its owner's, and `parse_extra` has already reported too many rules.
-    if let Some(vpc) = vpc.filter(|_| is_own && extra.len() <= rules::MAX_EXTRA_RULES) {
+    if let Some(vpc) = vpc
+        && owns_vpc
+        && extra.len() <= rules::MAX_EXTRA_RULES
+    {
         acl_entries::check_entry_quota(vpc, &extra, clients.len(), &mut errors);
     }
 
@@ -72,10 +76,13 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     options::check(&draft, &mut errors);
     existing::check(&draft, &existing, &mut errors);
 
-    let (Some(vpc), Some(pairs), true) = (vpc, pairs, errors.is_empty()) else { return Err(errors) };
-    let rules = [reference, extra].concat();
+    let (Some(vpc), Some(subnets)) = (vpc, subnets) else { return Err(errors) };
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    let rules = [built_in, extra].concat();
     let network =
-        build(draft, existing, vpc, &pairs, TrafficSettings { rules, joined_routes, denied, waivers, clients })?;
+        build(draft, existing, vpc, &subnets, TrafficSettings { rules, joined_routes, denied, waivers, clients })?;
 
     // Checked last, because the addresses of a group's members are known only once the network is built.
     let contradictions = denied::find_contradictions(&network);
@@ -95,33 +102,33 @@ fn build(
     draft: NetworkSpec,
     existing: ExistingResources,
     vpc: Ipv4Net,
-    pairs: &[(Ipv4Net, Ipv4Net)],
-    filters: TrafficSettings,
+    subnets: &[(Ipv4Net, Ipv4Net)],
+    traffic: TrafficSettings,
 ) -> Result<Network, Vec<ValidationError>> {
-    let name = |path: &str, error: &topology::NameError| vec![layout::invalid_name_error(path, error)];
+    let invalid_name = |path: &str, error: &topology::NameError| vec![layout::invalid_name_error(path, error)];
     let cluster: ClusterName =
-        format!("{}-{}", draft.project, draft.environment).parse().map_err(|error| name("project", &error))?;
+        format!("{}-{}", draft.project, draft.environment).parse().map_err(|error| invalid_name("project", &error))?;
 
     let mut zones = Vec::new();
     let mut nodes = Vec::new();
-    for (zone_spec, (private, public)) in draft.zones.iter().zip(pairs) {
-        let zone: topology::ZoneName = zone_spec.name.parse().map_err(|error| name("zones", &error))?;
+    for (zone_spec, (private, public)) in draft.zones.iter().zip(subnets) {
+        let zone: topology::ZoneName = zone_spec.name.parse().map_err(|error| invalid_name("zones", &error))?;
         for (node, ordinal) in zone_spec.node_names(&draft.region).zip(1_u8..) {
-            let node = node.parse().map_err(|error| name("zones", &error))?;
-            let given = existing
+            let node = node.parse().map_err(|error| invalid_name("zones", &error))?;
+            let explicit_address = existing
                 .zones
                 .get(&zone_spec.name)
                 .and_then(|known| known.addresses.get(usize::from(ordinal) - 1)?.parse().ok());
             nodes.push(AwsNode {
                 name: node,
                 zone: zone.clone(),
-                address: given.unwrap_or_else(|| node_address(*private, ordinal)),
+                address: explicit_address.unwrap_or_else(|| node_address(*private, ordinal)),
             });
         }
         zones.push(AwsZone { name: zone, private: *private, public: *public });
     }
 
-    let TrafficSettings { rules, joined_routes, denied, waivers, clients } = filters;
+    let TrafficSettings { rules, joined_routes, denied, waivers, clients } = traffic;
     Ok(Network { draft, existing, cluster, vpc, zones, nodes, rules, joined_routes, denied, waivers, clients })
 }
 
@@ -130,24 +137,24 @@ fn node_address(subnet: Ipv4Net, ordinal: u8) -> Ipv4Addr {
 }
 
 fn check_names(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
-    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     let NetworkSpec { project, environment, .. } = draft;
-    let starts = project.starts_with(|first: char| first.is_ascii_lowercase());
-    if !starts || project.ends_with('-') || !plain(&project.replace('-', "")) {
+    let starts_with_letter = project.starts_with(|first: char| first.is_ascii_lowercase());
+    if !starts_with_letter || project.ends_with('-') || !is_plain(&project.replace('-', "")) {
         let reason =
             format!("{project:?}: a project name must start with a letter and contain only a-z, 0-9 and inner '-'");
         errors.push(validation_error("project", reason, "for example kvstore"));
     }
 
     // Every name has a hyphen after the project, which can complete a prefix such as `sg-`.
-    let full = format!("{project}-");
-    if let Some(start) = RESERVED_PREFIXES.into_iter().find(|start| full.starts_with(start)) {
-        let reason = format!("AWS reserves names that start with {start}");
+    let name_start = format!("{project}-");
+    if let Some(prefix) = RESERVED_PREFIXES.into_iter().find(|prefix| name_start.starts_with(prefix)) {
+        let reason = format!("AWS reserves names that start with {prefix}");
         errors.push(validation_error("project", reason, "choose another name, for example kvstore"));
     }
 
     // Forbidding hyphens here keeps `{project}-{environment}` unambiguous.
-    if environment.is_empty() || !plain(environment) {
+    if environment.is_empty() || !is_plain(environment) {
         let reason = format!("{environment:?}: an environment name may contain only a-z and 0-9");
         errors.push(validation_error("environment", reason, "for example dev"));
     }
@@ -174,9 +181,12 @@ pub(super) fn aws_partition(region: &str) -> &'static str {
 /// Returns whether `text` has the form of a region name, such as `us-east-1`.
 fn is_region(text: &str) -> bool {
     let Some((words, number)) = text.rsplit_once('-') else { return false };
-    let lower = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
-    let digits = number.len() == 1 && number.bytes().all(|byte| byte.is_ascii_digit());
-    digits && words.split('-').count() >= 2 && words.split('-').all(lower) && text.len() <= MAX_REGION_LENGTH
+    let is_lowercase_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
+    let ends_in_digit = number.len() == 1 && number.bytes().all(|byte| byte.is_ascii_digit());
+    ends_in_digit
+        && words.split('-').count() >= 2
+        && words.split('-').all(is_lowercase_word)
+        && text.len() <= MAX_REGION_LENGTH
 }
 
 fn check_region(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
@@ -278,20 +288,21 @@ pub(super) fn survives_zone_loss(draft: &NetworkSpec) -> bool {
 }
 
 fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
-    let mut ring = to_local_spec(draft);
-    let bad_zones = errors.iter().any(|one| one.path.starts_with("zones"));
+    let mut local = to_local_spec(draft);
+    let bad_zones = errors.iter().any(|error| error.path.starts_with("zones"));
     if bad_zones {
         // The node count is unknown, so assume enough nodes to avoid a redundant error.
-        let plenty = |name: &str| topology::LocalZoneSpec { name: name.to_owned(), nodes: MAX_NODES_PER_ZONE };
-        ring.zones = ["a", "b", "c"].map(plenty).to_vec();
+        let full_zone = |name: &str| topology::LocalZoneSpec { name: name.to_owned(), nodes: MAX_NODES_PER_ZONE };
+        local.zones = ["a", "b", "c"].map(full_zone).to_vec();
     }
 
-    let before = errors.len();
-    layout::check_replication(&ring, errors);
-    let countable = errors.len() == before && !bad_zones;
+    let errors_before = errors.len();
+    layout::check_replication(&local, errors);
+    let is_layout_valid = errors.len() == errors_before && !bad_zones;
 
-    layout::check_ports(ring.ports, errors);
-    let ports = [("ports.api", ring.ports.api), ("ports.peer", ring.ports.peer), ("ports.gossip", ring.ports.gossip)];
+    layout::check_ports(local.ports, errors);
+    let ports =
+        [("ports.api", local.ports.api), ("ports.peer", local.ports.peer), ("ports.gossip", local.ports.gossip)];
     for (path, port) in ports {
         if EPHEMERAL.contains(&port) {
             let reason = format!("port {port} is in Linux's ephemeral port range");
@@ -306,38 +317,41 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
         }
     }
 
-    if countable && !draft.accept_zone_outage && !layout::survives_zone_loss(&ring) {
-        errors.push(layout::zone_outage_error(&ring));
+    if is_layout_valid && !draft.accept_zone_outage && !layout::survives_zone_loss(&local) {
+        errors.push(layout::zone_outage_error(&local));
     }
 }
 
 fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
-    let kind = &draft.instance_type;
+    let instance_type = &draft.instance_type;
     let image = &draft.image;
-    let word = |text: &str| {
+    let is_word = |text: &str| {
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
     };
-    let family = kind.split_once('.').filter(|(family, size)| word(family) && word(size)).map(|(family, _)| family);
+    let family = instance_type
+        .split_once('.')
+        .filter(|(family, size)| is_word(family) && is_word(size))
+        .map(|(family, _)| family);
     match family {
         None => {
-            let reason = format!("{kind:?} is not an instance type");
+            let reason = format!("{instance_type:?} is not an instance type");
             errors.push(validation_error("instance_type", reason, "for example m6i.large"));
         }
         Some(family) if is_arm(family) && image.ends_with("x86_64") => {
-            let reason = format!("{kind} has an Arm CPU, but the image {image} is for x86_64");
+            let reason = format!("{instance_type} has an Arm CPU, but the image {image} is for x86_64");
             errors.push(validation_error("image", reason, format!("take {}arm64", image.trim_end_matches("x86_64"))));
         }
         Some(family) if !is_arm(family) && image.ends_with("arm64") => {
-            let reason = format!("{kind} has an x86_64 CPU, but the image {image} is for Arm");
+            let reason = format!("{instance_type} has an x86_64 CPU, but the image {image} is for Arm");
             errors.push(validation_error("image", reason, format!("take {}x86_64", image.trim_end_matches("arm64"))));
         }
         Some(_) => {}
     }
 
-    let hexadecimal = |id: &str| matches!(id.len(), 8 | 17) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let parameter =
+    let is_hex_id = |id: &str| matches!(id.len(), 8 | 17) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_parameter =
         image.starts_with('/') && image.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
-    if !parameter && !image.strip_prefix("ami-").is_some_and(hexadecimal) {
+    if !is_parameter && !image.strip_prefix("ami-").is_some_and(is_hex_id) {
         let reason = format!("{image:?} is neither an AMI ID nor an SSM parameter");
         errors.push(validation_error("image", reason, "ami-0123456789abcdef0, or /aws/service/…"));
     }
@@ -379,21 +393,22 @@ fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     }
 
     let policy = &draft.tls_policy;
-    let modern = ["TLS13-1-2", "TLS13-1-3", "TLS-1-2", "FS-1-2"].iter().any(|version| policy.contains(version));
-    if !policy.starts_with("ELBSecurityPolicy-") || !modern {
+    let requires_tls_1_2 =
+        ["TLS13-1-2", "TLS13-1-3", "TLS-1-2", "FS-1-2"].iter().any(|version| policy.contains(version));
+    if !policy.starts_with("ELBSecurityPolicy-") || !requires_tls_1_2 {
         let reason = format!("{policy:?} is not a policy that requires TLS 1.2 or later");
         errors.push(validation_error("tls_policy", reason, format!("for example {}", super::DEFAULT_TLS_POLICY)));
     }
 
     if let Some(arn) = draft.certificate_arn() {
-        let start = format!("arn:{}:acm:{}:", aws_partition(&draft.region), draft.region);
-        let parts = arn.strip_prefix(&start).and_then(|rest| rest.split_once(":certificate/"));
+        let prefix = format!("arn:{}:acm:{}:", aws_partition(&draft.region), draft.region);
+        let parts = arn.strip_prefix(&prefix).and_then(|rest| rest.split_once(":certificate/"));
         if !parts.is_some_and(|(account, id)| is_account(account) && !id.is_empty()) {
             let reason = format!("{arn:?} is not the ARN of a certificate in {}", draft.region);
             errors.push(validation_error(
                 "certificate",
                 reason,
-                format!("use {start}ACCOUNT:certificate/ID or acm, or omit it"),
+                format!("use {prefix}ACCOUNT:certificate/ID or acm, or omit it"),
             ));
         }
     }

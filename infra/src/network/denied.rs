@@ -53,22 +53,24 @@ fn named_groups(name: &str) -> Vec<ClusterGroup> {
 
 /// Parses the `denied` rows, and records an error for each invalid one.
 pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> Vec<DeniedTraffic> {
-    let mut all = Vec::new();
-    let written = parse_rows(draft, errors, parse_row).into_iter().enumerate();
-    for (index, row) in written.flat_map(|(index, rows)| rows.into_iter().map(move |row| (index, row))) {
-        let from = rules::parse_peer(&row.from.to_string()).unwrap_or(RulePeer::Cidr(Ipv4Net::default()));
-        for to in named_groups(&row.to) {
-            all.push(DeniedTraffic {
-                from,
-                to,
-                packets: row.packets,
-                reason: row.reason.clone(),
-                row: row.clone(),
-                index,
-            });
+    let mut denied = Vec::new();
+    for (index, rows) in parse_rows(draft, errors, parse_row).into_iter().enumerate() {
+        for row in rows {
+            // The only valid source that is not a rule's peer is the internet.
+            let from = rules::parse_peer(&row.from.to_string()).unwrap_or(RulePeer::Cidr(Ipv4Net::default()));
+            for to in named_groups(&row.to) {
+                denied.push(DeniedTraffic {
+                    from,
+                    to,
+                    packets: row.packets,
+                    reason: row.reason.clone(),
+                    row: row.clone(),
+                    index,
+                });
+            }
         }
     }
-    all
+    denied
 }
 
 /// Parses each row of a draft with `row`, which is given the row's path.
@@ -88,25 +90,39 @@ pub(super) fn parse_rows<T>(
 /// A cluster's row may name only the cluster's own groups, and IPv4 blocks.
 fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Vec<DeniedRow>> {
     let first_error = errors.len();
-    let exceptions = spec.except.iter().enumerate();
-    let exceptions = exceptions.map(|(index, one)| (format!("{path}.except[{index}]"), &one.from, &one.to));
-    for (place, from, to) in std::iter::once((path.to_owned(), &spec.from, &spec.to)).chain(exceptions) {
-        let is_optional = place != path;
-        if rules::parse_peer(from).is_none() && from != INTERNET && !(is_optional && from.is_empty()) {
-            let reason = format!("{from:?} is neither a security group nor a CIDR block");
-            let fix = "use internet, nodes, lb, monitoring, or a block without host bits such as 10.1.0.0/16";
-            errors.push(validation_error(format!("{place}.from"), reason, fix));
+    check_source(&spec.from, path, errors);
+    check_destination(&spec.to, path, errors);
+    for (index, exception) in spec.except.iter().enumerate() {
+        let path = format!("{path}.except[{index}]");
+        if !exception.from.is_empty() {
+            check_source(&exception.from, &path, errors);
         }
-        if named_groups(to).is_empty() && !(is_optional && to.is_empty()) {
-            let reason = format!("unknown security group {to:?}");
-            errors.push(validation_error(format!("{place}.to"), reason, "nodes, lb or monitoring"));
+        if !exception.to.is_empty() {
+            check_destination(&exception.to, &path, errors);
         }
     }
-    let mut others = Vec::new();
-    let row = policy::parse_row(spec, path, &mut others);
-    others.retain(|other| errors[first_error..].iter().all(|known| known.path != other.path));
-    errors.append(&mut others);
+
+    // The general parser checks the rest. A field that already has an error does not get a second one.
+    let mut general_errors = Vec::new();
+    let row = policy::parse_row(spec, path, &mut general_errors);
+    general_errors.retain(|error| errors[first_error..].iter().all(|reported| reported.path != error.path));
+    errors.append(&mut general_errors);
     if errors.len() == first_error { row } else { None }
+}
+
+fn check_source(from: &str, path: &str, errors: &mut Vec<ValidationError>) {
+    if rules::parse_peer(from).is_none() && from != INTERNET {
+        let reason = format!("{from:?} is neither a security group nor a CIDR block");
+        let fix = "use internet, nodes, lb, monitoring, or a block without host bits such as 10.1.0.0/16";
+        errors.push(validation_error(format!("{path}.from"), reason, fix));
+    }
+}
+
+fn check_destination(to: &str, path: &str, errors: &mut Vec<ValidationError>) {
+    if named_groups(to).is_empty() {
+        let reason = format!("unknown security group {to:?}");
+        errors.push(validation_error(format!("{path}.to"), reason, "nodes, lb or monitoring"));
+    }
 }
 
 pub(super) fn parse_reason(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<String> {
@@ -128,7 +144,7 @@ pub(super) fn parse_packets(
     text: &str,
     refuse: &mut dyn FnMut(&str, String, &str),
 ) -> Option<Vec<ProtocolPorts>> {
-    let make: fn(PortRange) -> ProtocolPorts = match protocol {
+    let with_protocol: fn(PortRange) -> ProtocolPorts = match protocol {
         "all" if text.is_empty() => return Some(vec![ProtocolPorts::All]),
         "all" => {
             refuse(
@@ -152,17 +168,17 @@ pub(super) fn parse_packets(
         return None;
     }
 
-    let mut all = Vec::new();
+    let mut parsed = Vec::new();
     for item in text.split(',') {
-        let Some(packets) = rules::parse_ports(item).map(make) else {
+        let Some(packets) = rules::parse_ports(item).map(with_protocol) else {
             refuse("ports", format!("{item:?} is not a port or a range of ports"), "for example 22 or 9200-9300");
             return None;
         };
-        if !all.contains(&packets) {
-            all.push(packets);
+        if !parsed.contains(&packets) {
+            parsed.push(packets);
         }
     }
-    Some(all)
+    Some(parsed)
 }
 
 /// Returns an error for each `denied` row that a rule contradicts.
@@ -174,7 +190,7 @@ pub(super) fn find_contradictions(network: &Network) -> Vec<ValidationError> {
         Some(validation_error(format!("denied[{}]", row.index), reason, "narrow the rule or the denied row"))
     };
     let mut errors: Vec<ValidationError> = network.denied.iter().filter_map(contradiction).collect();
-    errors.dedup_by(|one, other| one.path == other.path);
+    errors.dedup_by(|error, previous| error.path == previous.path);
     errors
 }
 
@@ -188,8 +204,8 @@ fn allows_denied_traffic(network: &Network, rule: &TrafficRule, to: ClusterGroup
         && senders.intersection(&to_ports(rule.packets)).overlaps(forbidden)
 }
 
-fn peer_addresses(network: &Network, other: RulePeer) -> Vec<Ipv4Net> {
-    match other {
+fn peer_addresses(network: &Network, peer: RulePeer) -> Vec<Ipv4Net> {
+    match peer {
         RulePeer::Cidr(cidr) => vec![cidr],
         RulePeer::Group(group) => member_addresses(network, group),
         RulePeer::Foreign(_) => vec![network.vpc()],

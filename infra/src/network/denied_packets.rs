@@ -32,7 +32,8 @@ impl DeniedRow {
     /// The packets that the row's exceptions allow.
     pub(crate) fn excepted(&self, names: &GroupNames<'_>) -> PacketSet {
         let mut allowed = Vec::new();
-        for exception in self.except.iter().filter(|one| one.to.as_deref().is_none_or(names.is_destination)) {
+        for exception in self.except.iter().filter(|exception| exception.to.as_deref().is_none_or(names.is_destination))
+        {
             let from = exception.from.as_ref().map_or_else(PacketSet::all, |from| senders(from, names));
             allowed.push(from.intersection(&to_ports(exception.packets)));
         }

@@ -72,18 +72,19 @@ pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &
         let reason = "kvctl does not change the role of an existing instance_profile".to_owned();
         errors.push(validation_error("node_policies", reason, "attach the policies yourself, and omit the key"));
     }
-    let own = |kind: &str| format!("{}-{}-{kind}-{}", draft.project, draft.environment, draft.region);
+
+    let generated_name = |kind: &str| format!("{}-{}-{kind}-{}", draft.project, draft.environment, draft.region);
     let names = [
-        ("instance_profile", &existing.instance_profile, 128, own("profile-nodes")),
-        ("flow_log_role", &existing.flow_log_role, 64, own("role-flow-logs")),
+        ("instance_profile", &existing.instance_profile, 128, generated_name("profile-nodes")),
+        ("flow_log_role", &existing.flow_log_role, 64, generated_name("role-flow-logs")),
     ];
-    for (key, name, longest, own) in names {
+    for (key, name, max_length, reserved_name) in names {
         let Some(name) = name else { continue };
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte));
-        if !is_plain || !(1..=longest).contains(&name.len()) {
+        if !is_plain || !(1..=max_length).contains(&name.len()) {
             let fix = "write the name only, which is the last part of the ARN";
             errors.push(validation_error(key, format!("{name:?} is not an IAM name"), fix));
-        } else if *name == own {
+        } else if *name == reserved_name {
             let reason = format!("{name} is the name that kvctl gives to the one it creates and deletes");
             errors.push(validation_error(key, reason, "use another name, or omit the key"));
         }

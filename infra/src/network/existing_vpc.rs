@@ -16,15 +16,15 @@ impl Network {
     /// Whether all CIDR blocks and node addresses are known.
     #[must_use]
     pub fn is_placed(&self) -> bool {
-        self.vpc_id().is_none()
-            || self.draft.zones.iter().all(|zone| {
-                let known = self.existing.zones.get(&zone.name);
-                zone.private_cidr.is_some()
-                    && known.is_some_and(|known| {
-                        known.addresses.len() >= zone.nodes.into()
-                            && (known.public_subnet.is_none() || zone.public_cidr.is_some())
-                    })
-            })
+        if self.vpc_id().is_none() {
+            return true;
+        }
+        self.draft.zones.iter().all(|zone| {
+            let Some(existing) = self.existing.zones.get(&zone.name) else { return false };
+            let has_blocks =
+                zone.private_cidr.is_some() && (existing.public_subnet.is_none() || zone.public_cidr.is_some());
+            has_blocks && existing.addresses.len() >= usize::from(zone.nodes)
+        })
     }
 
     /// Returns the VPC's block, unless it is only the default that stands in for that of an existing VPC.
@@ -63,8 +63,8 @@ pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &
         errors.push(validation_error("vpc_id", format!("{id:?} is not a VPC ID"), "for example vpc-0123456789abcdef0"));
     }
 
-    let gateways = draft.nat.is_some() && !draft.is_offline();
-    for (key, is_set) in [("nat", gateways), ("routes", !draft.routes.is_empty())] {
+    let wants_nat_gateways = draft.nat.is_some() && !draft.is_offline();
+    for (key, is_set) in [("nat", wants_nat_gateways), ("routes", !draft.routes.is_empty())] {
         if is_set {
             errors.push(validation_error(
                 key,
@@ -81,13 +81,13 @@ pub(super) fn parse_subnets(
     existing: &ExistingResources,
     errors: &mut Vec<ValidationError>,
 ) -> Option<SubnetPairs> {
-    let before = errors.len();
+    let errors_before = errors.len();
     let needs_public = draft.zones.len() > 1 && draft.load_balancer.as_deref() != Some("internal");
-    let none = ExistingZone::default();
+    let empty_zone = ExistingZone::default();
     let mut pairs = SubnetPairs::new();
 
     for (number, zone) in (0_u8..).zip(&draft.zones) {
-        let known = existing.zones.get(&zone.name).unwrap_or(&none);
+        let known = existing.zones.get(&zone.name).unwrap_or(&empty_zone);
         let path = format!("zones[{number}]");
         let keys = [
             (
@@ -112,10 +112,10 @@ pub(super) fn parse_subnets(
             }
         }
 
-        let mut read =
+        let mut parse_block =
             |text: &Option<String>, key: &str| parse_cidr(text.as_deref()?, &format!("{path}.{key}"), errors);
-        let private = read(&zone.private_cidr, "private_cidr");
-        let public = read(&zone.public_cidr, "public_cidr");
+        let private = parse_block(&zone.private_cidr, "private_cidr");
+        let public = parse_block(&zone.public_cidr, "public_cidr");
         check_addresses(&known.addresses, private, &path, errors);
 
         // A block from the reserved range stands in until `placement` has filled in the real one.
@@ -123,14 +123,14 @@ pub(super) fn parse_subnets(
         pairs.push((private, public.unwrap_or(private)));
     }
 
-    (errors.len() == before).then_some(pairs)
+    (errors.len() == errors_before).then_some(pairs)
 }
 
-fn check_addresses(all: &[String], subnet: Option<Ipv4Net>, path: &str, errors: &mut Vec<ValidationError>) {
-    for (index, text) in all.iter().enumerate() {
+fn check_addresses(addresses: &[String], subnet: Option<Ipv4Net>, path: &str, errors: &mut Vec<ValidationError>) {
+    for (index, text) in addresses.iter().enumerate() {
         let reason = match (text.parse::<Ipv4Addr>(), subnet) {
             (Err(_), _) => format!("{text:?} is not an IPv4 address"),
-            _ if all[..index].contains(text) => format!("{text} is listed twice"),
+            _ if addresses[..index].contains(text) => format!("{text} is listed twice"),
             (Ok(address), Some(subnet)) if !is_assignable(subnet, address) => {
                 format!("{text} is outside {subnet}, or reserved by AWS")
             }

@@ -126,26 +126,34 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         ));
     }
 
-    let partition = aws_partition(&draft.region);
-    // KMS aliases are rejected: AWS reports the key's own ARN, which could not be compared with an alias.
-    let arns = [
-        ("kms_key", &draft.kms_key, format!("arn:{partition}:kms:{}:", draft.region), "key"),
-        ("session_kms_key", &draft.session_kms_key, format!("arn:{partition}:kms:{}:", draft.region), "key"),
-        ("permissions_boundary", &draft.permissions_boundary, format!("arn:{partition}:iam::"), "policy"),
-    ];
-    let arns = arns.into_iter().filter_map(|(key, arn, start, kind)| Some((key, arn.as_ref()?, start, kind)));
-    let policies =
-        draft.node_policies.iter().map(|arn| ("node_policies", arn, format!("arn:{partition}:iam::"), "policy"));
-    for (key, arn, start, kind) in arns.chain(policies) {
-        let parts = arn.strip_prefix(&start).and_then(|rest| rest.split_once(&format!(":{kind}/")));
+    check_arns(draft, errors);
+}
+
+fn check_arns(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+    let mut check_arn = |key: &str, arn: &str, prefix: &str, kind: &str| {
+        let parts = arn.strip_prefix(prefix).and_then(|rest| rest.split_once(&format!(":{kind}/")));
         if parts.is_none_or(|(account, name)| account.is_empty() || name.is_empty()) || arn.contains(['*', '?', '$']) {
-            let fix = format!("use {start}ACCOUNT:{kind}/…, or omit it");
-            errors.push(validation_error(
-                key,
-                format!("{arn:?} is not the ARN of a {kind} that can be used here"),
-                fix,
-            ));
+            let reason = format!("{arn:?} is not the ARN of a {kind} that can be used here");
+            errors.push(validation_error(key, reason, format!("use {prefix}ACCOUNT:{kind}/…, or omit it")));
         }
+    };
+    let partition = aws_partition(&draft.region);
+
+    // KMS aliases are rejected: AWS reports the key's own ARN, which could not be compared with an alias.
+    let kms_prefix = format!("arn:{partition}:kms:{}:", draft.region);
+    if let Some(arn) = &draft.kms_key {
+        check_arn("kms_key", arn, &kms_prefix, "key");
+    }
+    if let Some(arn) = &draft.session_kms_key {
+        check_arn("session_kms_key", arn, &kms_prefix, "key");
+    }
+
+    let iam_prefix = format!("arn:{partition}:iam::");
+    if let Some(arn) = &draft.permissions_boundary {
+        check_arn("permissions_boundary", arn, &iam_prefix, "policy");
+    }
+    for arn in &draft.node_policies {
+        check_arn("node_policies", arn, &iam_prefix, "policy");
     }
 }
 

@@ -59,16 +59,19 @@ impl ExistingResources {
         }
         draft.vpc_cidr.clone_from(&known.draft.vpc_cidr);
         for zone in &mut draft.zones {
-            let before =
-                known.draft.zones.iter().find(|one| one.name == zone.name).zip(known.existing.zones.get(&zone.name));
-            let (Some(now), Some((blocks, before))) = (self.zones.get_mut(&zone.name), before) else { continue };
-            if now.private_subnet == before.private_subnet {
-                zone.private_cidr.clone_from(&blocks.private_cidr);
-                let given = now.addresses.len();
-                now.addresses.extend(before.addresses.iter().take(zone.nodes.into()).skip(given).cloned());
+            let Some(previous_spec) = known.draft.zones.iter().find(|old| old.name == zone.name) else { continue };
+            let Some(previous) = known.existing.zones.get(&zone.name) else { continue };
+            let Some(current) = self.zones.get_mut(&zone.name) else { continue };
+
+            if current.private_subnet == previous.private_subnet {
+                zone.private_cidr.clone_from(&previous_spec.private_cidr);
+                let explicit_count = current.addresses.len();
+                current
+                    .addresses
+                    .extend(previous.addresses.iter().take(zone.nodes.into()).skip(explicit_count).cloned());
             }
-            if now.public_subnet == before.public_subnet {
-                zone.public_cidr.clone_from(&blocks.public_cidr);
+            if current.public_subnet == previous.public_subnet {
+                zone.public_cidr.clone_from(&previous_spec.public_cidr);
             }
         }
     }
@@ -76,11 +79,14 @@ impl ExistingResources {
     /// Adds the zones and nodes that only `before` has, because they stay until their data has moved.
     #[must_use]
     pub fn with_leaving(mut self, before: &Self) -> Self {
-        for (name, before) in before.zones.iter().filter(|_| self.vpc_id == before.vpc_id) {
-            let now = self.zones.entry(name.clone()).or_insert_with(|| before.clone());
-            let given = now.addresses.len();
-            if now.private_subnet == before.private_subnet {
-                now.addresses.extend(before.addresses.iter().skip(given).cloned());
+        if self.vpc_id != before.vpc_id {
+            return self;
+        }
+        for (name, before) in &before.zones {
+            let current = self.zones.entry(name.clone()).or_insert_with(|| before.clone());
+            let staying_count = current.addresses.len();
+            if current.private_subnet == before.private_subnet {
+                current.addresses.extend(before.addresses.iter().skip(staying_count).cloned());
             }
         }
         self
@@ -110,7 +116,7 @@ impl VpcLayout {
         &self,
         network: &Network,
         zone: &mut AwsZoneSpec,
-        known: &mut ExistingZone,
+        existing: &mut ExistingZone,
     ) -> Result<(), (String, &'static str)> {
         let subnet = |id: &str| match self.subnets.iter().find(|subnet| subnet.id == id) {
             None => Err((
@@ -123,26 +129,26 @@ impl VpcLayout {
             )),
             Some(subnet) => Ok(subnet),
         };
-        let private = subnet(known.private_subnet.as_deref().unwrap_or_default())?;
-        let public = known.public_subnet.as_deref().map(subnet).transpose()?;
-        (zone.private_cidr, zone.public_cidr) =
-            (Some(private.cidr.to_string()), public.map(|one| one.cidr.to_string()));
+        let private = subnet(existing.private_subnet.as_deref().unwrap_or_default())?;
+        let public = existing.public_subnet.as_deref().map(subnet).transpose()?;
+        zone.private_cidr = Some(private.cidr.to_string());
+        zone.public_cidr = public.map(|public| public.cidr.to_string());
 
-        let mut room = private.free;
+        let mut free_private = private.free;
         for (index, node) in zone.node_names(network.region()).enumerate() {
-            if index == known.addresses.len() {
+            if index == existing.addresses.len() {
                 // A node that already has an address in this subnet keeps it, and takes none of the free ones.
-                let own = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
-                let address = own.or_else(|| {
-                    room = room.checked_sub(1)?;
-                    self.free_address(private.cidr, &known.addresses)
+                let current = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
+                let address = current.or_else(|| {
+                    free_private = free_private.checked_sub(1)?;
+                    self.free_address(private.cidr, &existing.addresses)
                 });
                 let address = address
                     .ok_or_else(|| (format!("{} has no free address for {node}", private.id), "use another subnet"))?;
-                known.addresses.push(address.to_string());
+                existing.addresses.push(address.to_string());
             }
 
-            let address = &known.addresses[index];
+            let address = &existing.addresses[index];
             if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
                 return Err((
                     format!("the address {address} of {node} is in use by {holder}"),
@@ -152,8 +158,10 @@ impl VpcLayout {
         }
 
         // In the nodes' subnet, the load balancer has only the addresses that the new nodes leave.
-        let (id, free) =
-            public.filter(|one| one.id != private.id).map_or((&private.id, room), |one| (&one.id, one.free));
+        let (id, free) = match public {
+            Some(public) if public.id != private.id => (&public.id, public.free),
+            _ => (&private.id, free_private),
+        };
         if network.has_load_balancer() && free < MIN_FREE_BALANCER_ADDRESSES && !self.balancer_subnets.contains(id) {
             let reason = format!(
                 "{id} leaves {free} free addresses for the load balancer, which needs {MIN_FREE_BALANCER_ADDRESSES}"
@@ -164,13 +172,18 @@ impl VpcLayout {
     }
 
     fn free_address(&self, subnet: Ipv4Net, chosen: &[String]) -> Option<Ipv4Addr> {
-        let usual = subnet.hosts().skip(FIRST_NODE_ADDRESS as usize);
-        usual.chain(subnet.hosts()).find(|address| {
+        let preferred = subnet.hosts().skip(FIRST_NODE_ADDRESS as usize);
+        preferred.chain(subnet.hosts()).find(|address| {
             is_assignable(subnet, *address)
                 && !self.taken.contains_key(address)
-                && !self.nodes.values().any(|own| own == address)
+                && !self.nodes.values().any(|used| used == address)
                 && !chosen.contains(&address.to_string())
         })
+    }
+
+    /// Returns the subnet with the most free addresses among those that match.
+    fn emptiest_subnet(&self, matches: impl Fn(&SubnetLayout) -> bool) -> Option<&SubnetLayout> {
+        self.subnets.iter().filter(|subnet| matches(subnet)).max_by_key(|subnet| (subnet.free, &subnet.id))
     }
 
     /// A first specification for this VPC: in each zone, the private and the public subnet with the most free
@@ -179,20 +192,16 @@ impl VpcLayout {
     /// # Errors
     /// A zone has no private subnet, or the draft is not valid.
     pub fn suggest(&self, mut draft: NetworkSpec, zones_are_fixed: bool) -> Result<Network, Vec<ValidationError>> {
-        let best = |zone: &str, is_public: bool| {
-            self.subnets
-                .iter()
-                .filter(|one| one.zone == zone && one.is_public == is_public)
-                .max_by_key(|one| (one.free, &one.id))
-        };
+        let best_private = |zone: &str| self.emptiest_subnet(|subnet| subnet.zone == zone && !subnet.is_public);
+        let best_public = |zone: &str| self.emptiest_subnet(|subnet| subnet.zone == zone && subnet.is_public);
 
         if !zones_are_fixed {
             // A regular zone's name is the region plus one letter. Validation rejects the others, such as Local Zones.
             let mut usable: Vec<&str> = self
                 .subnets
                 .iter()
-                .filter(|one| !one.is_public && one.zone.len() == draft.region.len() + 1)
-                .map(|one| one.zone.as_str())
+                .filter(|subnet| !subnet.is_public && subnet.zone.len() == draft.region.len() + 1)
+                .map(|subnet| subnet.zone.as_str())
                 .collect();
             usable.sort_unstable();
             usable.dedup();
@@ -204,14 +213,15 @@ impl VpcLayout {
         }
 
         draft.vpc_cidr = self.cidr.to_string();
-        let is_public = draft.zones.len() > 1 && draft.zones.iter().all(|zone| best(&zone.name, true).is_some());
+        let has_public_balancer =
+            draft.zones.len() > 1 && draft.zones.iter().all(|zone| best_public(&zone.name).is_some());
         if draft.zones.len() == 1 {
             // Without a load balancer, clients must be admitted by the nodes themselves.
             draft.client_cidrs = vec![self.cidr.to_string()];
-        } else if !is_public {
+        } else if !has_public_balancer {
             draft.load_balancer = Some("internal".to_owned());
         }
-        if draft.zones.iter().any(|zone| best(&zone.name, false).is_some_and(|subnet| subnet.is_isolated)) {
+        if draft.zones.iter().any(|zone| best_private(&zone.name).is_some_and(|subnet| subnet.is_isolated)) {
             draft.nat = Some("none".to_owned());
         }
 
@@ -224,11 +234,11 @@ impl VpcLayout {
                     "choose the zones with --zones",
                 )]
             };
-            let private = best(&zone.name, false).ok_or_else(missing)?;
-            let public = best(&zone.name, true).filter(|_| is_public);
+            let private = best_private(&zone.name).ok_or_else(missing)?;
+            let public = if has_public_balancer { best_public(&zone.name) } else { None };
             let known = ExistingZone {
                 private_subnet: Some(private.id.clone()),
-                public_subnet: public.map(|one| one.id.clone()),
+                public_subnet: public.map(|subnet| subnet.id.clone()),
                 addresses: Vec::new(),
             };
             existing.zones.insert(zone.name.clone(), known);

@@ -48,9 +48,9 @@ pub(super) fn choose_image(draft: &mut NetworkSpec) {
 
 /// Returns whether an instance family has Arm CPUs: `a1`, or a `g` after the generation, as in `m7g` and `c6gn`.
 pub(super) fn is_arm(family: &str) -> bool {
-    let after_generation = family.trim_start_matches(|one: char| one.is_ascii_lowercase());
-    let attributes = after_generation.trim_start_matches(|one: char| one.is_ascii_digit());
-    family == "a1" || (attributes.len() < after_generation.len() && attributes.starts_with('g'))
+    let from_generation = family.trim_start_matches(|letter: char| letter.is_ascii_lowercase());
+    let attributes = from_generation.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    family == "a1" || (attributes.len() < from_generation.len() && attributes.starts_with('g'))
 }
 
 #[cfg(test)]

@@ -97,11 +97,12 @@ impl GroupPolicy {
                 names.extend(&mut exception.to);
                 sources.extend(&mut exception.from);
             }
-            names.extend(
-                sources
-                    .into_iter()
-                    .filter_map(|one| if let DeniedSource::Group(name) = one { Some(name) } else { None }),
-            );
+            for source in sources {
+                if let DeniedSource::Group(name) = source {
+                    names.push(name);
+                }
+            }
+
             for name in names.into_iter().filter(|name| ClusterGroup::from_name(name).is_some()) {
                 *name = network.name(&format!("sg-{name}"));
             }
@@ -126,7 +127,7 @@ pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<Validati
     }
 
     // All exceptions are parsed before the first error ends the row, so that each is reported.
-    let parse = |(index, one)| parse_exception(one, &format!("{path}.except[{index}]"), errors);
+    let parse = |(index, exception)| parse_exception(exception, &format!("{path}.except[{index}]"), errors);
     let except: Vec<Option<Vec<DeniedException>>> = spec.except.iter().enumerate().map(parse).collect();
     let except = except.into_iter().collect::<Option<Vec<_>>>()?.concat();
 
@@ -145,7 +146,8 @@ fn parse_exception(
     }
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
-    let from = if spec.from.is_empty() { Some(None) } else { parse_source(&spec.from, &mut refuse).map(Some) };
+    let names_source = !spec.from.is_empty();
+    let from = if names_source { parse_source(&spec.from, &mut refuse) } else { None };
     let packets = match spec.protocol.as_str() {
         "icmp" if spec.ports.is_empty() => vec![ProtocolPorts::Icmp(PortRange { from: -1, to: -1 })],
         "icmp" => {
@@ -155,7 +157,10 @@ fn parse_exception(
         protocol => denied::parse_packets(protocol, &spec.ports, &mut refuse)?,
     };
 
-    let from = from?;
+    // An invalid source ends the exception only now, so that errors in its ports are reported too.
+    if names_source && from.is_none() {
+        return None;
+    }
     let to = (!spec.to.is_empty()).then(|| spec.to.clone());
     Some(packets.into_iter().map(|packets| DeniedException { from: from.clone(), to: to.clone(), packets }).collect())
 }

@@ -68,14 +68,14 @@ fn parse_route(
         Some(_) => {}
     }
 
-    let id = |rest: &str| matches!(rest.len(), 8 | 17) && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let known = TARGET_PREFIXES.iter().any(|start| spec.target.strip_prefix(start).is_some_and(id));
-    if !known {
+    let is_hex_id = |rest: &str| matches!(rest.len(), 8 | 17) && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_valid_target = TARGET_PREFIXES.iter().any(|prefix| spec.target.strip_prefix(prefix).is_some_and(is_hex_id));
+    if !is_valid_target {
         let reason = format!("{:?} is not a peering connection, transit gateway or VPN gateway", spec.target);
         refuse("target", reason, "use its ID: pcx-…, tgw-… or vgw-…");
     }
 
-    let destination = cidr.filter(|cidr| known && !overlaps_vpc(cidr))?;
+    let destination = cidr.filter(|cidr| is_valid_target && !overlaps_vpc(cidr))?;
     Some(ExternalRoute { destination, target: spec.target.clone() })
 }
 

@@ -159,39 +159,28 @@ impl TrafficRule {
 /// The built-in rules. `vpc` is none for an existing VPC, which is not trusted as a whole.
 pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients: &[Ipv4Net]) -> Vec<TrafficRule> {
     let ports = draft.ports;
-    let network = vpc.map_or(RulePeer::Group(ClusterGroup::Monitoring), RulePeer::Cidr);
+    let scrapers = vpc.map_or(RulePeer::Group(ClusterGroup::Monitoring), RulePeer::Cidr);
     let nodes = RulePeer::Group(ClusterGroup::Nodes);
-    let api = |other, description: &str| {
-        TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(ports.api), other, description)
-    };
 
-    let mut rules = vec![match vpc {
-        Some(_) => api(network, "REST from the network"),
-        None => api(RulePeer::Group(ClusterGroup::LoadBalancer), "REST from the load balancer"),
-    }];
-    rules.extend((vpc.is_none() && draft.prometheus_path().is_some()).then(|| api(network, "metrics for Prometheus")));
-    // 0.0.0.0/0 would open the nodes to the whole VPC, so such clients must use the load balancer.
-    let direct = clients.iter().filter(|client| vpc.is_none() && (client.prefix_len() > 0 || draft.zones.len() == 1));
-    rules.extend(direct.map(|client| api(RulePeer::Cidr(*client), "REST from clients")));
-
+    let mut rules = node_api_rules(draft, vpc, clients);
     rules.extend([
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(ports.peer), nodes, "replication between nodes"),
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::udp(ports.gossip), nodes, "membership between nodes"),
         TrafficRule::inbound(
             ClusterGroup::Monitoring,
             ProtocolPorts::tcp(PROMETHEUS_PORT),
-            network,
+            scrapers,
             "Prometheus from the network",
         ),
         TrafficRule::inbound(
             ClusterGroup::Monitoring,
             ProtocolPorts::tcp(NODE_EXPORTER_PORT),
-            network,
+            scrapers,
             "node exporter from the network",
         ),
     ]);
 
-    let public = clients.iter().map(|client| {
+    let listener_rules = clients.iter().map(|client| {
         TrafficRule::inbound(
             ClusterGroup::LoadBalancer,
             ProtocolPorts::tcp(draft.listener_port()),
@@ -199,7 +188,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
             "REST from clients",
         )
     });
-    rules.extend(public);
+    rules.extend(listener_rules);
 
     // Any router on the path to a client may send "fragmentation needed".
     let anywhere = RulePeer::Cidr(Ipv4Net::default());
@@ -220,10 +209,30 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
     rules
 }
 
+/// The built-in rules for the nodes' API port.
+fn node_api_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clients: &[Ipv4Net]) -> Vec<TrafficRule> {
+    let allow = |peer, description: &str| {
+        TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(draft.ports.api), peer, description)
+    };
+    if let Some(vpc) = own_vpc {
+        return vec![allow(RulePeer::Cidr(vpc), "REST from the network")];
+    }
+
+    let mut rules = vec![allow(RulePeer::Group(ClusterGroup::LoadBalancer), "REST from the load balancer")];
+    if draft.prometheus_path().is_some() {
+        rules.push(allow(RulePeer::Group(ClusterGroup::Monitoring), "metrics for Prometheus"));
+    }
+
+    // 0.0.0.0/0 would open the nodes to the whole VPC, so such clients must use the load balancer if there is one.
+    let direct_clients = clients.iter().filter(|client| client.prefix_len() > 0 || draft.zones.len() == 1);
+    rules.extend(direct_clients.map(|client| allow(RulePeer::Cidr(*client), "REST from clients")));
+    rules
+}
+
 /// Parses the extra rules, and records an error for each invalid one.
 pub(super) fn parse_extra(
     draft: &NetworkSpec,
-    reference: &[TrafficRule],
+    built_in: &[TrafficRule],
     errors: &mut Vec<ValidationError>,
 ) -> Vec<TrafficRule> {
     if draft.rules.len() > MAX_EXTRA_RULES {
@@ -234,7 +243,7 @@ pub(super) fn parse_extra(
     for (index, spec) in draft.rules.iter().enumerate() {
         let path = format!("rules[{index}]");
         let Some(rule) = parse_rule(spec, &path, errors) else { continue };
-        if rules.iter().chain(reference).any(|other| other.same_as(&rule)) {
+        if rules.iter().chain(built_in).any(|other| other.same_as(&rule)) {
             errors.push(validation_error(path.clone(), "another rule already allows this traffic", "remove it"));
         }
         reject_public_peer_ports(draft, &rule, &path, errors);
@@ -245,19 +254,18 @@ pub(super) fn parse_extra(
 
 fn reject_public_peer_ports(draft: &NetworkSpec, rule: &TrafficRule, path: &str, errors: &mut Vec<ValidationError>) {
     let RulePeer::Cidr(cidr) = rule.other else { return };
-    let inner = [ProtocolPorts::tcp(draft.ports.peer), ProtocolPorts::udp(draft.ports.gossip)];
-    let opens = inner.into_iter().any(|port| rule.packets.overlaps(port));
-    let wide = cidr.prefix_len() < MIN_PEER_PORT_PREFIX;
+    let internal_ports = [ProtocolPorts::tcp(draft.ports.peer), ProtocolPorts::udp(draft.ports.gossip)];
+    let opens_internal_port = internal_ports.into_iter().any(|port| rule.packets.overlaps(port));
+    let is_too_wide = cidr.prefix_len() < MIN_PEER_PORT_PREFIX;
     // Every instance is in both groups.
-    if opens
-        && wide
+    if opens_internal_port
+        && is_too_wide
         && matches!(rule.group, ClusterGroup::Nodes | ClusterGroup::Monitoring)
         && rule.direction == Direction::In
     {
         let reason = format!(
             "this rule would open the peer and gossip ports ({}, {}) to {cidr}",
-            peer_and_gossip_ports(draft).0,
-            peer_and_gossip_ports(draft).1
+            draft.ports.peer, draft.ports.gossip
         );
         errors.push(validation_error(
             format!("{path}.peer"),
@@ -267,12 +275,8 @@ fn reject_public_peer_ports(draft: &NetworkSpec, rule: &TrafficRule, path: &str,
     }
 }
 
-const fn peer_and_gossip_ports(draft: &NetworkSpec) -> (u16, u16) {
-    (draft.ports.peer, draft.ports.gossip)
-}
-
 fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<TrafficRule> {
-    let before = errors.len();
+    let errors_before = errors.len();
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
 
@@ -313,21 +317,21 @@ fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) ->
         other: other?,
         description: spec.description.clone(),
     };
-    (errors.len() == before).then_some(rule)
+    (errors.len() == errors_before).then_some(rule)
 }
 
 fn parse_packets(spec: &RuleSpec, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<ProtocolPorts> {
     let text = spec.ports.as_str();
-    let icmp = spec.protocol == "icmp";
-    let range = if icmp { parse_icmp(text) } else { parse_ports(text) };
+    let is_icmp = spec.protocol == "icmp";
+    let range = if is_icmp { parse_icmp(text) } else { parse_ports(text) };
     if range.is_none() {
-        let (what, fix) = match icmp {
+        let (expected, fix) = match is_icmp {
             true => ("an ICMP type, or a type and a code", "for example 8 or 3/4; omit it for all types"),
             false => ("a port or a range of ports", "for example 9200 or 9200-9300"),
         };
-        refuse("ports", format!("{text:?} is not {what}"), fix);
+        refuse("ports", format!("{text:?} is not {expected}"), fix);
     }
-    let make = match spec.protocol.as_str() {
+    let with_protocol = match spec.protocol.as_str() {
         "tcp" => ProtocolPorts::Tcp,
         "udp" => ProtocolPorts::Udp,
         "icmp" => ProtocolPorts::Icmp,
@@ -336,7 +340,7 @@ fn parse_packets(spec: &RuleSpec, refuse: &mut dyn FnMut(&str, String, &str)) ->
             return None;
         }
     };
-    range.map(make)
+    range.map(with_protocol)
 }
 
 /// Parses an ICMP type and optional code, such as `8` or `3/4`. An empty string matches all.
@@ -366,7 +370,8 @@ pub(super) fn parse_ports(text: &str) -> Option<PortRange> {
 }
 
 fn description_error(text: &str) -> Option<String> {
-    let bad = text.chars().find(|&one| !(one.is_ascii_alphanumeric() || " ._-:/()#,@[]+=&;{}!$*".contains(one)));
+    let bad =
+        text.chars().find(|&letter| !(letter.is_ascii_alphanumeric() || " ._-:/()#,@[]+=&;{}!$*".contains(letter)));
     if let Some(bad) = bad {
         return Some(format!("AWS does not allow {bad:?} in a description"));
     }

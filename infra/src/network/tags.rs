@@ -28,8 +28,8 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let mut seen: BTreeSet<String> = BUILT_IN_TAGS.iter().map(|key| key.to_lowercase()).collect();
     for (key, value) in &draft.tags {
         let lower = key.to_lowercase();
-        let taken = RESERVED_PREFIXES.iter().any(|start| lower.starts_with(start)) || !seen.insert(lower);
-        let (reason, fix) = if taken {
+        let is_unavailable = RESERVED_PREFIXES.iter().any(|prefix| lower.starts_with(prefix)) || !seen.insert(lower);
+        let (reason, fix) = if is_unavailable {
             ("this tag name is reserved by kvctl or AWS, or is used twice".to_owned(), "choose another name")
         } else if !is_valid_tag_text(key, MAX_KEY_LENGTH) || !is_valid_tag_text(value, MAX_VALUE_LENGTH) {
             let reason =
@@ -42,9 +42,9 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     }
 }
 
-fn is_valid_tag_text(text: &str, longest: usize) -> bool {
-    let taken = |one: char| one.is_alphanumeric() || " _.:/=+-@".contains(one);
-    (1..=longest).contains(&text.chars().count()) && text.chars().all(taken)
+fn is_valid_tag_text(text: &str, max_length: usize) -> bool {
+    let is_allowed = |letter: char| letter.is_alphanumeric() || " _.:/=+-@".contains(letter);
+    (1..=max_length).contains(&text.chars().count()) && text.chars().all(is_allowed)
 }
 
 #[cfg(test)]

@@ -33,22 +33,26 @@ impl Day {
     pub fn parse(text: &str) -> Option<Self> {
         let digits = |range: std::ops::Range<usize>| {
             let part = text.get(range)?;
-            part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse::<u16>().ok()).flatten()
+            if part.bytes().all(|byte| byte.is_ascii_digit()) { part.parse::<u16>().ok() } else { None }
         };
-        let dashes = text.get(4..5)? == "-" && text.get(7..8)? == "-";
-        let ends = text.get(10..).is_some_and(|rest| rest.is_empty() || rest.starts_with(['T', 't', ' ']));
+        let has_dashes = text.get(4..5)? == "-" && text.get(7..8)? == "-";
+        let ends_after_date = text.get(10..).is_some_and(|rest| rest.is_empty() || rest.starts_with(['T', 't', ' ']));
+        if !has_dashes || !ends_after_date {
+            return None;
+        }
+
         let year = digits(0..4)?;
         let month = u8::try_from(digits(5..7)?).ok()?;
         let day = u8::try_from(digits(8..10)?).ok()?;
-        let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-        let last = match month {
+        let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+        let days_in_month = match month {
             1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
             4 | 6 | 9 | 11 => 30,
-            2 if leap => 29,
+            2 if is_leap_year => 29,
             2 => 28,
             _ => return None,
         };
-        (dashes && ends && (1..=last).contains(&day)).then_some(Self { year, month, day })
+        (1..=days_in_month).contains(&day).then_some(Self { year, month, day })
     }
 }
 
@@ -73,11 +77,15 @@ pub struct Waiver {
 impl Waiver {
     /// Splits the sources off a resource such as `bastion/tcp/22/from/CIDR+CIDR`. The error is an invalid block.
     pub(crate) fn split_sources<'a>(check: &str, resource: &'a str) -> Result<(&'a str, Option<Vec<IpNet>>), &'a str> {
-        let Some((group, blocks)) = resource.rsplit_once("/from/").filter(|_| check == CHECK_WITH_SOURCES) else {
+        if check != CHECK_WITH_SOURCES {
             return Ok((resource, None));
-        };
+        }
+        let Some((group, blocks)) = resource.rsplit_once("/from/") else { return Ok((resource, None)) };
+
         let parse = |text: &'a str| text.parse::<IpNet>().ok().filter(|block| *block == block.trunc()).ok_or(text);
-        Ok((if group == "*" { "" } else { group }, Some(blocks.split('+').map(parse).collect::<Result<_, _>>()?)))
+        let sources = blocks.split('+').map(parse).collect::<Result<Vec<_>, _>>()?;
+        let group = if group == "*" { "" } else { group };
+        Ok((group, Some(sources)))
     }
 }
 
@@ -87,12 +95,12 @@ pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> V
         let reason = format!("found {} waivers; the limit is {MAX_WAIVERS}", draft.waivers.len());
         errors.push(validation_error("waivers", reason, "use a baseline: kvctl verify --write-baseline FILE"));
     }
-    let all = draft.waivers.iter().enumerate();
-    all.filter_map(|(index, spec)| parse_waiver(spec, &format!("waivers[{index}]"), errors)).collect()
+    let specs = draft.waivers.iter().enumerate();
+    specs.filter_map(|(index, spec)| parse_waiver(spec, &format!("waivers[{index}]"), errors)).collect()
 }
 
 fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Waiver> {
-    let before = errors.len();
+    let errors_before = errors.len();
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
 
@@ -120,7 +128,7 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
     }
 
     // `Day::parse` also accepts a timestamp, so the length is checked too.
-    let until = Day::parse(&spec.until).filter(|_| spec.until.len() == "YYYY-MM-DD".len());
+    let until = if spec.until.len() == "YYYY-MM-DD".len() { Day::parse(&spec.until) } else { None };
     if until.is_none() {
         refuse("until", format!("{:?} is not a date", spec.until), "for example 2026-12-31");
     }
@@ -128,15 +136,16 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
     let resource = (resource != "*").then(|| resource.to_owned());
     let reason = reason.to_owned();
     let waiver = Waiver { check: spec.check.clone(), resource, reason, until: until? };
-    (errors.len() == before).then_some(waiver)
+    (errors.len() == errors_before).then_some(waiver)
 }
 
 /// Returns whether `id` has the form of a check id, such as `KV-SG-004`.
 fn is_check_id(id: &str) -> bool {
     let parts = id.strip_prefix("KV-").and_then(|rest| rest.split_once('-'));
-    parts.is_some_and(|(word, number)| {
-        let word_is = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
-        word_is && number.len() == 3 && number.bytes().all(|byte| byte.is_ascii_digit())
+    parts.is_some_and(|(topic, number)| {
+        let is_valid_topic =
+            !topic.is_empty() && topic.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
+        is_valid_topic && number.len() == 3 && number.bytes().all(|byte| byte.is_ascii_digit())
     })
 }
 

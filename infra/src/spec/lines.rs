@@ -63,8 +63,9 @@ impl LineIndex {
 
             let mut path = String::new();
             if let Some(parent) = open.last_mut() {
-                if let (Position::Value { path }, Event::Scalar(value, ..), false) =
-                    (&parent.next, &event, parent.is_flow)
+                if !parent.is_flow
+                    && let Position::Value { path } = &parent.next
+                    && let Event::Scalar(value, ..) = &event
                 {
                     written.insert(path.clone(), value.to_string());
                 }

@@ -65,13 +65,13 @@ impl fmt::Display for SpecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = self.problems.len();
         write!(f, "{count} problem{}", if count == 1 { "" } else { "s" })?;
-        let path = self.problems.iter().map(|problem| problem.path.chars().count()).max().unwrap_or(0);
+        let path_width = self.problems.iter().map(|problem| problem.path.chars().count()).max().unwrap_or(0);
         for problem in &self.problems {
             match problem.line {
                 0 => f.write_str("\n(not set)")?,
                 line => write!(f, "\nline {line:<4}")?,
             }
-            write!(f, "  {:<path$}  {}", problem.path, problem.reason)?;
+            write!(f, "  {:<path_width$}  {}", problem.path, problem.reason)?;
             if !problem.fix.is_empty() {
                 write!(f, "; {}", problem.fix)?;
             }

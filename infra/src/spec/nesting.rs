@@ -23,12 +23,14 @@ pub(super) fn check_limits(text: &str) -> Option<SpecProblem> {
         let reason = format!("brackets are nested more than {MAX_DEPTH} levels deep");
         return Some(problem(line, reason, "close them, or remove the nesting"));
     }
-    let alias = text.lines().position(|line| line.contains('*'))?;
+
+    // A text without `*` has no alias.
+    let first_alias_index = text.lines().position(|line| line.contains('*'))?;
     let size = Cell::new(0);
     // The real parse reports every other error.
     drop(SizeCounter(&size).deserialize(serde_yaml::Deserializer::from_str(text)));
     let reason = format!("aliases expand to more than {MAX_EXPANDED_SIZE} bytes");
-    (size.get() > MAX_EXPANDED_SIZE).then(|| problem(alias + 1, reason, "use fewer aliases"))
+    (size.get() > MAX_EXPANDED_SIZE).then(|| problem(first_alias_index + 1, reason, "use fewer aliases"))
 }
 
 /// The greatest depth that the scanner can have in each of its states; none where it cannot be in that state.
@@ -42,6 +44,41 @@ struct ScannerDepths {
     tag: Option<usize>,
 }
 
+impl ScannerDepths {
+    /// Returns the depths after the scanner has read `letter`.
+    fn after(self, letter: char, previous: char) -> Self {
+        let Self { plain, single_quoted, double_quoted, escaped, comment, tag } = self;
+        // Anywhere else the character is part of a scalar, or a syntax error that ends the parse.
+        let may_start = match letter {
+            '"' | '\'' => previous.is_whitespace() || "[{,:?'\u{feff}".contains(previous),
+            _ => !previous.is_ascii_alphanumeric(),
+        };
+        let is_break = matches!(letter, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
+        let ends_tag = letter.is_whitespace() || letter == ',';
+
+        // Each transition carries the depth of its old state. `None` is less than any depth, so `max` keeps the deepest
+        // reading that is still possible.
+        let carry_if = |depth: Option<usize>, condition: bool| if condition { depth } else { None };
+        let opened_by = |opener: char| carry_if(Some(plain), letter == opener && may_start);
+
+        let still_plain = match letter {
+            '[' | '{' => plain + 1,
+            ']' | '}' => plain.saturating_sub(1),
+            _ => plain,
+        };
+        let after_quote = carry_if(single_quoted, letter == '\'').max(carry_if(double_quoted, letter == '"'));
+        let plain_again = after_quote.max(carry_if(comment, is_break)).max(carry_if(tag, ends_tag));
+        Self {
+            plain: still_plain.max(plain_again.unwrap_or(0)),
+            single_quoted: carry_if(single_quoted, letter != '\'').max(opened_by('\'')),
+            double_quoted: carry_if(double_quoted, letter != '"' && letter != '\\').max(escaped).max(opened_by('"')),
+            escaped: carry_if(double_quoted, letter == '\\'),
+            comment: carry_if(comment, !is_break).max(opened_by('#')),
+            tag: carry_if(tag, !letter.is_whitespace()).max(opened_by('!')),
+        }
+    }
+}
+
 /// The line at which the depth may pass the limit.
 ///
 /// Only a full parser knows whether a quote starts a string, in which `]` closes nothing. This follows both readings
@@ -50,41 +87,15 @@ fn first_too_deep_line(text: &str) -> Option<usize> {
     let mut depths = ScannerDepths::default();
     let mut line = 1;
     let mut previous = ' ';
-    for one in text.chars() {
-        let ScannerDepths { plain, single_quoted, double_quoted, escaped, comment, tag } = depths;
-        // Anywhere else the character is part of a scalar, or a syntax error that ends the parse.
-        let may_start = match one {
-            '"' | '\'' => previous.is_whitespace() || "[{,:?'\u{feff}".contains(previous),
-            _ => !previous.is_ascii_alphanumeric(),
-        };
-        let starts = |opener: char| (one == opener && may_start).then_some(plain);
-        let when = |depth: Option<usize>, holds: bool| depth.filter(|_| holds);
-        let is_break = matches!(one, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
-        let ends_tag = one.is_whitespace() || one == ',';
-
-        let counted = match one {
-            '[' | '{' => plain + 1,
-            ']' | '}' => plain.saturating_sub(1),
-            _ => plain,
-        };
-
-        // `None` is less than any depth, so `max` keeps the deepest reading that is still possible.
-        let quote_ends = when(single_quoted, one == '\'').max(when(double_quoted, one == '"'));
-        let resumed = quote_ends.max(when(comment, is_break)).max(when(tag, ends_tag));
-        depths = ScannerDepths {
-            plain: counted.max(resumed.unwrap_or(0)),
-            single_quoted: when(single_quoted, one != '\'').max(starts('\'')),
-            double_quoted: when(double_quoted, one != '"' && one != '\\').max(escaped).max(starts('"')),
-            escaped: when(double_quoted, one == '\\'),
-            comment: when(comment, !is_break).max(starts('#')),
-            tag: when(tag, !one.is_whitespace()).max(starts('!')),
-        };
-
+    for letter in text.chars() {
+        depths = depths.after(letter, previous);
         if depths.plain > MAX_DEPTH {
             return Some(line);
         }
-        line += usize::from(one == '\n');
-        previous = one;
+        if letter == '\n' {
+            line += 1;
+        }
+        previous = letter;
     }
     None
 }

@@ -8,24 +8,22 @@ use super::SpecProblem;
 
 /// Explains a syntax error. `line` and `reason` come from the YAML library.
 pub(super) fn explain(text: &str, line: usize, reason: &str) -> SpecProblem {
-    let reported =
+    let problem =
         |line: usize, reason: String, fix: &str| SpecProblem { line, path: String::new(), reason, fix: fix.to_owned() };
-    let first = |wrong: fn(&str) -> bool| text.lines().position(wrong).map(|at| at + 1);
+    let first_line_where = |is_wrong: fn(&str) -> bool| text.lines().position(is_wrong).map(|index| index + 1);
     if let Some((key, lines)) = find_duplicate_key(text, reason) {
         let [earlier, later] = lines;
-        return reported(later, format!("{key} is already set on line {earlier}"), "use only one of them");
+        return problem(later, format!("{key} is already set on line {earlier}"), "use only one of them");
     }
-    if let Some(line) = first(|line| line.chars().take_while(|one| one.is_whitespace()).any(|one| one == '\t')) {
-        return reported(
-            line,
-            "the line begins with a tab, which YAML does not allow".to_owned(),
-            "indent with spaces",
-        );
+    if let Some(line) =
+        first_line_where(|line| line.chars().take_while(|letter| letter.is_whitespace()).any(|letter| letter == '\t'))
+    {
+        return problem(line, "the line begins with a tab, which YAML does not allow".to_owned(), "indent with spaces");
     }
-    if let Some(line) = first(|line| line.contains(is_non_ascii_space)) {
-        return reported(line, NON_ASCII_SPACE_ERROR.to_owned(), NON_ASCII_SPACE_FIX);
+    if let Some(line) = first_line_where(|line| line.contains(is_non_ascii_space)) {
+        return problem(line, NON_ASCII_SPACE_ERROR.to_owned(), NON_ASCII_SPACE_FIX);
     }
-    reported(line, reason.to_owned(), "")
+    problem(line, reason.to_owned(), "")
 }
 
 /// The error for a non-ASCII space, typically pasted from a word processor or a web page.
@@ -35,8 +33,8 @@ pub(super) const NON_ASCII_SPACE_ERROR: &str =
 pub(super) const NON_ASCII_SPACE_FIX: &str = "replace it with an ordinary space";
 
 /// Whether a character looks like a space but is not whitespace in YAML.
-pub(super) fn is_non_ascii_space(one: char) -> bool {
-    one.is_whitespace() && !one.is_ascii()
+pub(super) fn is_non_ascii_space(letter: char) -> bool {
+    letter.is_whitespace() && !letter.is_ascii()
 }
 
 /// Returns the duplicate key that the library reported, and both of its lines.
@@ -45,29 +43,37 @@ fn find_duplicate_key(text: &str, reason: &str) -> Option<(String, [usize; 2])> 
     let key = rest.split('"').next()?;
     let lines: Vec<&str> = text.lines().collect();
     // A key may follow the dash of a list item.
-    let column = |line: &str| {
-        let start = line.find(|one| !matches!(one, ' ' | '-'))?;
+    let key_column = |line: &str| {
+        let start = line.find(|letter| !matches!(letter, ' ' | '-'))?;
         let name = line[start..].split_once(':')?.0.trim().trim_matches(['"', '\'']);
         (name == key).then_some(start)
     };
-    (0..lines.len()).find_map(|earlier| {
-        let start = column(lines[earlier])?;
-        let is_inside =
-            |line: &&&str| line.trim().is_empty() || line.len() - line.trim_start_matches(' ').len() >= start;
-        let block = lines[earlier + 1..].iter().take_while(is_inside);
-        let later = block.into_iter().position(|line| column(line) == Some(start))?;
-        Some((key.to_owned(), [earlier + 1, earlier + later + 2]))
-    })
+
+    for (earlier, line) in lines.iter().enumerate() {
+        let Some(start) = key_column(line) else { continue };
+        for (later, line) in lines.iter().enumerate().skip(earlier + 1) {
+            let indent = line.len() - line.trim_start_matches(' ').len();
+            let ends_mapping = !line.trim().is_empty() && indent < start;
+            if ends_mapping {
+                break;
+            }
+            if key_column(line) == Some(start) {
+                return Some((key.to_owned(), [earlier + 1, later + 1]));
+            }
+        }
+    }
+    None
 }
 
 /// Returns the error and the suggested fix for a string that should be an integer.
 pub(super) fn explain_invalid_number(text: &str) -> (String, String) {
-    let plain: String = text.chars().filter(|one| !matches!(one, '_' | '\'' | ',') && !one.is_whitespace()).collect();
-    let digits = plain.bytes().take_while(u8::is_ascii_digit).count();
-    let fix = match (digits, plain.len() - digits) {
+    let stripped: String =
+        text.chars().filter(|letter| !matches!(letter, '_' | '\'' | ',') && !letter.is_whitespace()).collect();
+    let digits = stripped.bytes().take_while(u8::is_ascii_digit).count();
+    let fix = match (digits, stripped.len() - digits) {
         (0, _) => String::new(),
-        (_, 0) if plain == text => format!("write {plain} without quotes"),
-        (_, 0) => format!("write {plain}"),
+        (_, 0) if stripped == text => format!("write {stripped} without quotes"),
+        (_, 0) => format!("write {stripped}"),
         _ => "write the number alone, without a unit".to_owned(),
     };
     (format!("{text:?} is not a whole number"), fix)

@@ -104,13 +104,13 @@ impl YamlReader {
         match validated {
             Ok(validated) if self.problems.is_empty() => return Ok(validated),
             Ok(_) => {}
-            Err(found) => {
-                let unread = !self.problems.is_empty();
-                for one in found {
+            Err(errors) => {
+                let has_parse_errors = !self.problems.is_empty();
+                for error in errors {
                     // Unreadable values were replaced by defaults. Suppress errors that only follow from those.
-                    let follows = unread && (one.path == "zones" || self.lines.line(&one.path) == 0);
-                    if !follows && !self.has_problem_at(&one.path) {
-                        self.add_problem(&one.path, one.reason, one.fix);
+                    let is_follow_up = has_parse_errors && (error.path == "zones" || self.lines.line(&error.path) == 0);
+                    if !is_follow_up && !self.has_problem_at(&error.path) {
+                        self.add_problem(&error.path, error.reason, error.fix);
                     }
                 }
             }
@@ -218,12 +218,12 @@ impl YamlReader {
             Value::String(text) => Some(text.clone()),
             Value::Number(number) => {
                 let path = join_path(&section.path, key);
-                let read = number.to_string();
-                if let Some(written) = self.lines.source_text(&path).filter(|written| **written != read).cloned() {
+                let parsed = number.to_string();
+                if let Some(written) = self.lines.source_text(&path).filter(|written| **written != parsed).cloned() {
                     let fix = format!("write \"{written}\" in quotes");
-                    self.add_problem(&path, format!("YAML reads {written} as the number {read}"), fix);
+                    self.add_problem(&path, format!("YAML reads {written} as the number {parsed}"), fix);
                 }
-                Some(read)
+                Some(parsed)
             }
             other => {
                 self.add_problem(&join_path(&section.path, key), format!("{} is not a name", describe_type(other)), "");

@@ -9,8 +9,8 @@ use super::{LocalSpec, layout};
 impl LocalSpec {
     /// Returns the 0-based address slot of the zone at `index`.
     pub(super) fn address_slot(&self, index: usize) -> usize {
-        let own = self.zones.get(index).and_then(|zone| self.places.get(&zone.name));
-        own.map_or(index, |slot| usize::from(*slot))
+        let explicit = self.zones.get(index).and_then(|zone| self.places.get(&zone.name));
+        explicit.map_or(index, |slot| usize::from(*slot))
     }
 
     fn address_slot_of(&self, zone: &str) -> Option<usize> {
@@ -30,8 +30,8 @@ impl LocalSpec {
         let mut taken: BTreeSet<usize> = (0..known.zones.len()).map(|index| known.address_slot(index)).collect();
         self.places.clear();
         for index in 0..self.zones.len() {
-            let known = self.zones.get(index).and_then(|zone| known.address_slot_of(&zone.name));
-            let slot = known.unwrap_or_else(|| (0..).find(|slot| !taken.contains(slot)).unwrap_or(index));
+            let current_slot = self.zones.get(index).and_then(|zone| known.address_slot_of(&zone.name));
+            let slot = current_slot.unwrap_or_else(|| (0..).find(|slot| !taken.contains(slot)).unwrap_or(index));
             taken.insert(slot);
             self.set_address_slot(index, slot);
         }
@@ -41,19 +41,19 @@ impl LocalSpec {
     /// Returns the transitional layout with the nodes of both drafts. `next` must come from [`LocalSpec::after`].
     #[must_use]
     pub fn with(&self, next: &Self) -> Self {
-        let mut both = Self { ports: next.ports, engine: next.engine, ..self.clone() };
-        both.certificate_days = next.certificate_days;
-        both.api_certificate.clone_from(&next.api_certificate);
+        let mut combined = Self { ports: next.ports, engine: next.engine, ..self.clone() };
+        combined.certificate_days = next.certificate_days;
+        combined.api_certificate.clone_from(&next.api_certificate);
         for (index, zone) in next.zones.iter().enumerate() {
-            if let Some(known) = both.zones.iter_mut().find(|known| known.name == zone.name) {
+            if let Some(known) = combined.zones.iter_mut().find(|known| known.name == zone.name) {
                 known.nodes = known.nodes.max(zone.nodes);
                 continue;
             }
-            both.zones.push(zone.clone());
-            both.set_address_slot(both.zones.len() - 1, next.address_slot(index));
+            combined.zones.push(zone.clone());
+            combined.set_address_slot(combined.zones.len() - 1, next.address_slot(index));
         }
         // Both layouts passed the zone outage check. The transitional one may fail it even so, and is exempt.
-        both.accept_zone_outage = next.accept_zone_outage || !layout::survives_zone_loss(&both);
-        both
+        combined.accept_zone_outage = next.accept_zone_outage || !layout::survives_zone_loss(&combined);
+        combined
     }
 }

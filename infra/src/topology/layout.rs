@@ -64,9 +64,9 @@ fn check_zones(zones: &[LocalZoneSpec], problems: &mut Vec<ValidationError>) {
 }
 
 fn check_address_slots(draft: &LocalSpec, problems: &mut Vec<ValidationError>) {
-    let places: Vec<usize> = (0..draft.zones.len()).map(|index| draft.address_slot(index)).collect();
-    for (index, place) in places.iter().enumerate().filter(|(index, place)| places[..*index].contains(place)) {
-        let reason = format!("its addresses, 127.0.{}.x, are already used by another zone", place + 1);
+    let slots: Vec<usize> = (0..draft.zones.len()).map(|index| draft.address_slot(index)).collect();
+    for (index, slot) in slots.iter().enumerate().filter(|(index, slot)| slots[..*index].contains(slot)) {
+        let reason = format!("its addresses, 127.0.{}.x, are already used by another zone", slot + 1);
         problems.push(validation_error(format!("zones[{index}]"), reason, "remove `places`"));
     }
 }
@@ -106,15 +106,15 @@ pub(crate) fn check_ports(ports: Ports, problems: &mut Vec<ValidationError>) {
 
 /// Returns the number of replicas in the fullest zone when they are distributed round-robin.
 fn max_replicas_per_zone(draft: &LocalSpec) -> u8 {
-    let mut held = vec![0_u8; draft.zones.len()];
-    let mut left = draft.replicas;
-    while left > 0 {
-        let open = (0..held.len()).filter(|&zone| held[zone] < draft.zones[zone].nodes);
-        let Some(zone) = open.min_by_key(|&zone| held[zone]) else { break };
-        held[zone] += 1;
-        left -= 1;
+    let mut placed = vec![0_u8; draft.zones.len()];
+    let mut unplaced = draft.replicas;
+    while unplaced > 0 {
+        let zones_with_room = (0..placed.len()).filter(|&zone| placed[zone] < draft.zones[zone].nodes);
+        let Some(zone) = zones_with_room.min_by_key(|&zone| placed[zone]) else { break };
+        placed[zone] += 1;
+        unplaced -= 1;
     }
-    held.into_iter().max().unwrap_or(0)
+    placed.into_iter().max().unwrap_or(0)
 }
 
 pub(crate) fn survives_zone_loss(draft: &LocalSpec) -> bool {
@@ -122,10 +122,10 @@ pub(crate) fn survives_zone_loss(draft: &LocalSpec) -> bool {
 }
 
 pub(crate) fn zone_outage_error(draft: &LocalSpec) -> ValidationError {
-    let left = draft.replicas.saturating_sub(max_replicas_per_zone(draft));
+    let surviving = draft.replicas.saturating_sub(max_replicas_per_zone(draft));
     let needed = draft.replicas / 2 + 1;
     let reason =
-        format!("losing one zone would leave {left} of {} replicas, but a quorum needs {needed}", draft.replicas);
+        format!("losing one zone would leave {surviving} of {} replicas, but a quorum needs {needed}", draft.replicas);
     validation_error(
         "zones",
         reason,
@@ -136,20 +136,20 @@ pub(crate) fn zone_outage_error(draft: &LocalSpec) -> ValidationError {
 /// Returns the default name of a zone's node. `ordinal` starts at 1.
 pub(crate) fn node_name(zone: &str, ordinal: usize) -> String {
     // `a` gives a1, but a zone that ends in a digit needs a hyphen, or a1's first node would be a's eleventh.
-    let digit = zone.ends_with(|last: char| last.is_ascii_digit());
-    format!("{zone}{}{ordinal}", if digit { "-" } else { "" })
+    let ends_in_digit = zone.ends_with(|last: char| last.is_ascii_digit());
+    format!("{zone}{}{ordinal}", if ends_in_digit { "-" } else { "" })
 }
 
 pub(super) fn build_node(
     zone: &ZoneName,
-    place: usize,
+    slot: usize,
     ordinal: u8,
     ports: Ports,
 ) -> Result<TopologyNode, Vec<ValidationError>> {
     let name: NodeName = node_name(zone.as_str(), usize::from(ordinal))
         .parse()
         .map_err(|error| vec![invalid_name_error("zones", &error)])?;
-    let address = loopback_address(place, ordinal)
+    let address = loopback_address(slot, ordinal)
         .ok_or_else(|| vec![validation_error("zones", "too many zones", format!("at most {MAX_ZONES}"))])?;
     Ok(TopologyNode {
         name,

@@ -74,8 +74,8 @@ const REQUIRED_DENIED_KEYS: [&str; 3] = ["from", "to", "reason"];
 const WAIVER_KEYS: [&str; 4] = ["check", "resource", "reason", "until"];
 
 pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResources) {
-    let foreign = other_provider_keys(&KEYS, &local::KEYS);
-    let of_hosts = other_provider_keys(&[&KEYS[..], &foreign].concat(), &hosts::KEYS);
+    let local_keys = other_provider_keys(&KEYS, &local::KEYS);
+    let hosts_keys = other_provider_keys(&[&KEYS[..], &local_keys].concat(), &hosts::KEYS);
     let fix = "a cluster in AWS takes its name from project and environment";
     let Some(root) = reader.root(
         &KEYS,
@@ -84,8 +84,8 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResour
                 keys: &["api_certificate"],
                 fix: "in AWS the load balancer faces clients; set certificate",
             },
-            OtherProviderKeys { keys: &foreign, fix },
-            OtherProviderKeys { keys: &of_hosts, fix: HOSTS_PROVIDER_HINT },
+            OtherProviderKeys { keys: &local_keys, fix },
+            OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
         ],
     ) else {
         return Default::default();
@@ -188,15 +188,15 @@ fn read_zones(
             zone.private_cidr = reader.optional_text(&section, "private_cidr");
             zone.public_cidr = reader.optional_text(&section, "public_cidr");
 
-            let known = ExistingZone {
+            let existing = ExistingZone {
                 private_subnet: reader.optional_text(&section, "private_subnet"),
                 public_subnet: reader.optional_text(&section, "public_subnet"),
                 addresses: reader
                     .string_list(&section, "addresses", "write one address per node: [10.0.0.21]")
                     .unwrap_or_default(),
             };
-            if known != ExistingZone::default() {
-                subnets.insert(zone.name.clone(), known);
+            if existing != ExistingZone::default() {
+                subnets.insert(zone.name.clone(), existing);
             }
 
             if !section.has("name") {

@@ -36,9 +36,9 @@ const SSH_KEYS: [&str; 5] = ["user", "port", "key_file", "host_keys", "jump"];
 
 pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
     let default = HostsSpec::default();
-    let of_aws = other_provider_keys(&KEYS, &aws::KEYS);
+    let aws_keys = other_provider_keys(&KEYS, &aws::KEYS);
     let fix = "list existing machines by zone: write hosts: below each zone";
-    let Some(root) = reader.root(&KEYS, &[OtherProviderKeys { keys: &of_aws, fix }]) else {
+    let Some(root) = reader.root(&KEYS, &[OtherProviderKeys { keys: &aws_keys, fix }]) else {
         return (default, HostsOptions::default());
     };
 
@@ -159,14 +159,14 @@ fn read_host(reader: &mut YamlReader, item: &YamlItem, setup: &mut HostsOptions)
         ssh_user: reader.optional_text(&section, "ssh_user"),
     };
 
-    let own = HostOverrides {
+    let overrides = HostOverrides {
         listen_address: reader.optional_text(&section, "listen_address"),
         ssh_jump: reader.optional_text(&section, "ssh_jump"),
         own_volume: reader.flag(&section, "own_volume"),
         data_dir: reader.optional_text(&section, "data_dir"),
     };
-    if own != HostOverrides::default() {
-        setup.hosts.insert(draft.address.clone(), own);
+    if overrides != HostOverrides::default() {
+        setup.hosts.insert(draft.address.clone(), overrides);
     }
     draft
 }

@@ -26,16 +26,18 @@ const ZONE_KEYS: [&str; 2] = ["name", "nodes"];
 pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
     let default = LocalSpec::default();
     // If the provider is unknown, accept the keys of every provider.
-    let unknown = reader.peek("provider").is_some_and(|provider| provider != "local");
-    let of_aws = other_provider_keys(&KEYS, &aws::KEYS);
-    let of_hosts = other_provider_keys(&[&KEYS[..], &of_aws].concat(), &hosts::KEYS);
-    let known = if unknown { [&KEYS[..], &of_aws, &of_hosts].concat() } else { KEYS.to_vec() };
+    let is_provider_unknown = reader.peek("provider").is_some_and(|provider| provider != "local");
+    let aws_keys = other_provider_keys(&KEYS, &aws::KEYS);
+    let hosts_keys = other_provider_keys(&[&KEYS[..], &aws_keys].concat(), &hosts::KEYS);
+    let accepted_keys = if is_provider_unknown { [&KEYS[..], &aws_keys, &hosts_keys].concat() } else { KEYS.to_vec() };
     let foreign = [
-        OtherProviderKeys { keys: &of_aws, fix: "for a cluster on AWS add provider: aws" },
-        OtherProviderKeys { keys: &of_hosts, fix: HOSTS_PROVIDER_HINT },
+        OtherProviderKeys { keys: &aws_keys, fix: "for a cluster on AWS add provider: aws" },
+        OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
     ];
 
-    let Some(root) = reader.root(&known, if unknown { &[] } else { &foreign }) else { return default };
+    let Some(root) = reader.root(&accepted_keys, if is_provider_unknown { &[] } else { &foreign }) else {
+        return default;
+    };
     if let Some(provider) = reader.text(&root, "provider").filter(|provider| provider != "local") {
         reader.add_problem("provider", format!("unknown provider {provider}"), "valid providers: local, hosts and aws");
     }

@@ -102,7 +102,7 @@ fn read_engine(reader: &mut YamlReader, root: &YamlSection) -> StorageEngine {
     })
 }
 
-/// Returns the keys that are in `theirs` but not in `ours`.
-fn other_provider_keys<'a>(ours: &[&str], theirs: &[&'a str]) -> Vec<&'a str> {
-    theirs.iter().copied().filter(|key| !ours.contains(key)).collect()
+/// Returns the keys that are in `candidates` but not in `accepted`.
+fn other_provider_keys<'a>(accepted: &[&str], candidates: &[&'a str]) -> Vec<&'a str> {
+    candidates.iter().copied().filter(|key| !accepted.contains(key)).collect()
 }

@@ -6,7 +6,7 @@
 use serde_yaml::Value;
 
 use super::{aws, open_reader};
-use crate::network::{GroupPolicy, Network};
+use crate::network::{DeniedSpec, GroupPolicy, Network};
 use crate::spec::SpecError;
 use crate::spec::tree::YamlReader;
 
@@ -42,14 +42,21 @@ pub fn parse_policy(text: &str) -> Result<(GroupPolicy, Option<Network>), SpecEr
 
     // Errors name exceptions by their position, so the file is validated before any is removed.
     let policy = GroupPolicy::parse(&draft).and_then(|_| {
-        for (row, spec) in draft.denied.iter_mut().enumerate() {
-            let is_void = |at| blank.iter().any(|one| one.row == row && one.exception == at && one.is_name());
-            let all = std::mem::take(&mut spec.except).into_iter().enumerate();
-            spec.except = all.filter(|(at, _)| !is_void(*at)).map(|(_, exception)| exception).collect();
-        }
+        remove_exceptions_with_blank_names(&mut draft.denied, &blank);
         GroupPolicy::parse(&draft)
     });
     Ok((reader.finish(policy)?, None))
+}
+
+fn remove_exceptions_with_blank_names(rows: &mut [DeniedSpec], blank: &[BlankKey]) {
+    for (row, spec) in rows.iter_mut().enumerate() {
+        for (index, exception) in std::mem::take(&mut spec.except).into_iter().enumerate() {
+            let has_blank_name = blank.iter().any(|key| key.row == row && key.exception == index && key.is_name());
+            if !has_blank_name {
+                spec.except.push(exception);
+            }
+        }
+    }
 }
 
 /// Describes what is empty in a policy file, or in the `denied` rows of a cluster's specification.

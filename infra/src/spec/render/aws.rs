@@ -14,10 +14,10 @@ pub(super) fn render(draft: &NetworkSpec, existing: &ExistingResources) -> Strin
 
     text.line("zones:", "failure domains; the replicas of a key go to different zones");
     text.line(super::NODES_COMMENT, "");
-    for one in &draft.zones {
-        write_zone(&mut text, one);
-        if let Some(known) = existing.zones.get(&one.name) {
-            write_subnets(&mut text, known);
+    for zone in &draft.zones {
+        write_zone(&mut text, zone);
+        if let Some(subnets) = existing.zones.get(&zone.name) {
+            write_subnets(&mut text, subnets);
         }
     }
 
@@ -45,17 +45,18 @@ fn write_identity(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.optional("profile", draft.profile.as_deref(), "work", "AWS profile; default: from the environment");
     text.optional("account", draft.account.as_deref(), "123456789012", "refuse to work in any other AWS account");
 
-    for (key, value, example, comment) in [
-        (
-            "deletion_protection",
-            draft.deletion_protection,
-            true,
-            "true refuses to take the cluster down, on any machine",
-        ),
-        ("share_secrets", draft.share_secrets, false, "false keeps the CA key and the admin token out of AWS"),
-    ] {
-        text.line(&value.map_or_else(|| format!("# {key}: {example}"), |value| format!("{key}: {value}")), comment);
-    }
+    text.optional_unquoted(
+        "deletion_protection",
+        draft.deletion_protection,
+        "true",
+        "true refuses to take the cluster down, on any machine",
+    );
+    text.optional_unquoted(
+        "share_secrets",
+        draft.share_secrets,
+        "false",
+        "false keeps the CA key and the admin token out of AWS",
+    );
 
     if !draft.tags.is_empty() {
         text.line("tags:", "extra tags for every resource");
@@ -112,8 +113,12 @@ fn write_instances(text: &mut YamlWriter, draft: &NetworkSpec) {
 
 fn write_backups_and_alerts(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.optional("backups", draft.backups.as_deref(), "daily", "the nodes back up to a bucket that `down` keeps");
-    let days = draft.backup_days.map_or_else(|| "# backup_days: 14".to_owned(), |days| format!("backup_days: {days}"));
-    text.line(&days, "retention of daily backups; the latest never expires");
+    text.optional_unquoted(
+        "backup_days",
+        draft.backup_days,
+        "14",
+        "retention of daily backups; the latest never expires",
+    );
     text.optional("alerts", draft.alerts.as_deref(), "ops@example.com", "email address or SNS topic ARN for alarms");
     text.optional("prometheus", draft.prometheus.as_deref(), "./prometheus", "a Linux binary, which two nodes run");
 }
@@ -133,7 +138,7 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
     } else {
         text.line("rules:", "security group rules in addition to the built-in ones");
     }
-    draft.rules.iter().for_each(|one| write_rule(text, one));
+    draft.rules.iter().for_each(|rule| write_rule(text, rule));
 
     if !draft.routes.is_empty() {
         text.line("routes:", "routes to peered or attached networks");
@@ -165,8 +170,7 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
 fn write_options(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.optional("nat", draft.nat.as_deref(), "single", "default: one NAT gateway per zone");
     text.optional("load_balancer", draft.load_balancer.as_deref(), "internal", "default: internet-facing");
-    let port = draft.client_port.map_or_else(|| "# client_port: 443".to_owned(), |port| format!("client_port: {port}"));
-    text.line(&port, "port of the load balancer; default: ports.api");
+    text.optional_unquoted("client_port", draft.client_port, "443", "port of the load balancer; default: ports.api");
 
     text.optional(
         "kms_key",
@@ -219,13 +223,13 @@ fn write_policy(text: &mut YamlWriter, draft: &NetworkSpec) {
     } else {
         text.line("denied:", "traffic that no rule may allow");
     }
-    draft.denied.iter().for_each(|one| write_denied(text, one));
+    draft.denied.iter().for_each(|row| write_denied(text, row));
     if draft.waivers.is_empty() {
         text.line("waivers: []", "findings of kvctl verify that are accepted until a given date");
     } else {
         text.line("waivers:", "findings of kvctl verify that are accepted until a given date");
     }
-    draft.waivers.iter().for_each(|one| write_waiver(text, one));
+    draft.waivers.iter().for_each(|waiver| write_waiver(text, waiver));
 }
 
 fn write_denied(text: &mut YamlWriter, denied: &DeniedSpec) {
@@ -239,8 +243,13 @@ fn write_denied(text: &mut YamlWriter, denied: &DeniedSpec) {
     if !except.is_empty() {
         text.line("    except:", "");
     }
-    for one in except {
-        let keys = [("from", &one.from), ("to", &one.to), ("protocol", &one.protocol), ("ports", &one.ports)];
+    for exception in except {
+        let keys = [
+            ("from", &exception.from),
+            ("to", &exception.to),
+            ("protocol", &exception.protocol),
+            ("ports", &exception.ports),
+        ];
         let given = keys.into_iter().filter(|(_, value)| !value.is_empty());
         let pairs: Vec<String> = given.map(|(key, value)| format!("{key}: {}", quote_yaml(value))).collect();
         text.line(&format!("      - {{{}}}", pairs.join(", ")), "");

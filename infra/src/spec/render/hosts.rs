@@ -15,7 +15,7 @@ pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
     for zone in &draft.zones {
         text.line(&format!("  - name: {}", quote_yaml(&zone.name)), "");
         text.line("    hosts:", "the address that nodes and clients use");
-        zone.hosts.iter().for_each(|one| write_host(&mut text, one, setup));
+        zone.hosts.iter().for_each(|host| write_host(&mut text, host, setup));
     }
     text.line("#     - address: \"192.0.2.99\"", "optional settings of one host:");
     text.line("#       name: \"archive\"", "default: zone and position, for example a1");
@@ -29,14 +29,14 @@ pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
     write_cidrs(&mut text, "monitoring_cidrs", &draft.monitoring_cidrs, "who may read the host metrics (TCP 9100)");
 
     text.optional("data_dir", setup.data_dir.as_deref(), "/srv/kvnode", "default: /var/lib/kvnode/data");
-    write_flag(&mut text, "own_volume", setup.own_volume, true, "never start without the volume of the data");
+    text.optional_unquoted("own_volume", setup.own_volume, "true", "never start without the volume of the data");
     write_firewall(&mut text, setup);
-    write_flag(&mut text, "node_exporter", setup.node_exporter, false, "false installs no exporter of host metrics");
+    text.optional_unquoted("node_exporter", setup.node_exporter, "false", "false installs no exporter of host metrics");
     text.finish()
 }
 
 fn write_firewall(text: &mut YamlWriter, setup: &HostsOptions) {
-    write_flag(text, "firewall", setup.firewall, false, "false installs no nftables rules");
+    text.optional_unquoted("firewall", setup.firewall, "false", "false installs no nftables rules");
     let scope = setup.firewall_scope.map(FirewallScope::word);
     text.optional(
         "firewall_scope",
@@ -57,10 +57,6 @@ fn write_firewall(text: &mut YamlWriter, setup: &HostsOptions) {
         let from = from.iter().map(|source| quote_yaml(source)).collect::<Vec<_>>().join(", ");
         text.line(&format!("  - {{what: {what}, protocol: {protocol}, port: {port}, from: [{from}]}}"), "");
     }
-}
-
-fn write_flag(text: &mut YamlWriter, key: &str, value: Option<bool>, example: bool, comment: &str) {
-    text.line(&value.map_or_else(|| format!("# {key}: {example}"), |value| format!("{key}: {value}")), comment);
 }
 
 fn write_host(text: &mut YamlWriter, host: &HostSpec, setup: &HostsOptions) {

@@ -38,6 +38,20 @@ impl YamlWriter {
         }
     }
 
+    /// Like [`Self::optional`], for a flag or a number, which needs no quotes.
+    pub(super) fn optional_unquoted(
+        &mut self,
+        key: &str,
+        value: Option<impl std::fmt::Display>,
+        example: &str,
+        comment: &str,
+    ) {
+        match value {
+            Some(value) => self.line(&format!("{key}: {value}"), comment),
+            None => self.line(&format!("# {key}: {example}"), comment),
+        }
+    }
+
     /// Writes an optional key. An unset key is written as a commented-out example.
     pub(super) fn optional(&mut self, key: &str, value: Option<&str>, example: &str, comment: &str) {
         match value {
