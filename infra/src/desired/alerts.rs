@@ -133,12 +133,12 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
             }
             alarm
         }),
-        AlarmScope::LoadBalancer => {
-            single(listener.map(|one| watching("AWS/ApplicationELB", Kind::LoadBalancer, one.load_balancer.clone())))
-        }
-        AlarmScope::Certificate => {
-            single(listener.map(|one| watching("AWS/CertificateManager", Kind::Certificate, one.certificate.clone())))
-        }
+        AlarmScope::LoadBalancer => single(
+            listener.map(|https| watching("AWS/ApplicationELB", Kind::LoadBalancer, https.load_balancer.clone())),
+        ),
+        AlarmScope::Certificate => single(
+            listener.map(|https| watching("AWS/CertificateManager", Kind::Certificate, https.certificate.clone())),
+        ),
     }
 }
 

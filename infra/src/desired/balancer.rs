@@ -70,7 +70,7 @@ fn add_certificate(list: &mut ResourceList<'_>) -> Reference {
     if let Some(arn) = network.draft().certificate_arn() {
         return Reference::Id(arn.to_owned());
     }
-    let validation_zone = network.draft().hosted_zone.clone().filter(|_| network.requests_certificate());
+    let validation_zone = if network.requests_certificate() { network.draft().hosted_zone.clone() } else { None };
     // An imported certificate cannot become a requested one, so they are different resources.
     let role = if validation_zone.is_some() { "lb-acm" } else { "lb" };
     let spec = Spec::Certificate(Certificate { domain: network.domain(), ends_soon: false, validation_zone });
@@ -89,12 +89,13 @@ fn add_load_balancer(list: &mut ResourceList<'_>) {
     needs.extend(list.children(Kind::SecurityGroupRule, &group));
     needs.extend(network.zones().iter().map(|zone| ResourceKey::new(Kind::NetworkAclAssociation, zone.public_role())));
     // In the nodes' subnets, the load balancer could take the address of a node that does not exist yet.
-    if network.zones().iter().filter_map(|zone| network.subnet_ids(zone)).any(|(nodes, own)| nodes == own) {
+    if network.zones().iter().filter_map(|zone| network.subnet_ids(zone)).any(|(private, public)| private == public) {
         needs.extend(network.nodes().iter().map(|node| ResourceKey::new(Kind::Instance, node.name.as_str())));
     }
+
     let balancer = LoadBalancer {
         internet_facing: !network.is_internal(),
-        subnets: network.zones().iter().map(|zone| list.subnets(zone).1).collect(),
+        subnets: network.zones().iter().map(|zone| list.balancer_subnet(zone)).collect(),
         groups: BTreeSet::from([group.into()]),
         drop_invalid_headers: true,
         idle_timeout_seconds: IDLE_TIMEOUT_SECONDS,

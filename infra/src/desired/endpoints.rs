@@ -38,8 +38,14 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     };
     let rule = list.add_by_content(Spec::SecurityGroupRule(rule), Vec::new());
 
-    let kms = network.draft().session_kms_key.is_some().then_some("kms");
-    for service in SERVICES.into_iter().chain(network.has_alerts().then_some("monitoring")).chain(kms) {
+    let mut services = SERVICES.to_vec();
+    if network.has_alerts() {
+        services.push("monitoring");
+    }
+    if network.draft().session_kms_key.is_some() {
+        services.push("kms");
+    }
+    for service in services {
         let prefix = if service == "ec2" && network.partition() == "aws-cn" { "cn." } else { "" };
         let spec = InterfaceEndpoint {
             vpc: vpc_key().into(),

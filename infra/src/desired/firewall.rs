@@ -34,21 +34,21 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
 
 fn add_security_groups(list: &mut ResourceList<'_>) {
     let network = list.network;
-    let about = |group| match group {
+    let purpose = |group| match group {
         ClusterGroup::Nodes => "the machines that hold the data",
         ClusterGroup::LoadBalancer => "the load balancer",
         ClusterGroup::Monitoring => "Prometheus and node exporters",
     };
     for group in ClusterGroup::ALL {
-        let description = format!("{}: {}", network.cluster(), about(group));
+        let description = format!("{}: {}", network.cluster(), purpose(group));
         let spec = SecurityGroup { vpc: list.vpc(), description, default: false };
         let name = network.name(&format!("sg-{}", group.role()));
         list.add(group.role(), name, Spec::SecurityGroup(spec), Vec::new());
     }
     // The VPC's default group gets no rules, so a resource launched without a group cannot communicate.
-    let spec =
-        SecurityGroup { vpc: vpc_key().into(), description: DEFAULT_GROUP_DESCRIPTION.to_owned(), default: true };
     if network.vpc_id().is_none() {
+        let spec =
+            SecurityGroup { vpc: vpc_key().into(), description: DEFAULT_GROUP_DESCRIPTION.to_owned(), default: true };
         list.add("default", network.name("sg-default"), Spec::SecurityGroup(spec), Vec::new());
     }
     for rule in network.rules() {
@@ -183,7 +183,7 @@ fn public_entries(list: &ResourceList<'_>) -> Vec<AllowEntry> {
 /// Returns the entries for the nodes' internet traffic: HTTPS (AWS APIs and packages), NTP and DNS.
 fn internet_entries(direction: Direction, cidr: &str) -> [AllowEntry; 4] {
     [(300, TCP, 443), (310, UDP, 123), (320, UDP, 53), (330, TCP, 53)]
-        .map(|(number, protocol, to)| AllowEntry::new(direction, number, protocol, single_port_range(to), cidr))
+        .map(|(number, protocol, port)| AllowEntry::new(direction, number, protocol, single_port_range(port), cidr))
 }
 
 /// Allows ICMP "fragmentation needed" in both directions, since either side may exceed the path MTU. Without it, large

@@ -81,7 +81,7 @@ fn instance_spec(list: &ResourceList<'_>, zone: &AwsZone, node: &AwsNode) -> Spe
     let profile = list.network.existing().instance_profile.clone();
     let user_data = user_data::render(list.network, node, list.inputs);
     Spec::Instance(Instance {
-        subnet: list.subnets(zone).0,
+        subnet: list.node_subnet(zone),
         address: node.address,
         instance_type: draft.instance_type.clone(),
         image: draft.image.clone(),

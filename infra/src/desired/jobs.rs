@@ -26,16 +26,23 @@ pub fn add_job_files(resources: &mut Vec<DesiredResource>, network: &Network, ac
         return;
     }
     let mut files = vec![artifact_object(scripts::JOBS.name, &scripts::JOBS.sha256())];
-    files.extend(network.has_backups().then(|| artifact_object("kvctl", &digests.kvctl)));
+    if network.has_backups() {
+        files.push(artifact_object("kvctl", &digests.kvctl));
+    }
     if network.has_prometheus() {
         files.push(artifact_object("prometheus", &digests.prometheus));
         files.push(artifact_object(scripts::RULES.name, &scripts::RULES.sha256()));
     }
-    let bucket = network.has_backups().then(|| ResourceKey::new(Kind::Bucket, Bucket::BACKUPS_ROLE));
+
+    let mut needs: Vec<ResourceKey> = files.iter().map(|file| file.key.clone()).collect();
+    if network.has_backups() {
+        needs.push(ResourceKey::new(Kind::Bucket, Bucket::BACKUPS_ROLE));
+    }
+
     for resource in resources.iter_mut() {
         if let Spec::Instance(instance) = &mut resource.spec {
             instance.user_data = scripts::user_data_with_jobs(&instance.user_data, network, account, digests);
-            resource.needs.extend(files.iter().map(|file| file.key.clone()).chain(bucket.clone()));
+            resource.needs.extend_from_slice(&needs);
         }
     }
     resources.extend(files);

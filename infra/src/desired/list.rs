@@ -36,11 +36,17 @@ impl<'a> ResourceList<'a> {
         self.network.vpc_id().map_or_else(|| vpc_key().into(), |id| Reference::Id(id.to_owned()))
     }
 
-    /// The subnets of a zone's nodes and of its load balancer.
-    pub(super) fn subnets(&self, zone: &AwsZone) -> (Reference, Reference) {
+    pub(super) fn node_subnet(&self, zone: &AwsZone) -> Reference {
         match self.network.subnet_ids(zone) {
-            Some((private, public)) => (Reference::Id(private.to_owned()), Reference::Id(public.to_owned())),
-            None => (private_subnet_key(zone).into(), public_subnet_key(zone).into()),
+            Some((private, _)) => Reference::Id(private.to_owned()),
+            None => private_subnet_key(zone).into(),
+        }
+    }
+
+    pub(super) fn balancer_subnet(&self, zone: &AwsZone) -> Reference {
+        match self.network.subnet_ids(zone) {
+            Some((_, public)) => Reference::Id(public.to_owned()),
+            None => public_subnet_key(zone).into(),
         }
     }
 
@@ -97,10 +103,10 @@ impl<'a> ResourceList<'a> {
 
     /// Returns the keys of the resources of `kind` added so far whose parent is `parent`.
     pub(super) fn children(&self, kind: Kind, parent: &ResourceKey) -> Vec<ResourceKey> {
-        let of = |resource: &&DesiredResource| {
+        let is_child = |resource: &&DesiredResource| {
             resource.key.kind == kind && resource.spec.parent().and_then(|parent| parent.key()) == Some(parent)
         };
-        self.resources.iter().filter(of).map(|resource| resource.key.clone()).collect()
+        self.resources.iter().filter(is_child).map(|resource| resource.key.clone()).collect()
     }
 }
 

@@ -20,7 +20,7 @@ fn document(statements: &[Value]) -> String {
 #[must_use]
 pub fn merged_policy(role: &Role) -> String {
     let documents = role.policies.values().filter_map(|text| serde_json::from_str::<Value>(text).ok());
-    let statements = documents.flat_map(|one| one["Statement"].as_array().cloned().unwrap_or_default());
+    let statements = documents.flat_map(|policy| policy["Statement"].as_array().cloned().unwrap_or_default());
     document(&statements.collect::<Vec<_>>())
 }
 
@@ -110,14 +110,14 @@ pub(super) fn read_secrets_policy(network: &Network, inputs: &DesiredInputs) -> 
     let parameter = |path: &str| arn(network, inputs, "ssm", &format!("parameter{}", network.parameter(path)));
     let shared = ["ca.pem", "gossip-keyring", "nodes/*/certificate.pem", "tokens*"].map(parameter);
     let actions = ["ssm:GetParameter", "ssm:GetParameters"];
-    let own = format!("aws:ResourceTag/{ADDRESS_TAG}");
+    let address_tag = format!("aws:ResourceTag/{ADDRESS_TAG}");
     document(&[
         json!({ "Effect": "Allow", "Action": actions, "Resource": shared }),
         json!({
             "Effect": "Allow",
             "Action": actions,
             "Resource": [parameter("nodes/*/key.pem")],
-            "Condition": { "StringEquals": { own: "${aws:Ec2InstanceSourcePrivateIPv4}" } },
+            "Condition": { "StringEquals": { address_tag: "${aws:Ec2InstanceSourcePrivateIPv4}" } },
         }),
     ])
 }

@@ -17,8 +17,8 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     let network = list.network;
     let spec = Spec::Vpc(Vpc { cidr: network.vpc(), dns_support: true, dns_hostnames: true, other_blocks: [].into() });
     list.add("main", network.name("vpc"), spec, Vec::new());
-    let spec = Spec::InternetGateway(InternetGateway { vpc: Some(vpc_key().into()) });
     if network.needs_internet_gateway() {
+        let spec = Spec::InternetGateway(InternetGateway { vpc: Some(vpc_key().into()) });
         list.add("main", network.name("igw"), spec, Vec::new());
     }
     add_subnets(list);
@@ -43,8 +43,8 @@ fn add_route_table(list: &mut ResourceList<'_>, role: &str) -> ResourceKey {
     let network = list.network;
     let name = network.name(&format!("rtb-{role}"));
     let table = list.add(role, name, Spec::RouteTable(RouteTable { vpc: vpc_key().into() }), Vec::new());
-    for joined in network.joined_routes() {
-        add_route(list, &table, &joined.destination.to_string(), RouteTarget::Other(joined.target.clone()));
+    for route in network.joined_routes() {
+        add_route(list, &table, &route.destination.to_string(), RouteTarget::Other(route.target.clone()));
     }
     table
 }

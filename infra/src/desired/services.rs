@@ -75,20 +75,25 @@ pub fn flow_logs_role(network: &Network, inputs: &DesiredInputs) -> Role {
 /// The role of the cluster's instances.
 #[must_use]
 pub fn nodes_role(network: &Network, inputs: &DesiredInputs) -> Role {
-    let policies = [
+    let mut inline = vec![
         ("format-volume", policies::volume_formatting_policy(network, inputs)),
         ("read-artifacts", policies::read_artifacts_policy(network, inputs)),
         ("read-secrets", policies::read_secrets_policy(network, inputs)),
         ("take-commands", policies::ssm_agent_policy()),
     ];
-    let sessions = network.draft().session_kms_key.as_deref().map(policies::decrypt_sessions_policy);
-    let sessions = sessions.map(|policy| ("decrypt-sessions", policy));
-    let backups = network.has_backups().then(|| ("write-backups", policies::write_backups_policy(network, inputs)));
-    let metrics = network.has_alerts().then(|| (Role::METRICS_POLICY, policies::metrics_job_policy(network, inputs)));
-    let policies: Vec<_> = policies.into_iter().chain(backups).chain(metrics).collect();
+    if network.has_backups() {
+        inline.push(("write-backups", policies::write_backups_policy(network, inputs)));
+    }
+    if network.has_alerts() {
+        inline.push((Role::METRICS_POLICY, policies::metrics_job_policy(network, inputs)));
+    }
+    if let Some(key) = &network.draft().session_kms_key {
+        inline.push(("decrypt-sessions", policies::decrypt_sessions_policy(key)));
+    }
+
     Role {
         trust: policies::instance_trust_policy(network),
-        policies: policies.into_iter().chain(sessions).map(|(name, policy)| (name.to_owned(), policy)).collect(),
+        policies: inline.into_iter().map(|(name, policy)| (name.to_owned(), policy)).collect(),
         managed_policies: network.draft().node_policies.iter().cloned().collect(),
         boundary: network.draft().permissions_boundary.clone(),
     }
@@ -113,11 +118,11 @@ pub(super) fn artifact_object(name: &str, sha256: &str) -> DesiredResource {
 
 fn add_parameters(list: &mut ResourceList<'_>) {
     let network = list.network;
-    let own = network.nodes().iter().flat_map(|node| {
+    let per_node = network.nodes().iter().flat_map(|node| {
         [(format!("nodes/{}/certificate.pem", node.name), false), (format!("nodes/{}/key.pem", node.name), true)]
     });
     let shared = SHARED_PARAMETERS.into_iter().map(|(path, secure)| (path.to_owned(), secure));
-    for (path, secure) in shared.chain(own) {
+    for (path, secure) in shared.chain(per_node) {
         list.add(&path, network.parameter(&path), Spec::Parameter(Parameter { secure }), Vec::new());
     }
     for node in network.nodes() {

@@ -98,9 +98,9 @@ impl SpecModel for Alarm {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
         if let Some((kind, reference)) = &mut self.watched {
-            links.one(*kind, reference);
+            visitor.visit(*kind, reference);
         }
     }
 }

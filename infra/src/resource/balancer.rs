@@ -88,8 +88,8 @@ impl SpecModel for TargetGroup {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
     }
 }
 
@@ -122,9 +122,9 @@ impl SpecModel for LoadBalancer {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.each(Kind::Subnet, &mut self.subnets);
-        links.each(Kind::SecurityGroup, &mut self.groups);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit_all(Kind::Subnet, &mut self.subnets);
+        visitor.visit_all(Kind::SecurityGroup, &mut self.groups);
     }
 }
 
@@ -156,9 +156,9 @@ impl SpecModel for Listener {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::LoadBalancer, &mut self.load_balancer);
-        links.one(Kind::Certificate, &mut self.certificate);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::LoadBalancer, &mut self.load_balancer);
+        visitor.visit(Kind::Certificate, &mut self.certificate);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {
@@ -193,9 +193,9 @@ impl SpecModel for ListenerRule {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Listener, &mut self.listener);
-        links.maybe(Kind::TargetGroup, &mut self.target_group);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Listener, &mut self.listener);
+        visitor.visit_optional(Kind::TargetGroup, &mut self.target_group);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {
@@ -225,9 +225,9 @@ impl SpecModel for TargetRegistration {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::TargetGroup, &mut self.target_group);
-        links.one(Kind::Instance, &mut self.instance);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::TargetGroup, &mut self.target_group);
+        visitor.visit(Kind::Instance, &mut self.instance);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {

@@ -76,8 +76,8 @@ impl SpecModel for SecurityGroup {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
     }
 
     fn deleted_with(&self) -> Option<(Kind, &Reference)> {
@@ -122,10 +122,10 @@ impl SpecModel for SecurityGroupRule {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::SecurityGroup, &mut self.group);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::SecurityGroup, &mut self.group);
         if let Peer::Group(group) = &mut self.peer {
-            links.one(Kind::SecurityGroup, group);
+            visitor.visit(Kind::SecurityGroup, group);
         }
     }
 
@@ -154,8 +154,8 @@ impl SpecModel for NetworkAcl {
         vec![force_new_field("vpc", vpc)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
     }
 }
 
@@ -189,8 +189,8 @@ impl SpecModel for NetworkAclEntry {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::NetworkAcl, &mut self.acl);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::NetworkAcl, &mut self.acl);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {
@@ -215,9 +215,9 @@ impl SpecModel for NetworkAclAssociation {
         vec![force_new_field("subnet", subnet), updatable_field("acl", acl)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::NetworkAcl, &mut self.acl);
-        links.one(Kind::Subnet, &mut self.subnet);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::NetworkAcl, &mut self.acl);
+        visitor.visit(Kind::Subnet, &mut self.subnet);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {

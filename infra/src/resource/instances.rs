@@ -110,10 +110,10 @@ impl SpecModel for Instance {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Subnet, &mut self.subnet);
-        links.each(Kind::SecurityGroup, &mut self.groups);
-        links.maybe(Kind::InstanceProfile, &mut self.profile);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Subnet, &mut self.subnet);
+        visitor.visit_all(Kind::SecurityGroup, &mut self.groups);
+        visitor.visit_optional(Kind::InstanceProfile, &mut self.profile);
     }
 }
 
@@ -136,9 +136,9 @@ impl SpecModel for VolumeAttachment {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Volume, &mut self.volume);
-        links.one(Kind::Instance, &mut self.instance);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Volume, &mut self.volume);
+        visitor.visit(Kind::Instance, &mut self.instance);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {

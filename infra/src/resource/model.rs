@@ -13,7 +13,7 @@ pub(super) trait SpecModel {
     fn fields(&self) -> Vec<SpecField>;
 
     /// Visits each reference with the kind of its target.
-    fn visit_references(&mut self, _links: &mut ReferenceVisitor<'_>) {}
+    fn visit_references(&mut self, _visitor: &mut ReferenceVisitor<'_>) {}
 
     /// Returns the resource that contains this one; see [`Spec::parent`].
     fn parent(&self) -> Option<(Kind, &Reference)> {
@@ -36,15 +36,15 @@ pub(super) trait SpecModel {
 pub(super) struct ReferenceVisitor<'f>(&'f mut dyn FnMut(Kind, &Reference) -> Reference);
 
 impl ReferenceVisitor<'_> {
-    pub(super) fn one(&mut self, kind: Kind, reference: &mut Reference) {
+    pub(super) fn visit(&mut self, kind: Kind, reference: &mut Reference) {
         *reference = self.0(kind, reference);
     }
 
-    pub(super) fn maybe(&mut self, kind: Kind, reference: &mut Option<Reference>) {
+    pub(super) fn visit_optional(&mut self, kind: Kind, reference: &mut Option<Reference>) {
         *reference = reference.as_ref().map(|reference| self.0(kind, reference));
     }
 
-    pub(super) fn each(&mut self, kind: Kind, references: &mut BTreeSet<Reference>) {
+    pub(super) fn visit_all(&mut self, kind: Kind, references: &mut BTreeSet<Reference>) {
         *references = references.iter().map(|reference| self.0(kind, reference)).collect();
     }
 }
@@ -59,12 +59,12 @@ impl Spec {
     /// Returns the specification's distinct references to other resources.
     #[must_use]
     pub fn references(&self) -> BTreeSet<Reference> {
-        let of = |field: SpecField| match field.value {
+        let references_in = |field: SpecField| match field.value {
             FieldValue::Reference(reference) => BTreeSet::from([reference]),
             FieldValue::References(references) => references,
             _ => BTreeSet::new(),
         };
-        self.fields().into_iter().flat_map(of).collect()
+        self.fields().into_iter().flat_map(references_in).collect()
     }
 
     /// Returns a copy with each reference mapped by `change`, which also receives the target's kind.
@@ -76,12 +76,12 @@ impl Spec {
 
     /// Returns each reference with the kind of its target.
     pub(crate) fn typed_references(&self) -> Vec<(Kind, Reference)> {
-        let mut all = Vec::new();
-        let _same = self.map_references(&mut |kind, reference| {
-            all.push((kind, reference.clone()));
+        let mut references = Vec::new();
+        let _unchanged = self.map_references(&mut |kind, reference| {
+            references.push((kind, reference.clone()));
             reference.clone()
         });
-        all
+        references
     }
 
     /// Returns the resource that contains one with [`super::IdentifiedBy::Content`] and determines its
@@ -104,7 +104,10 @@ impl Spec {
 
     /// Returns the security group of a rule, the ACL of an entry, or the table of a route.
     pub(crate) fn rule_container(&self) -> Option<&Reference> {
-        self.parent().filter(|_| matches!(self.kind(), Kind::SecurityGroupRule | Kind::NetworkAclEntry | Kind::Route))
+        match self.kind() {
+            Kind::SecurityGroupRule | Kind::NetworkAclEntry | Kind::Route => self.parent(),
+            _ => None,
+        }
     }
 
     /// Returns the role of a resource that is identified by content. Returns `None` for other kinds, or if the parent

@@ -51,8 +51,8 @@ impl SpecModel for InternetGateway {
         vec![updatable_field("attached to", vpc.as_ref())]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.maybe(Kind::Vpc, &mut self.vpc);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit_optional(Kind::Vpc, &mut self.vpc);
     }
 }
 
@@ -78,8 +78,8 @@ impl SpecModel for Subnet {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
     }
 }
 
@@ -109,9 +109,9 @@ impl SpecModel for NatGateway {
         vec![force_new_field("subnet", subnet), force_new_field("address", address)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Subnet, &mut self.subnet);
-        links.one(Kind::ElasticIp, &mut self.address);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Subnet, &mut self.subnet);
+        visitor.visit(Kind::ElasticIp, &mut self.address);
     }
 }
 
@@ -126,8 +126,8 @@ impl SpecModel for RouteTable {
         vec![force_new_field("vpc", vpc)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
     }
 }
 
@@ -165,11 +165,11 @@ impl SpecModel for Route {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::RouteTable, &mut self.table);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::RouteTable, &mut self.table);
         match &mut self.target {
-            RouteTarget::InternetGateway(gateway) => links.one(Kind::InternetGateway, gateway),
-            RouteTarget::NatGateway(gateway) => links.one(Kind::NatGateway, gateway),
+            RouteTarget::InternetGateway(gateway) => visitor.visit(Kind::InternetGateway, gateway),
+            RouteTarget::NatGateway(gateway) => visitor.visit(Kind::NatGateway, gateway),
             RouteTarget::Other(_) => {}
         }
     }
@@ -196,9 +196,9 @@ impl SpecModel for RouteTableAssociation {
         vec![force_new_field("subnet", subnet), updatable_field("table", table)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::RouteTable, &mut self.table);
-        links.one(Kind::Subnet, &mut self.subnet);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::RouteTable, &mut self.table);
+        visitor.visit(Kind::Subnet, &mut self.subnet);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {
@@ -226,9 +226,9 @@ impl SpecModel for GatewayEndpoint {
         vec![force_new_field("vpc", vpc), force_new_field("service", service), updatable_field("tables", tables)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
-        links.each(Kind::RouteTable, &mut self.tables);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
+        visitor.visit_all(Kind::RouteTable, &mut self.tables);
     }
 }
 
@@ -258,9 +258,9 @@ impl SpecModel for InterfaceEndpoint {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
-        links.each(Kind::Subnet, &mut self.subnets);
-        links.each(Kind::SecurityGroup, &mut self.groups);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
+        visitor.visit_all(Kind::Subnet, &mut self.subnets);
+        visitor.visit_all(Kind::SecurityGroup, &mut self.groups);
     }
 }

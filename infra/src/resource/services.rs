@@ -46,11 +46,11 @@ impl Role {
 
     /// Returns the metrics policy of `desired` if this role has that of release 0.5.0, which is its first statement.
     pub(crate) fn metrics_policy_upgrade<'a>(&self, desired: &'a Self) -> Option<&'a str> {
-        let current = desired.policies.get(Self::METRICS_POLICY)?;
-        let mut earlier: serde_json::Value = serde_json::from_str(current).ok()?;
+        let wanted = desired.policies.get(Self::METRICS_POLICY)?;
+        let mut earlier: serde_json::Value = serde_json::from_str(wanted).ok()?;
         earlier.get_mut("Statement")?.as_array_mut()?.truncate(1);
-        let own: serde_json::Value = serde_json::from_str(self.policies.get(Self::METRICS_POLICY)?).ok()?;
-        (own == earlier).then_some(current)
+        let deployed: serde_json::Value = serde_json::from_str(self.policies.get(Self::METRICS_POLICY)?).ok()?;
+        (deployed == earlier).then_some(wanted)
     }
 }
 
@@ -81,8 +81,8 @@ impl SpecModel for InstanceProfile {
         vec![updatable_field("role", role.as_ref())]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.maybe(Kind::Role, &mut self.role);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit_optional(Kind::Role, &mut self.role);
     }
 }
 
@@ -111,10 +111,10 @@ impl SpecModel for FlowLog {
         ]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Vpc, &mut self.vpc);
-        links.one(Kind::LogGroup, &mut self.log_group);
-        links.one(Kind::Role, &mut self.role);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Vpc, &mut self.vpc);
+        visitor.visit(Kind::LogGroup, &mut self.log_group);
+        visitor.visit(Kind::Role, &mut self.role);
     }
 }
 
@@ -188,8 +188,8 @@ impl SpecModel for Object {
         vec![force_new_field("bucket", bucket), force_new_field("path", path), updatable_field("sha256", sha256)]
     }
 
-    fn visit_references(&mut self, links: &mut ReferenceVisitor<'_>) {
-        links.one(Kind::Bucket, &mut self.bucket);
+    fn visit_references(&mut self, visitor: &mut ReferenceVisitor<'_>) {
+        visitor.visit(Kind::Bucket, &mut self.bucket);
     }
 
     fn parent(&self) -> Option<(Kind, &Reference)> {

@@ -61,7 +61,7 @@ enum ImportIdFormat {
     /// A network ACL entry's import id: `acl:number:protocol:egress`.
     Entry,
     /// The id of a network ACL association. It changes whenever the ACL does, so it is looked up by subnet.
-    ListAssociation,
+    AclAssociation,
     /// A role policy's import id: `role:policy`.
     Policy(String),
     /// A managed policy attachment's import id: `role/arn`.
@@ -113,7 +113,7 @@ impl TerraformAddress {
                 let outgoing = entry.direction == Direction::Out;
                 Some(format!("{}:{}:{}:{outgoing}", entry.acl, entry.number, entry.protocol))
             }
-            (ImportIdFormat::ListAssociation, Spec::NetworkAclAssociation(association)) => {
+            (ImportIdFormat::AclAssociation, Spec::NetworkAclAssociation(association)) => {
                 acl_associations.get(&association.subnet.to_string()).cloned()
             }
             (ImportIdFormat::Attachment, Spec::VolumeAttachment(attachment)) => {
@@ -126,8 +126,8 @@ impl TerraformAddress {
 
 /// Whether the state contains an address. Resources that became optional had no index before, and Terraform moves them
 /// automatically.
-pub(super) fn is_in_state(address: &str, holds: impl Fn(&str) -> bool) -> bool {
-    holds(address) || address.strip_suffix("[0]").is_some_and(holds)
+pub(super) fn is_in_state(address: &str, state_contains: impl Fn(&str) -> bool) -> bool {
+    state_contains(address) || address.strip_suffix("[0]").is_some_and(state_contains)
 }
 
 /// Returns the Terraform resources for a desired resource: the main one first, then its parts.
@@ -192,7 +192,7 @@ fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
             return (vpc(&zonal_address("aws_route_table_association", role)), ImportIdFormat::TableAssociation);
         }
         Spec::NetworkAclAssociation(_) => {
-            return (zonal_address("module.nacls.aws_network_acl_association", role), ImportIdFormat::ListAssociation);
+            return (zonal_address("module.nacls.aws_network_acl_association", role), ImportIdFormat::AclAssociation);
         }
         Spec::NetworkAclEntry(_) => {
             return (keyed_address("module.nacls.aws_network_acl_rule.main", role), ImportIdFormat::Entry);
@@ -215,10 +215,14 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
     let role = resource.key.role.as_str();
     match &resource.spec {
         Spec::Role(spec) => {
-            let place = format!("{}.aws_iam_role_policy.{}", role_module(role), role_to_resource_name(role));
+            let policy_resource = format!("{}.aws_iam_role_policy.{}", role_module(role), role_to_resource_name(role));
             // The flow log role has only one policy.
             let address = |policy: &str| {
-                if role == FLOW_LOGS_ROLE { format!("{place}[0]") } else { keyed_address(&place, policy) }
+                if role == FLOW_LOGS_ROLE {
+                    format!("{policy_resource}[0]")
+                } else {
+                    keyed_address(&policy_resource, policy)
+                }
             };
             let managed = spec.managed_policies.iter().map(|arn| {
                 (
@@ -237,9 +241,11 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
             balancer.alias.iter().map(|alias| (address(&alias.name), ImportIdFormat::Alias)).collect()
         }
         Spec::Bucket(bucket) => {
-            let lifecycle = bucket.backup_days.map(|_| "aws_s3_bucket_lifecycle_configuration");
-            let kinds = BUCKET_SETTINGS.into_iter().chain(lifecycle);
-            kinds.map(|kind| (bucket_address(kind, role), ImportIdFormat::Id)).collect()
+            let mut kinds = BUCKET_SETTINGS.to_vec();
+            if bucket.backup_days.is_some() {
+                kinds.push("aws_s3_bucket_lifecycle_configuration");
+            }
+            kinds.into_iter().map(|kind| (bucket_address(kind, role), ImportIdFormat::Id)).collect()
         }
         Spec::Topic(_) => vec![(format!("{ALERTS_MODULE}.aws_sns_topic_subscription.email[0]"), ImportIdFormat::Never)],
         _ => Vec::new(),
@@ -323,16 +329,16 @@ pub fn resource_imports(
     compared: &ResourceComparison<'_>,
     acl_associations: &AclAssociationIds,
 ) -> Vec<ResourceImport> {
-    let mut all: Vec<ResourceImport> = Vec::new();
+    let mut imports: Vec<ResourceImport> = Vec::new();
     for kept in compared.kept.values() {
-        for place in terraform_addresses(kept.resource) {
-            if let Some(id) = place.import_id(kept.found, acl_associations) {
-                all.push(ResourceImport { key: place.key, address: place.address, id });
+        for target in terraform_addresses(kept.resource) {
+            if let Some(id) = target.import_id(kept.found, acl_associations) {
+                imports.push(ResourceImport { key: target.key, address: target.address, id });
             }
         }
     }
-    all.sort_by(|one, other| one.address.cmp(&other.address));
-    all
+    imports.sort_by(|a, b| a.address.cmp(&b.address));
+    imports
 }
 
 /// Returns the resource type of an address: `aws_b` for `module.a["x"].aws_b.c["y"]`.

@@ -77,8 +77,11 @@ pub enum AdoptionRefusal {
 /// See [`AdoptionRefusal`].
 pub fn plan_move_to_terraform(inputs: &AdoptionInputs<'_>) -> Result<Vec<ResourceImport>, AdoptionRefusal> {
     let _tags = plan_retagging(inputs)?;
-    let all = resource_imports(&ResourceComparison::of(inputs.desired, inputs.observed), inputs.lists);
-    Ok(all.into_iter().filter(|one| !is_in_state(&one.address, |address| inputs.known.contains(address))).collect())
+    let imports = resource_imports(&ResourceComparison::of(inputs.desired, inputs.observed), inputs.lists);
+    Ok(imports
+        .into_iter()
+        .filter(|import| !is_in_state(&import.address, |address| inputs.known.contains(address)))
+        .collect())
 }
 
 /// Returns the remaining steps to make kvctl's own engine the manager.
@@ -126,7 +129,9 @@ fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> 
 
     let more = mismatches.len().saturating_sub(MAX_REPORTED_DIFFERENCES);
     mismatches.truncate(MAX_REPORTED_DIFFERENCES);
-    mismatches.extend((more > 0).then(|| format!("and {more} more")));
+    if more > 0 {
+        mismatches.push(format!("and {more} more"));
+    }
     Err(AdoptionRefusal::NotWhole(mismatches))
 }
 
@@ -157,16 +162,16 @@ fn describe_step(step: &Planned) -> String {
 
 /// Moves the VPC's retagging to the end. Until then, commands that read its tag still see Terraform as the manager.
 fn order_vpc_last(mut plan: Plan) -> Plan {
-    let (mut last, mut steps): (Vec<Planned>, Vec<Planned>) =
+    let (mut vpc_steps, mut steps): (Vec<Planned>, Vec<Planned>) =
         plan.steps.into_iter().partition(|step| step.key.kind == Kind::Vpc);
     // Tag updates have no other dependencies.
     for step in &mut steps {
         step.after.clear();
     }
-    for step in &mut last {
+    for step in &mut vpc_steps {
         step.after = (0..steps.len()).collect();
     }
-    steps.append(&mut last);
+    steps.append(&mut vpc_steps);
     plan.steps = steps;
     plan
 }

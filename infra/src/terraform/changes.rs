@@ -101,9 +101,10 @@ impl TerraformChanges {
             return Err(ChangesError::TooLarge { bytes: text.len() });
         }
         let document: Value = serde_json::from_str(text)?;
-        let all = document.get("resource_changes").and_then(Value::as_array);
-        let mut changes: Vec<TerraformResourceChange> = all.into_iter().flatten().filter_map(parse_change).collect();
-        changes.sort_by(|one, other| one.address.cmp(&other.address));
+        let entries = document.get("resource_changes").and_then(Value::as_array);
+        let mut changes: Vec<TerraformResourceChange> =
+            entries.into_iter().flatten().filter_map(parse_change).collect();
+        changes.sort_by(|a, b| a.address.cmp(&b.address));
         Ok(Self { changes })
     }
 
@@ -122,12 +123,12 @@ impl TerraformChanges {
     /// Returns the number of completion events that an apply will emit. A replacement emits two.
     #[must_use]
     pub fn steps(&self) -> usize {
-        let of = |change: &TerraformResourceChange| match change.deed {
+        let event_count = |change: &TerraformResourceChange| match change.deed {
             ChangeAction::Replace => 2,
             ChangeAction::Create | ChangeAction::Update | ChangeAction::Delete => 1,
             ChangeAction::Import | ChangeAction::Forget => 0,
         };
-        self.changes.iter().map(of).sum()
+        self.changes.iter().map(event_count).sum()
     }
 
     /// Counts the changes by action. A replacement counts as both a creation and a deletion.
@@ -158,9 +159,9 @@ impl TerraformChanges {
         if import > 0 {
             parts.push(format!("{import} to import"));
         }
-        let lost = self.changes.iter().filter(|one| one.destructive).count();
-        let lost = if lost == 0 { String::new() } else { format!(" ({lost} with data)") };
-        format!("{}{lost}", parts.join(", "))
+        let destructive = self.changes.iter().filter(|change| change.destructive).count();
+        let warning = if destructive == 0 { String::new() } else { format!(" ({destructive} with data)") };
+        format!("{}{warning}", parts.join(", "))
     }
 
     /// Returns one line per change. `!!` marks data loss and `!` marks a disruption.
@@ -194,12 +195,12 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
 
     let actions = value.pointer("/change/actions").and_then(Value::as_array)?;
     let actions: Vec<&str> = actions.iter().filter_map(Value::as_str).collect();
-    let imports = value.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
-    let deed = match actions.as_slice() {
-        [] | ["no-op" | "read"] if imports => ChangeAction::Import,
+    let is_import = value.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
+    let action = match actions.as_slice() {
+        [] | ["no-op" | "read"] if is_import => ChangeAction::Import,
         [] | ["no-op" | "read"] => return None,
         ["create"] => ChangeAction::Create,
-        ["update"] if imports => ChangeAction::Import,
+        ["update"] if is_import => ChangeAction::Import,
         ["update"] => ChangeAction::Update,
         ["delete"] => ChangeAction::Delete,
         ["forget"] => ChangeAction::Forget,
@@ -208,16 +209,16 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
 
     let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let kind = text("type");
-    let is_destroyed = matches!(deed, ChangeAction::Delete | ChangeAction::Replace);
-    let paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
+    let is_destroyed = matches!(action, ChangeAction::Delete | ChangeAction::Replace);
+    let replace_paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
     Some(TerraformResourceChange {
         address: text("address"),
         name: resource_name(value),
         destructive: is_destroyed && STATEFUL_TYPES.contains(&kind.as_str()),
         disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
-        deed,
+        deed: action,
         duplicates_tainted: actions == ["create", "delete"] && text("action_reason") == "replace_because_tainted",
-        because: paths.into_iter().flatten().filter_map(first_path_segment).collect(),
+        because: replace_paths.into_iter().flatten().filter_map(first_path_segment).collect(),
         kind,
     })
 }

@@ -141,8 +141,8 @@ fn string_at(value: &Value, pointer: &str) -> String {
 }
 
 fn parse_counts(value: &Value) -> ChangeCounts {
-    let of = |name: &str| value.pointer(&format!("/changes/{name}")).and_then(Value::as_u64).unwrap_or_default();
-    ChangeCounts { add: of("add"), change: of("change"), remove: of("remove"), import: of("import") }
+    let count = |name: &str| value.pointer(&format!("/changes/{name}")).and_then(Value::as_u64).unwrap_or_default();
+    ChangeCounts { add: count("add"), change: count("change"), remove: count("remove"), import: count("import") }
 }
 
 fn parse_apply_event(value: &Value, step: TerraformPhase) -> TerraformEvent {
@@ -160,14 +160,14 @@ fn parse_diagnostic(value: &Value) -> Diagnostic {
         "error" => DiagnosticSeverity::Error,
         _ => DiagnosticSeverity::Warning,
     };
-    let some = |text: String| (!text.is_empty()).then_some(text);
+    let non_empty = |text: String| (!text.is_empty()).then_some(text);
     let line = value.pointer("/diagnostic/range/start/line").and_then(Value::as_u64);
-    let file = some(string_at(value, "/diagnostic/range/filename"));
+    let file = non_empty(string_at(value, "/diagnostic/range/filename"));
     Diagnostic {
         severity,
         summary: string_at(value, "/diagnostic/summary"),
         detail: string_at(value, "/diagnostic/detail"),
-        address: some(string_at(value, "/diagnostic/address")),
+        address: non_empty(string_at(value, "/diagnostic/address")),
         place: file.map(|file| line.map_or_else(|| file.clone(), |line| format!("{file}:{line}"))),
     }
 }

@@ -15,25 +15,25 @@ use crate::resource::Spec;
 /// exist.
 #[must_use]
 pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<(String, String)> {
-    let known: BTreeSet<&str> = state.iter().map(String::as_str).collect();
+    let in_state: BTreeSet<&str> = state.iter().map(String::as_str).collect();
     // Network ACL associations are not imported. Terraform associates the desired ACL again.
-    let lists = AclAssociationIds::new();
-    let mut all = Vec::new();
+    let no_acl_associations = AclAssociationIds::new();
+    let mut orphans = Vec::new();
     for kept in compared.kept.values() {
         if !matches!(kept.found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. }) {
             continue;
         }
-        for place in terraform_addresses(kept.resource) {
-            if is_in_state(&place.address, |address| known.contains(address))
-                || !part_exists(&place.address, &kept.found.spec)
+        for target in terraform_addresses(kept.resource) {
+            if is_in_state(&target.address, |address| in_state.contains(address))
+                || !part_exists(&target.address, &kept.found.spec)
             {
                 continue;
             }
-            all.extend(place.import_id(kept.found, &lists).map(|id| (place.address, id)));
+            orphans.extend(target.import_id(kept.found, &no_acl_associations).map(|id| (target.address, id)));
         }
     }
-    all.sort_unstable();
-    all
+    orphans.sort_unstable();
+    orphans
 }
 
 /// Returns the addresses that Terraform would create, although their resource exists under a new id.
@@ -55,13 +55,13 @@ pub fn find_replaced_by_hand(compared: &ResourceComparison<'_>, planned: &Terraf
 
 /// Whether a part of a resource exists. Importing a missing part would fail the whole plan.
 fn part_exists(address: &str, spec: &Spec) -> bool {
-    let is = |kind: &str| address.contains(&format!(".{kind}."));
+    let has_type = |kind: &str| address.contains(&format!(".{kind}."));
     match spec {
-        Spec::Bucket(bucket) if is("aws_s3_bucket_versioning") => bucket.versioned,
-        Spec::Bucket(bucket) if is("aws_s3_bucket_public_access_block") => bucket.private,
-        Spec::Bucket(bucket) if is("aws_s3_bucket_server_side_encryption_configuration") => bucket.encrypted,
-        Spec::Bucket(bucket) if is("aws_s3_bucket_lifecycle_configuration") => bucket.backup_days > Some(0),
-        Spec::Role(role) if is("aws_iam_role_policy") => {
+        Spec::Bucket(bucket) if has_type("aws_s3_bucket_versioning") => bucket.versioned,
+        Spec::Bucket(bucket) if has_type("aws_s3_bucket_public_access_block") => bucket.private,
+        Spec::Bucket(bucket) if has_type("aws_s3_bucket_server_side_encryption_configuration") => bucket.encrypted,
+        Spec::Bucket(bucket) if has_type("aws_s3_bucket_lifecycle_configuration") => bucket.backup_days > Some(0),
+        Spec::Role(role) if has_type("aws_iam_role_policy") => {
             role.policies.keys().any(|policy| address.contains(&format!("[\"{policy}\"]")))
                 || (address.ends_with("[0]") && !role.policies.is_empty())
         }

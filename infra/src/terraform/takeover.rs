@@ -140,12 +140,15 @@ impl Takeover {
             return;
         }
 
-        let imports = change.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
-        self.imported += usize::from(imports);
+        let is_import = change.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
+        if is_import {
+            self.imported += 1;
+        }
 
         let actions = change.pointer("/change/actions").and_then(Value::as_array);
-        let actions: Vec<&str> = actions.into_iter().flatten().map(|one| one.as_str().unwrap_or_default()).collect();
-        let harm = match actions.as_slice() {
+        let actions: Vec<&str> =
+            actions.into_iter().flatten().map(|action| action.as_str().unwrap_or_default()).collect();
+        let violation = match actions.as_slice() {
             ["no-op" | "read"] => None,
             ["create"]
                 if NOT_IMPORTED.iter().any(|(known, _)| *known == kind) || is_certificate_validation(address) =>
@@ -165,15 +168,15 @@ impl Takeover {
             other => Some(format!("has a planned action that kvctl does not know ({})", other.join(", "))),
         };
 
-        self.offences.extend(harm.map(|what| TakeoverViolation { address: address.to_owned(), what }));
+        self.offences.extend(violation.map(|what| TakeoverViolation { address: address.to_owned(), what }));
     }
 }
 
 /// Names the arguments that force a replacement, as a suffix for the message.
 fn replacement_cause(change: &Value) -> String {
     let paths = change.pointer("/change/replace_paths").and_then(Value::as_array);
-    let first = |path: &Value| path.as_array()?.first()?.as_str().map(str::to_owned);
-    let names: BTreeSet<String> = paths.into_iter().flatten().filter_map(first).collect();
+    let first_segment = |path: &Value| path.as_array()?.first()?.as_str().map(str::to_owned);
+    let names: BTreeSet<String> = paths.into_iter().flatten().filter_map(first_segment).collect();
     if names.is_empty() { String::new() } else { format!(" for {}", join_truncated(&names)) }
 }
 
@@ -204,28 +207,36 @@ struct AttributeChange<'a> {
 
 impl<'a> AttributeChange<'a> {
     /// Collects the paths of all harmful differences.
-    fn collect_differences(self, kind: &str, manager: &str, path: &mut Vec<String>, found: &mut BTreeSet<String>) {
-        if self.unknown != &Value::Bool(true) && self.before == self.after && is_blank(self.unknown) {
+    fn collect_differences(
+        self,
+        kind: &str,
+        manager: &str,
+        path: &mut Vec<String>,
+        harmful_paths: &mut BTreeSet<String>,
+    ) {
+        if self.before == self.after && is_blank(self.unknown) {
             return;
         }
         if self.is_harmless(kind, manager, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
             return;
         }
-        let nested = [self.before, self.after].map(|side| side.is_object() || side.is_array());
-        if !(nested[0] && nested[1]) || path.len() >= MAX_DEPTH {
-            let _new = found.insert(path.join("."));
+
+        let is_container = |value: &Value| value.is_object() || value.is_array();
+        if !is_container(self.before) || !is_container(self.after) || path.len() >= MAX_DEPTH {
+            harmful_paths.insert(path.join("."));
             return;
         }
+
         for key in child_keys(&[self.before, self.after, self.unknown]) {
-            let inside = |value: &'a Value| child_value(value, &key);
-            let sides = AttributeChange {
-                before: inside(self.before),
-                after: inside(self.after),
-                unknown: if self.unknown == &Value::Bool(true) { self.unknown } else { inside(self.unknown) },
+            let child = |value: &'a Value| child_value(value, &key);
+            let change = AttributeChange {
+                before: child(self.before),
+                after: child(self.after),
+                unknown: if self.unknown == &Value::Bool(true) { self.unknown } else { child(self.unknown) },
             };
             path.push(key);
-            sides.collect_differences(kind, manager, path, found);
-            let _key = path.pop();
+            change.collect_differences(kind, manager, path, harmful_paths);
+            path.pop();
         }
     }
 
@@ -246,10 +257,10 @@ impl<'a> AttributeChange<'a> {
             return is_blank(self.before);
         }
         let [attribute] = path else { return false };
-        HARMLESS_ATTRIBUTES.iter().any(|(known, when, attributes)| {
-            *known == kind
+        HARMLESS_ATTRIBUTES.iter().any(|(resource_type, condition, attributes)| {
+            *resource_type == kind
                 && attributes.contains(attribute)
-                && (*when == HarmlessIf::Rewritten || is_blank(self.before))
+                && (*condition == HarmlessIf::Rewritten || is_blank(self.before))
         })
     }
 }
@@ -258,8 +269,8 @@ fn child_keys(sides: &[&Value; 3]) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     for side in sides {
         match side {
-            Value::Object(all) => keys.extend(all.keys().cloned()),
-            Value::Array(all) => keys.extend((0..all.len()).map(|index| index.to_string())),
+            Value::Object(children) => keys.extend(children.keys().cloned()),
+            Value::Array(children) => keys.extend((0..children.len()).map(|index| index.to_string())),
             _ => {}
         }
     }
@@ -268,8 +279,8 @@ fn child_keys(sides: &[&Value; 3]) -> BTreeSet<String> {
 
 fn child_value<'a>(value: &'a Value, key: &str) -> &'a Value {
     let found = match value {
-        Value::Object(all) => all.get(key),
-        Value::Array(all) => key.parse::<usize>().ok().and_then(|at| all.get(at)),
+        Value::Object(children) => children.get(key),
+        Value::Array(children) => key.parse::<usize>().ok().and_then(|at| children.get(at)),
         _ => None,
     };
     found.unwrap_or(&Value::Null)
@@ -281,8 +292,8 @@ fn is_blank(value: &Value) -> bool {
         Value::Null | Value::Bool(false) => true,
         Value::Bool(true) | Value::Number(_) => false,
         Value::String(text) => text.is_empty(),
-        Value::Array(all) => all.iter().all(is_blank),
-        Value::Object(all) => all.values().all(is_blank),
+        Value::Array(children) => children.iter().all(is_blank),
+        Value::Object(children) => children.values().all(is_blank),
     }
 }
 

@@ -59,7 +59,7 @@ pub fn secret_paths(network: &Network) -> Vec<String> {
 #[must_use]
 pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
     let draft = network.draft();
-    let certificate_files = draft.certificate.is_none() && network.has_load_balancer();
+    let imports_certificate = draft.certificate.is_none() && network.has_load_balancer();
     let mut variables = json!({
         "project": draft.project,
         "environment": draft.environment,
@@ -90,7 +90,7 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
         "kms_key": draft.kms_key,
         "permissions_boundary": draft.permissions_boundary,
         "certificate_arn": draft.certificate_arn(),
-        "certificate_files": certificate_files.then_some(&files.certificate),
+        "certificate_files": imports_certificate.then_some(&files.certificate),
         "artifact": files.artifact,
         "secrets": files.secrets,
         "secrets_version": files.secrets_version,
@@ -122,8 +122,9 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
 fn zone_variables(network: &Network) -> BTreeMap<&str, Value> {
     let mut zones = BTreeMap::new();
     for (position, zone) in network.zones().iter().enumerate() {
-        let here = network.nodes().iter().filter(|node| node.zone == zone.name);
-        let nodes: BTreeMap<&str, String> = here.map(|node| (node.name.as_str(), node.address.to_string())).collect();
+        let zone_nodes = network.nodes().iter().filter(|node| node.zone == zone.name);
+        let nodes: BTreeMap<&str, String> =
+            zone_nodes.map(|node| (node.name.as_str(), node.address.to_string())).collect();
         let mut value = json!({
             "private_cidr": zone.private.to_string(),
             "public_cidr": zone.public.to_string(),
@@ -131,7 +132,8 @@ fn zone_variables(network: &Network) -> BTreeMap<&str, Value> {
             "position": position,
         });
         if let Some((private, public)) = network.subnet_ids(zone) {
-            (value["private_subnet"], value["public_subnet"]) = (json!(private), json!(public));
+            value["private_subnet"] = json!(private);
+            value["public_subnet"] = json!(public);
         }
         zones.insert(zone.name.as_str(), value);
     }

@@ -6,15 +6,15 @@ use super::ScriptSettings;
 
 /// The text of `kvnode.toml`.
 pub(super) fn render(machine: &ScriptSettings) -> String {
-    let [api, peer, gossip] = machine.ports.map(|port| toml_string(&format!("{}:{port}", machine.address)));
+    let listen_address = |port: u16| toml_string(&format!("{}:{port}", machine.address));
     let mut lines = vec![
         "# Written by the machine's user data.".to_owned(),
         format!("name = {}", toml_string(&machine.node)),
         format!("zone = {}", toml_string(&machine.zone)),
         "data-dir = \"/var/lib/kvnode/data\"".to_owned(),
-        format!("listen-api = {api}"),
-        format!("listen-peer = {peer}"),
-        format!("listen-gossip = {gossip}"),
+        format!("listen-api = {}", listen_address(machine.api_port)),
+        format!("listen-peer = {}", listen_address(machine.peer_port)),
+        format!("listen-gossip = {}", listen_address(machine.gossip_port)),
         format!("join = {}", toml_array(&machine.join)),
     ];
     if !machine.bootstrap.is_empty() {

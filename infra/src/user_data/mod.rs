@@ -47,8 +47,9 @@ struct ScriptSettings {
     node: String,
     zone: String,
     address: Ipv4Addr,
-    /// The API, peer and gossip ports, in that order.
-    ports: [u16; 3],
+    api_port: u16,
+    peer_port: u16,
+    gossip_port: u16,
     /// The peer addresses of the seed nodes.
     join: Vec<String>,
     /// Names of all nodes, if this one is to form the first ring.
@@ -83,7 +84,9 @@ impl ScriptSettings {
             node: node.name.to_string(),
             zone: node.zone.to_string(),
             address: node.address,
-            ports: [ports.api, ports.peer, ports.gossip],
+            api_port: ports.api,
+            peer_port: ports.peer,
+            gossip_port: ports.gossip,
             join: seed_nodes(network, node).map(|other| format!("{}:{}", other.address, ports.peer)).collect(),
             bootstrap: if proposes_first_ring(network, node) { node_names(network) } else { Vec::new() },
             replicas: network.replicas(),
@@ -104,7 +107,7 @@ impl ScriptSettings {
             ("REGION", self.region.clone()),
             ("NODE", self.node.clone()),
             ("ADDRESS", self.address.to_string()),
-            ("PORT", self.ports[0].to_string()),
+            ("PORT", self.api_port.to_string()),
             ("VOLUME", DATA_DEVICE.to_owned()),
             ("BUCKET", self.bucket.clone()),
             ("SHA256", self.sha256.clone()),
@@ -125,8 +128,10 @@ impl ScriptSettings {
 
 /// Returns the load balancer's subnets, unless they are in an existing VPC, where others could forge a client address.
 fn trusted_proxies(network: &Network) -> Vec<String> {
-    let is_trusted = network.has_load_balancer() && network.vpc_id().is_none();
-    network.zones().iter().filter(|_| is_trusted).map(|zone| zone.public.to_string()).collect()
+    if !network.has_load_balancer() || network.vpc_id().is_some() {
+        return Vec::new();
+    }
+    network.zones().iter().map(|zone| zone.public.to_string()).collect()
 }
 
 /// Whether a node proposes the first ring. Only the first node of each zone does.

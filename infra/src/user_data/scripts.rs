@@ -40,8 +40,15 @@ impl NodeScript {
     }
 }
 
+/// Which of the backup and metrics timers run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JobTimers {
+    AsConfigured,
+    AllStopped,
+}
+
 fn job_settings(network: &Network, account: &str, digests: &JobDigests) -> String {
-    let mut settings = timer_settings(network, account, digests, true);
+    let mut settings = timer_settings(network, account, digests, JobTimers::AsConfigured);
     if network.has_prometheus() {
         let servers: Vec<&str> = network.prometheus_servers().map(|node| node.name.as_str()).collect();
         let targets: Vec<String> =
@@ -56,7 +63,8 @@ fn job_settings(network: &Network, account: &str, digests: &JobDigests) -> Strin
     settings
 }
 
-fn timer_settings(network: &Network, account: &str, digests: &JobDigests, may_run: bool) -> String {
+fn timer_settings(network: &Network, account: &str, digests: &JobDigests, timers: JobTimers) -> String {
+    let may_run = timers == JobTimers::AsConfigured;
     let if_backups = |value: String| if may_run && network.has_backups() { value } else { String::new() };
     let settings = [
         ("CLUSTER", network.cluster().to_owned()),
@@ -80,7 +88,8 @@ pub fn jobs_command(network: &Network, account: &str, digests: &JobDigests) -> S
 #[must_use]
 pub fn stop_jobs_command(network: &Network, account: &str, digests: &JobDigests, stops_both: bool) -> String {
     let keep = assignments(&[("KEEP_PROMETHEUS", flag(network.has_prometheus()))]);
-    timer_settings(network, account, digests, !stops_both) + &keep + JOBS.text
+    let timers = if stops_both { JobTimers::AllStopped } else { JobTimers::AsConfigured };
+    timer_settings(network, account, digests, timers) + &keep + JOBS.text
 }
 
 /// Returns user data that also installs the jobs.

@@ -72,8 +72,10 @@ pub(crate) fn join_parts(parts: &[String]) -> Option<String> {
     let mut list = String::new();
     for (part, next) in parts.iter().zip(&parts[1..]) {
         let digest = hex::encode(&Sha256::digest(next.as_bytes())[..DIGEST_BYTES]);
-        list.push_str(part.strip_suffix(&digest)?.rsplit_once(CONTINUATION_PREFIX)?.0);
+        let (tokens, _next_name) = part.strip_suffix(&digest)?.rsplit_once(CONTINUATION_PREFIX)?;
+        list.push_str(tokens);
     }
+    // Splitting drops the final newline, except from a list that fits one parameter.
     Some(if list.is_empty() { last.clone() } else { format!("{list}{last}\n") })
 }
 

@@ -82,11 +82,13 @@ fn alerts(scope: &PolicyScope<'_>) -> Vec<Statement> {
 fn pass_roles(scope: &PolicyScope<'_>) -> Statement {
     let existing = scope.network.existing();
     // Assumes that an instance profile's role has the profile's name, as it does when created in the console.
-    let named = [&existing.instance_profile, &existing.flow_log_role].into_iter().flatten();
-    let named = named.flat_map(|name| [format!("role/{name}"), format!("role/*/{name}")]);
+    let existing_roles = [&existing.instance_profile, &existing.flow_log_role].into_iter().flatten();
+    let existing_roles = existing_roles.flat_map(|name| [format!("role/{name}"), format!("role/*/{name}")]);
     let mut services = vec!["ec2.amazonaws.com", "vpc-flow-logs.amazonaws.com"];
-    services.extend((scope.network.partition() == "aws-cn").then_some("ec2.amazonaws.com.cn"));
-    Statement::new("PassRoles", named.map(|role| scope.iam_arn(&role)).chain(scope.own_roles()))
+    if scope.network.partition() == "aws-cn" {
+        services.push("ec2.amazonaws.com.cn");
+    }
+    Statement::new("PassRoles", existing_roles.map(|role| scope.iam_arn(&role)).chain(scope.own_roles()))
         .allow("iam", "PassRole")
         .when("StringEquals", "iam:PassedToService", services)
 }
@@ -112,10 +114,10 @@ fn storage(scope: &PolicyScope<'_>) -> Vec<Statement> {
 }
 
 fn remote_commands(scope: &PolicyScope<'_>) -> Vec<Statement> {
-    let public = |resource| scope.arn("ssm", scope.network.region(), "", resource);
+    let aws_owned_arn = |resource| scope.arn("ssm", scope.network.region(), "", resource);
     let documents = [
-        public("document/AWS-RunShellScript"),
-        public("document/AWS-StartPortForwardingSessionToRemoteHost"),
+        aws_owned_arn("document/AWS-RunShellScript"),
+        aws_owned_arn("document/AWS-StartPortForwardingSessionToRemoteHost"),
         scope.regional_arn("ssm", "document/SSM-SessionManagerRunShell"),
     ];
 

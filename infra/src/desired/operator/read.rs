@@ -86,11 +86,11 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
 
 fn image_parameters(scope: &PolicyScope<'_>) -> Vec<String> {
     let image = &scope.network.draft().image;
-    let mut all = vec![scope.arn("ssm", scope.network.region(), "", "parameter/aws/service/*")];
+    let mut arns = vec![scope.arn("ssm", scope.network.region(), "", "parameter/aws/service/*")];
     if image.starts_with('/') && !image.starts_with("/aws/service/") {
-        all.push(scope.regional_arn("ssm", &format!("parameter{image}")));
+        arns.push(scope.regional_arn("ssm", &format!("parameter{image}")));
     }
-    all
+    arns
 }
 
 /// The provider decrypts every parameter that it refreshes, and the state holds the load balancer's key.

@@ -78,18 +78,26 @@ impl PolicyScope<'_> {
     /// The roles that kvctl creates.
     pub(super) fn own_roles(&self) -> Vec<String> {
         let existing = self.network.existing();
-        let nodes = existing.instance_profile.is_none().then_some("role-nodes");
-        let flow_logs = (existing.flow_log_role.is_none() && self.network.has_flow_log()).then_some("role-flow-logs");
-        let arn = |name| self.iam_arn(&format!("role/{}", self.network.name_in_region(name)));
-        nodes.into_iter().chain(flow_logs).map(arn).collect()
+        let arn = |name: &str| self.iam_arn(&format!("role/{}", self.network.name_in_region(name)));
+
+        let mut roles = Vec::new();
+        if existing.instance_profile.is_none() {
+            roles.push(arn("role-nodes"));
+        }
+        if existing.flow_log_role.is_none() && self.network.has_flow_log() {
+            roles.push(arn("role-flow-logs"));
+        }
+        roles
     }
 
     /// The roles and the instance profile that kvctl creates.
     pub(super) fn own_identities(&self) -> Vec<String> {
-        let profile = self.iam_arn(&format!("instance-profile/{}", self.network.name_in_region("profile-nodes")));
-        let mut all = self.own_roles();
-        all.extend(self.network.existing().instance_profile.is_none().then_some(profile));
-        all
+        let mut identities = self.own_roles();
+        if self.network.existing().instance_profile.is_none() {
+            let profile = self.network.name_in_region("profile-nodes");
+            identities.push(self.iam_arn(&format!("instance-profile/{profile}")));
+        }
+        identities
     }
 
     /// Allows actions on resources that have the cluster's tag.

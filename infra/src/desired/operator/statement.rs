@@ -79,29 +79,31 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
 fn shortest_list(items: &BTreeSet<String>) -> Value {
     let is_needed = |item: &&String| !items.iter().any(|other| other != *item && matches_pattern(other, item));
     match items.iter().filter(is_needed).collect::<Vec<_>>().as_slice() {
-        [one] => json!(one),
+        [single] => json!(single),
         several => json!(several),
     }
 }
 
 /// Renders a policy. A statement without resources is omitted.
 pub(super) fn document(statements: &[Statement]) -> Value {
-    let statements = statements.iter().filter(|one| !one.resources.is_empty()).map(Statement::to_json);
+    let statements = statements.iter().filter(|statement| !statement.resources.is_empty()).map(Statement::to_json);
     json!({ "Version": "2012-10-17", "Statement": statements.collect::<Vec<_>>() })
 }
 
 /// Applies each statement's wildcards, then merges statements wherever that allows nothing more.
 pub(super) fn condense(statements: impl Iterator<Item = Statement>) -> Vec<Statement> {
-    let rules: [fn(&Statement, &Statement) -> bool; 3] = [
-        |one, other| one.resources == other.resources,
-        |one, other| one.actions == other.actions,
-        |one, other| one.services().zip(other.services()).is_some_and(|(one, other)| one.is_disjoint(&other)),
+    let merge_rules: [fn(&Statement, &Statement) -> bool; 3] = [
+        |a, b| a.resources == b.resources,
+        |a, b| a.actions == b.actions,
+        // An action of one service does not apply to the resources of another.
+        |a, b| a.services().zip(b.services()).is_some_and(|(a, b)| a.is_disjoint(&b)),
     ];
+
     let mut merged: Vec<_> =
-        statements.filter(|one| !one.resources.is_empty()).map(Statement::with_wildcards).collect();
-    for can_merge in rules {
+        statements.filter(|statement| !statement.resources.is_empty()).map(Statement::with_wildcards).collect();
+    for can_merge in merge_rules {
         for next in std::mem::take(&mut merged) {
-            match merged.iter_mut().find(|one| one.conditions == next.conditions && can_merge(one, &next)) {
+            match merged.iter_mut().find(|earlier| earlier.conditions == next.conditions && can_merge(earlier, &next)) {
                 Some(earlier) => {
                     earlier.actions.extend(next.actions);
                     earlier.resources.extend(next.resources);
