@@ -174,8 +174,8 @@ impl BackupWriter {
         ChecksumLine { keys: self.point.keys, at: format_timestamp(micros), sha256: self.point.sha256() }
     }
 
-    fn encode_metadata(&mut self, mark: &MetadataLine) -> Vec<u8> {
-        let mut line = serde_json::to_vec(mark).expect("invariant: text and numbers serialize");
+    fn encode_metadata(&mut self, metadata: &MetadataLine) -> Vec<u8> {
+        let mut line = serde_json::to_vec(metadata).expect("invariant: text and numbers serialize");
         line.push(b'\n');
         self.point.sum.update(&line);
         line
@@ -211,12 +211,12 @@ impl BackupVerifier {
         }
 
         if !is_metadata_line(line) {
-            let (read, skipped) = Line::read(line).map_err(|error| error.to_string())?;
-            self.skipped.extend(skipped.into_iter().take(MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len())));
+            let (entry, unknown_fields) = Line::read(line).map_err(|error| error.to_string())?;
+            self.skipped.extend(unknown_fields.into_iter().take(MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len())));
             self.position.keys += 1;
-            self.position.last.clone_from(&read.key);
+            self.position.last.clone_from(&entry.key);
             self.advance(raw, line);
-            return Ok(Some(read));
+            return Ok(Some(entry));
         }
 
         match serde_json::from_slice::<MetadataLine>(line).map_err(|_| "this header or checksum is corrupt")? {

@@ -96,33 +96,43 @@ pub fn find_restore_concerns<'a>(
 ) -> Vec<RestoreConcern<'a>> {
     let mut covering = covering_tags(wanted);
     covering.insert(chosen.series.prefix.clone());
-    let newest = |fits: &dyn Fn(&BackupEntry) -> bool| {
+    // The newest other backup with the wanted data. One that is dated in the future is the last choice.
+    let newest_other = |fits: &dyn Fn(&BackupEntry) -> bool| {
         let has_data = |entry: &&BackupEntry| !entry.is_empty() && covering.contains(&entry.series.prefix);
         let others = entries.iter().filter(has_data).filter(|entry| *entry != chosen && fits(entry));
         others.max_by_key(|entry| (!is_future_dated(entry, now_micros), entry.micros))
     };
-    let is_own = |entry: &BackupEntry| entry.series.is_same_cluster(&chosen.series);
+    let is_same_cluster = |entry: &BackupEntry| entry.series.is_same_cluster(&chosen.series);
     let is_predecessor = |entry: &BackupEntry| {
         wanted.cluster.is_none() && entry.series.cluster == chosen.series.cluster && entry.series.id != chosen.series.id
     };
 
     let mut concerns = Vec::new();
     if chosen.is_empty() {
-        concerns.push(RestoreConcern::Empty { alternative: newest(&is_own).or_else(|| newest(&is_predecessor)) });
+        concerns.push(RestoreConcern::Empty {
+            alternative: newest_other(&is_same_cluster).or_else(|| newest_other(&is_predecessor)),
+        });
     }
     if is_future_dated(chosen, now_micros) {
         // Once the date has passed, the store's own clock shows which file is really the newest.
         let is_still_ahead = is_later(chosen.micros, now_micros);
         let may_be_newer = |entry: &BackupEntry| is_still_ahead || entry.modified_micros >= chosen.modified_micros;
-        let alternative = newest(&|entry| is_own(entry) && !is_future_dated(entry, now_micros) && may_be_newer(entry));
+        let alternative =
+            newest_other(&|entry| is_same_cluster(entry) && !is_future_dated(entry, now_micros) && may_be_newer(entry));
         concerns.push(RestoreConcern::FutureDated { alternative });
     }
 
-    let lost = newest(&|entry| is_predecessor(entry) && entry.series.prefix == chosen.series.prefix);
-    let lost = lost.filter(|before| drops::is_sharp(before, chosen)).map(|before| SharpDrop { before, after: chosen });
-    concerns.extend(drops::find(entries, &chosen.series).pop().into_iter().chain(lost).map(RestoreConcern::AfterDrop));
+    if let Some(latest_drop) = drops::find(entries, &chosen.series).pop() {
+        concerns.push(RestoreConcern::AfterDrop(latest_drop));
+    }
+    if let Some(before) = newest_other(&|entry| is_predecessor(entry) && entry.series.prefix == chosen.series.prefix)
+        && drops::is_sharp(before, chosen)
+    {
+        concerns.push(RestoreConcern::AfterDrop(SharpDrop { before, after: chosen }));
+    }
 
-    let backdated = newest(&|entry| is_own(entry) && is_later(entry.modified_micros, chosen.modified_micros));
+    let backdated =
+        newest_other(&|entry| is_same_cluster(entry) && is_later(entry.modified_micros, chosen.modified_micros));
     concerns.extend(backdated.map(RestoreConcern::Backdated));
     concerns
 }
@@ -140,12 +150,14 @@ fn filter_by_cluster<'a>(
 ) -> Result<Vec<&'a BackupEntry>, ChoiceError> {
     let filter_series =
         |fits: &dyn Fn(&BackupSeries) -> bool| entries.iter().filter(|entry| fits(&entry.series)).collect::<Vec<_>>();
-    let has_own =
+    let has_backup_with_id =
         |target: &BackupSeries| target.id.is_some() && entries.iter().any(|entry| entry.series.id == target.id);
 
     let candidates = match (wanted.cluster, wanted.target) {
         (Some(cluster), _) => filter_series(&|series| matches_cluster(series, cluster)),
-        (None, Some(target)) if has_own(target) => return Ok(filter_series(&|series| series.is_same_cluster(target))),
+        (None, Some(target)) if has_backup_with_id(target) => {
+            return Ok(filter_series(&|series| series.is_same_cluster(target)));
+        }
         // A cluster that was lost and created again has its old name and a new id.
         (None, Some(target)) if entries.iter().any(|entry| entry.series.cluster == target.cluster) => {
             filter_series(&|series| series.cluster == target.cluster)

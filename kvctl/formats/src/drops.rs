@@ -31,6 +31,7 @@ fn is_below(percent: u128, old: &BackupEntry, new: &BackupEntry) -> bool {
     let (old, new) = match (old.keys(), new.keys()) {
         (Some(old), Some(new)) => (old, new),
         (Some(0), _) => return false,
+        // An uncompressed file can be larger than a compressed one and still hold fewer keys.
         _ if new.is_empty() || (old.is_compressed() && !new.is_compressed()) => return true,
         _ => (old.bytes, new.bytes),
     };

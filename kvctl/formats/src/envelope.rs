@@ -41,7 +41,7 @@ impl Recipients {
     /// The reason, which never quotes the text: it may be a private key.
     #[expect(deprecated, reason = "X25519 is what the age-keygen of Linux distributions creates")]
     pub fn add(&mut self, text: &str) -> Result<(), String> {
-        let before = self.0.len();
+        let count_before = self.0.len();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             if let Ok(key) = line.parse::<age::x25519::Recipient>() {
                 self.0.push(Box::new(key));
@@ -54,7 +54,7 @@ impl Recipients {
             }
         }
         match self.0.len() {
-            count if count == before => Err("it contains no public key".to_owned()),
+            count if count == count_before => Err("it contains no public key".to_owned()),
             count if count > MAX_RECIPIENTS => Err(format!("a backup can have at most {MAX_RECIPIENTS} public keys")),
             _ => self.encryptor().map(drop),
         }
@@ -190,34 +190,38 @@ pub enum UnpackError {
 /// See [`UnpackError`]. Corruption further on is an error of the returned reader.
 pub fn unpack<'a>(mut source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Box<dyn Read + 'a>, UnpackError> {
     for _ in 0..=MAX_LAYERS {
-        let (start, whole) = peek(source, 32)?;
+        let (start, layer) = peek(source, 32)?;
         if let Some((_, kind, command)) = UNSUPPORTED_FORMATS.iter().find(|(magic, ..)| start.starts_with(magic)) {
             return Err(UnpackError::Foreign { kind, command });
         }
         source = match start[..] {
             // The second is a skippable frame, with which pzstd starts.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-                Box::new(LayerReader { name: "zstd", reader: zstd::Decoder::new(whole)? })
+                Box::new(LayerReader { name: "zstd", reader: zstd::Decoder::new(layer)? })
             }
             [0x1f, 0x8b, ..] => {
-                Box::new(LayerReader { name: "gzip", reader: flate2::read::MultiGzDecoder::new(whole) })
+                Box::new(LayerReader { name: "gzip", reader: flate2::read::MultiGzDecoder::new(layer) })
             }
-            _ if start.starts_with(b"age-encryption.org/") => decrypt(whole, identities)?,
-            _ => return Ok(Box::new(text_file::Decoder::new(whole)?)),
+            _ if start.starts_with(b"age-encryption.org/") => decrypt(layer, identities)?,
+            _ => return Ok(Box::new(text_file::Decoder::new(layer)?)),
         };
     }
     Err(invalid_data_error(format!("it has more than {MAX_LAYERS} layers of compression and encryption")).into())
 }
 
 fn decrypt<'a>(source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Box<dyn Read + 'a>, UnpackError> {
-    let failed = |error| match error {
+    let to_unpack_error = |error| match error {
         DecryptError::NoMatchingKeys => UnpackError::WrongKey,
         DecryptError::Io(error) if error.raw_os_error().is_some() => error.into(),
         _ => invalid_data_error("its age header is truncated or corrupt".to_owned()).into(),
     };
-    let allowance = ReadBudget::new(MAX_AGE_HEADER);
-    let decryptor = Decryptor::new_buffered(BufReader::new(allowance.guard(source, "too long"))).map_err(failed)?;
-    allowance.renew(u64::MAX);
+
+    // Only the header is limited in size.
+    let budget = ReadBudget::new(MAX_AGE_HEADER);
+    let decryptor =
+        Decryptor::new_buffered(BufReader::new(budget.guard(source, "too long"))).map_err(to_unpack_error)?;
+    budget.renew(u64::MAX);
+
     if decryptor.is_scrypt() {
         return Err(UnpackError::Foreign { kind: "encrypted with a passphrase", command: "age -d" });
     }
@@ -225,7 +229,7 @@ fn decrypt<'a>(source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Bo
         return Err(UnpackError::Encrypted);
     }
     let keys = identities.0.iter().map(|key| -> &dyn age::Identity { key.as_ref() });
-    Ok(Box::new(LayerReader { name: "age", reader: decryptor.decrypt(keys).map_err(failed)? }))
+    Ok(Box::new(LayerReader { name: "age", reader: decryptor.decrypt(keys).map_err(to_unpack_error)? }))
 }
 
 fn invalid_data_error(message: String) -> io::Error {

@@ -35,10 +35,16 @@ fn read(data: &[u8]) -> Option<(BackupHeader, Vec<Line>)> {
 
 fn to_list_item(line: &Line) -> ListItem {
     let Line { key, value, content_type, content_encoding, expires_at } = line.clone();
-    let text = None;
-    let etag = String::new();
-    let size = None;
-    ListItem { key, text, etag, value: Some(value), content_type, content_encoding, size, expires_at }
+    ListItem {
+        key,
+        text: None,
+        etag: String::new(),
+        value: Some(value),
+        content_type,
+        content_encoding,
+        size: None,
+        expires_at,
+    }
 }
 
 #[cfg(test)]

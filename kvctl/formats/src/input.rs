@@ -76,12 +76,12 @@ pub(crate) struct BudgetedReader<R> {
 
 impl<R: Read> Read for BudgetedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = self.allowance.0.get();
-        if left == 0 {
+        let remaining = self.allowance.0.get();
+        if remaining == 0 {
             return Err(io::Error::new(io::ErrorKind::InvalidData, self.message));
         }
         let count = self.source.read(buffer)?;
-        self.allowance.renew(left.saturating_sub(count as u64));
+        self.allowance.renew(remaining.saturating_sub(count as u64));
         Ok(count)
     }
 }

@@ -48,7 +48,7 @@ impl BackupSeries {
     #[must_use]
     pub fn is_same_cluster(&self, other: &Self) -> bool {
         match (&self.id, &other.id) {
-            (Some(own), Some(theirs)) => own == theirs,
+            (Some(id), Some(other_id)) => id == other_id,
             _ => self.cluster == other.cluster,
         }
     }
@@ -68,22 +68,26 @@ impl BackupSeries {
 }
 
 pub(crate) fn sanitize_cluster_name(name: &str) -> String {
-    let safe = |(at, one): (usize, char)| match one {
-        '.' | '_' if at > 0 => one,
-        _ if one.is_ascii_alphanumeric() => one,
-        _ if at > 0 => '-',
-        _ => '_',
+    // The first character is never `.` or `-`, which would hide the file or make it look like an option.
+    let sanitize = |(index, letter): (usize, char)| match letter {
+        _ if letter.is_ascii_alphanumeric() => letter,
+        _ if index == 0 => '_',
+        '.' | '_' => letter,
+        _ => '-',
     };
-    name.chars().take(MAX_CLUSTER_CHARS).enumerate().map(safe).collect()
+    name.chars().take(MAX_CLUSTER_CHARS).enumerate().map(sanitize).collect()
 }
 
 /// Returns a readable part of a prefix and its hash, such as `shop-1a2b3c4d`, or `None` for the empty prefix.
 #[must_use]
 pub fn prefix_tag(prefix: &[u8]) -> Option<String> {
+    if prefix.is_empty() {
+        return None;
+    }
     let words = prefix[..prefix.len().min(MAX_PREFIX_BYTES)].split(|byte| !byte.is_ascii_alphanumeric());
     let words: Vec<_> = words.filter(|word| !word.is_empty()).map(String::from_utf8_lossy).collect();
     let readable = if words.is_empty() { "prefix".to_owned() } else { words.join("-").to_ascii_lowercase() };
-    (!prefix.is_empty()).then(|| format!("{readable}-{}", short_hash(prefix)))
+    Some(format!("{readable}-{}", short_hash(prefix)))
 }
 
 /// Returns eight hexadecimal digits of the SHA-256 hash of `bytes`.
@@ -148,23 +152,27 @@ pub fn has_backup_extension(name: &str) -> bool {
 /// Parses a file name. Returns `None` if kvctl did not generate it.
 #[must_use]
 pub fn parse(name: &str) -> Option<ParsedBackupName> {
-    let (stem, _) = name.rsplit_once(BASE_EXTENSION).filter(|_| has_backup_extension(name))?;
+    if !has_backup_extension(name) {
+        return None;
+    }
+    let (stem, _) = name.rsplit_once(BASE_EXTENSION)?;
     // Tags are in lower case, so the last `Z` ends the time.
     let (start, tags) = stem.rsplit_once('Z')?;
     let (cluster, time) = start.rsplit_once('-')?;
-
-    let part = |from, to| time.get(from..to);
-    let date = [part(0, 4)?, part(4, 6)?, part(6, 11)?];
-    let clock = [part(11, 13)?, time.get(13..)?];
-    let micros = times::parse_moment(&format!("{}:{}Z", date.join("-"), clock.join(":")))?;
+    let micros = parse_compact_time(time)?;
 
     // Only release 0.2.0 wrote whole seconds, and its names have no tags.
     if !time.contains('.') {
         return tags.is_empty().then_some(ParsedBackupName { micros, series: None, contents: None });
     }
 
-    let counted = tags.rsplit_once('_').and_then(|(others, last)| Some((others, Some(BackupContents::parse(last)?))));
-    let (tags, contents) = counted.unwrap_or((tags, None));
+    let (tags, contents) = if let Some((others, last)) = tags.rsplit_once('_')
+        && let Some(contents) = BackupContents::parse(last)
+    {
+        (others, Some(contents))
+    } else {
+        (tags, None)
+    };
     let is_prefix = |tag: &str| tag.rsplit_once('-').is_some_and(|(_, hash)| is_id(hash));
     let (id, prefix) = match tags.split('_').collect::<Vec<_>>()[..] {
         [""] => (None, None),
@@ -177,6 +185,16 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
     let series =
         BackupSeries { cluster: cluster.to_owned(), id: id.map(str::to_owned), prefix: prefix.map(str::to_owned) };
     Some(ParsedBackupName { micros, series: Some(series), contents })
+}
+
+/// Parses a UTC time such as `20260131T120000.5` to microseconds since 1970.
+fn parse_compact_time(time: &str) -> Option<u64> {
+    let year = time.get(0..4)?;
+    let month = time.get(4..6)?;
+    let day_and_hour = time.get(6..11)?;
+    let minute = time.get(11..13)?;
+    let second = time.get(13..)?;
+    times::parse_moment(&format!("{year}-{month}-{day_and_hour}:{minute}:{second}Z"))
 }
 
 /// A complete backup in a directory or a bucket.

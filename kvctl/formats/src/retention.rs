@@ -65,15 +65,17 @@ pub fn plan<'a: 'new, 'new>(
     let is_older = |entry: &&BackupEntry| entry.micros < new.micros && supersedes_series(&new.series, &entry.series);
     let mut older: Vec<&BackupEntry> = entries.iter().filter(is_older).collect();
     older.sort_by_key(|entry| Reverse(entry.micros));
-    let found = drops::find(older.iter().copied().chain([new]), &new.series);
-    plan.drops.extend(found.into_iter().rev().take(MAX_DROPS));
+    let all_drops = drops::find(older.iter().copied().chain([new]), &new.series);
+    plan.drops.extend(all_drops.into_iter().rev().take(MAX_DROPS));
 
     // A backup that is excluded, or whose amount of data is unknown, may stay but does not count toward `keep`.
     let mut good = vec![new];
     let mut surplus = Vec::new();
     for entry in older {
         if good.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry)) {
-            good.extend((exclusion_reason(entry).is_none() && drops::is_comparable(entry)).then_some(entry));
+            if exclusion_reason(entry).is_none() && drops::is_comparable(entry) {
+                good.push(entry);
+            }
         } else {
             surplus.push(entry);
         }
@@ -83,7 +85,8 @@ pub fn plan<'a: 'new, 'new>(
         if !drops::is_comparable(entry) {
             plan.uncounted.push(entry);
         } else if good.iter().all(|kept| drops::is_sharp(entry, kept)) {
-            // This rule does not depend on the order, so it also holds with wrong clocks and after many drops.
+            // It has over twice the keys of every good backup that stays. This rule does not depend on the order, so it
+            // also holds with wrong clocks and after many drops.
             plan.drops.push(SharpDrop { before: entry, after: new });
             good.push(entry);
         } else {

@@ -64,8 +64,15 @@ pub(super) struct EntryCollector<'a> {
 
 impl<'a> EntryCollector<'a> {
     pub(super) fn new(options: &'a ConvertOptions<'a>, out: &'a mut dyn Write) -> Self {
-        let (report, noticed, unknown) = Default::default();
-        Self { options, out, write_error: None, report, last_key: Vec::new(), entry_warnings: noticed, unknown }
+        Self {
+            options,
+            out,
+            write_error: None,
+            report: ConversionReport::default(),
+            last_key: Vec::new(),
+            entry_warnings: BTreeMap::new(),
+            unknown: BTreeSet::new(),
+        }
     }
 
     /// Records an entry, or the parse error at this position.
@@ -88,6 +95,7 @@ impl<'a> EntryCollector<'a> {
         if expires_at.as_deref().is_some_and(|text| times::parse_moment(text).is_none()) {
             return Err("expires_at is not a timestamp such as 2030-01-31T12:00:00Z".to_owned());
         }
+
         let encoded = key_text::encode(&key);
         let value = STANDARD.encode(value);
         let mut text = Vec::new();
@@ -95,6 +103,7 @@ impl<'a> EntryCollector<'a> {
         if text.len() > kvnode_api::limits::MAX_BATCH_BYTES {
             return Err("the value is too large; a cluster stores at most 1 MiB".to_owned());
         }
+
         if self.write_error.is_none() {
             self.write_error = self.out.write_all(&text).err();
         }
@@ -106,7 +115,8 @@ impl<'a> EntryCollector<'a> {
 
     /// Counts an entry to which a warning applies.
     pub(super) fn warn_at(&mut self, place: InputPosition, warning: &'static str) {
-        self.entry_warnings.entry(warning).or_insert((place, 0)).1 += 1;
+        let (_, count) = self.entry_warnings.entry(warning).or_insert((place, 0));
+        *count += 1;
     }
 
     /// Adds a warning about the whole file.

@@ -29,7 +29,7 @@ pub(super) fn split_assignment(line: &str) -> Option<(&str, &str)> {
         [name] | ["export", name] => name,
         _ => return None,
     };
-    name.chars().all(|one| one.is_alphanumeric() || "_.-/:".contains(one)).then_some((name, rest))
+    name.chars().all(|letter| letter.is_alphanumeric() || "_.-/:".contains(letter)).then_some((name, rest))
 }
 
 /// A quoted value whose closing quote has not come yet.
@@ -47,11 +47,11 @@ pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> 
     while let Some((number, line)) = lines.next()? {
         let place = InputPosition::Line(number);
         match (decode_utf8(text_file::line_content(line)), open.take()) {
-            (Err(reason), before) => {
+            (Err(reason), unclosed) => {
                 collector.record(place, Err(reason));
-                open = before;
+                open = unclosed;
             }
-            (Ok(line), Some(before)) => open = parse_quoted(before, line, collector),
+            (Ok(line), Some(unclosed)) => open = parse_quoted(unclosed, line, collector),
             (Ok(line), None) => open = parse_line(place, line, collector),
         }
         if open.as_ref().is_some_and(|open| open.value.len() as u64 > MAX_ENTRY_BYTES) {
@@ -83,26 +83,32 @@ fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'
         return parse_quoted(open, &rest.trim_start()[1..], collector);
     }
 
-    let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
-    let (value, comment) = rest.split_at(comment.unwrap_or(rest.len()));
+    let comment_start = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
+    let (value, comment) = rest.split_at(comment_start.unwrap_or(rest.len()));
     let value = value.trim();
 
-    let warnings = [
-        (value.split('$').skip(1).any(starts_expansion) || value.contains("$$"), UNEXPANDED),
-        (value.starts_with('`') || value.starts_with("$'"), KEPT_QUOTES),
-        (
-            value.split('\\').skip(1).any(|after| after.is_empty() || after.starts_with([' ', '\'', '"', '#'])),
-            KEPT_BACKSLASH,
-        ),
-        (value.matches('"').count() % 2 == 1 && comment.contains('"'), DOUBTFUL_COMMENT),
-    ];
-    warnings.into_iter().filter(|(applies, _)| *applies).for_each(|(_, warning)| collector.warn_at(place, warning));
+    warn_about_unquoted(place, value, comment, collector);
 
-    collector.record(
-        place,
-        if rest.contains('\r') { Err(STRAY_CR.to_owned()) } else { build_entry(collector, name, value) },
-    );
+    let entry = if rest.contains('\r') { Err(STRAY_CR.to_owned()) } else { build_entry(collector, name, value) };
+    collector.record(place, entry);
     None
+}
+
+/// Warns about an unquoted value that other programs would read differently.
+fn warn_about_unquoted(place: InputPosition, value: &str, comment: &str, collector: &mut EntryCollector<'_>) {
+    if value.split('$').skip(1).any(starts_expansion) || value.contains("$$") {
+        collector.warn_at(place, UNEXPANDED);
+    }
+    if value.starts_with('`') || value.starts_with("$'") {
+        collector.warn_at(place, KEPT_QUOTES);
+    }
+    if value.split('\\').skip(1).any(|after| after.is_empty() || after.starts_with([' ', '\'', '"', '#'])) {
+        collector.warn_at(place, KEPT_BACKSLASH);
+    }
+    let has_open_quote = value.matches('"').count() % 2 == 1;
+    if has_open_quote && comment.contains('"') {
+        collector.warn_at(place, DOUBTFUL_COMMENT);
+    }
 }
 
 /// Whether a shell would expand a `$` before this text.
@@ -113,14 +119,15 @@ fn starts_expansion(text: &str) -> bool {
 /// Parses the part of a `.env` line that is inside a quoted value.
 fn parse_quoted(mut open: UnclosedValue, text: &str, collector: &mut EntryCollector<'_>) -> Option<UnclosedValue> {
     let mut rest = text.chars();
-    while let Some(one) = rest.next() {
-        if one == open.quote {
+    while let Some(letter) = rest.next() {
+        if letter == open.quote {
             let entry = close_quote(&open, rest.as_str(), collector);
             collector.record(open.place, entry);
             return None;
         }
-        open.value.push(one);
-        if (open.quote, one) == ('"', '\\') {
+        open.value.push(letter);
+        // An escaped character cannot close the value.
+        if open.quote == '"' && letter == '\\' {
             open.value.extend(rest.next());
         }
     }
@@ -139,6 +146,7 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
     if is_cut_short || after.trim_start().starts_with(|first| first != '#') {
         return Err(TEXT_AFTER_QUOTE.to_owned());
     }
+
     if after.starts_with('#') {
         collector.warn_at(open.place, DOUBTFUL_COMMENT);
     }
@@ -162,29 +170,33 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
     // A path such as `C:\new` has a drive letter, followed by what looks like an escape.
     let mut seems_path = matches!(text.as_bytes(), [_, b':', b'\\', b'n' | b'r' | b't', ..]);
 
-    while let Some(one) = rest.next() {
-        if one == '$' && starts_expansion(rest.as_str()) {
+    while let Some(letter) = rest.next() {
+        if letter == '$' && starts_expansion(rest.as_str()) {
             warnings.insert(UNEXPANDED);
         }
 
-        let escaped = if one == '\\' { rest.next() } else { None };
+        let escaped = if letter == '\\' { rest.next() } else { None };
         has_control |= matches!(escaped, Some('n' | 'r' | 't'));
         match escaped {
-            None => value.push(one),
+            None => value.push(letter),
             Some('n') => value.push('\n'),
             Some('r') => value.push('\r'),
             Some('t') => value.push('\t'),
             Some(literal @ ('"' | '\\' | '$')) => value.push(literal),
             Some(other) => {
                 seems_path = true;
-                warnings.extend("abfv0'`\n".contains(other).then_some(KEPT_BACKSLASH));
+                if "abfv0'`\n".contains(other) {
+                    warnings.insert(KEPT_BACKSLASH);
+                }
                 value.extend(['\\', other]);
             }
         }
     }
 
     // An escaped quote shows that the author knows about escapes.
-    warnings.extend((has_control && seems_path && !value.contains('"')).then_some(ESCAPE_IN_PATH));
+    if has_control && seems_path && !value.contains('"') {
+        warnings.insert(ESCAPE_IN_PATH);
+    }
     (value, warnings)
 }
 

@@ -46,27 +46,14 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         }
 
         let Some(active) = checker.as_mut().filter(|checker| checker.end.is_none()) else {
-            if backup::is_metadata_line(line) {
-                collector.warn_at(place, "the checksum cannot be verified without the first line of its backup");
-            } else {
-                let value =
-                    decode_utf8(line).and_then(|text| serde_json::from_str(text).map_err(|error| syntax_error(&error)));
-                let entry = value.and_then(|value| parse_native_entry(place, value, collector));
-                collector.record(place, entry);
-            }
+            read_unverified_line(place, line, collector);
             continue;
         };
 
         // The last line may lack its ending here: parts of backups are cut out with all kinds of tools.
         let checked = active.check_line(&[line, b"\n"].concat());
         match checked.map_err(|reason| Error::Damaged { line: number, reason, intact_lines })? {
-            Some(line) => {
-                let key = backup::decode_key(&line.key);
-                let value = decode_base64("value", &line.value);
-                let kvclient::line::Line { content_type, content_encoding, expires_at, .. } = line;
-                let entry = value.map(|value| ImportEntry { key, value, content_type, content_encoding, expires_at });
-                collector.record(place, entry);
-            }
+            Some(line) => collector.record(place, decode_backup_line(line)),
             None if active.verified.keys > 0 => intact_lines = number,
             None => {}
         }
@@ -74,6 +61,27 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
 
     finish_backup_verification(checker, collector);
     Ok(())
+}
+
+/// Reads a line that is not part of a backup.
+fn read_unverified_line(place: InputPosition, line: &[u8], collector: &mut EntryCollector<'_>) {
+    if backup::is_metadata_line(line) {
+        collector.warn_at(place, "the checksum cannot be verified without the first line of its backup");
+        return;
+    }
+    let value = decode_utf8(line).and_then(|text| serde_json::from_str(text).map_err(|error| syntax_error(&error)));
+    let entry = value.and_then(|value| parse_native_entry(place, value, collector));
+    collector.record(place, entry);
+}
+
+fn decode_backup_line(line: kvclient::line::Line) -> Result<ImportEntry, String> {
+    Ok(ImportEntry {
+        key: backup::decode_key(&line.key),
+        value: decode_base64("value", &line.value)?,
+        content_type: line.content_type,
+        content_encoding: line.content_encoding,
+        expires_at: line.expires_at,
+    })
 }
 
 fn finish_backup_verification(checker: Option<BackupVerifier>, collector: &mut EntryCollector<'_>) {
@@ -169,17 +177,17 @@ fn parse_native_entry(
         take_string(&mut fields, "key")?.ok_or_else(|| format!("the field \"key\" is missing; {EXPECTED_OBJECT}"))?;
     let key = key_text::decode(key.as_bytes()).map_err(|error| format!("the key: {error}; write % as %25"))?.into();
 
-    let values = collector.options.values;
-    let advised = |reason: String| if values.is_none() { format!("{reason}; {PLAIN_TEXT_HINT}") } else { reason };
-    let value = match (take_string(&mut fields, "value").map_err(advised)?, take_string(&mut fields, "value_text")?) {
+    let encoding = collector.options.values;
+    let with_hint = |reason: String| if encoding.is_none() { format!("{reason}; {PLAIN_TEXT_HINT}") } else { reason };
+    let value = match (take_string(&mut fields, "value").map_err(with_hint)?, take_string(&mut fields, "value_text")?) {
         (Some(_), Some(_)) => return Err(r#"it has both "value" and "value_text"; remove one"#.to_owned()),
         (None, None) => return Err(r#"it needs the field "value" (base64) or "value_text" (plain text)"#.to_owned()),
         (None, Some(text)) => text.into(),
-        (Some(text), None) if values == Some(ValueEncoding::Text) => text.into(),
+        (Some(text), None) if encoding == Some(ValueEncoding::Text) => text.into(),
         (Some(text), None) => {
-            let bytes = decode_base64("value", &text).map_err(advised)?;
+            let bytes = decode_base64("value", &text).map_err(with_hint)?;
             // An entry with an ETag comes from a listing, whose values are known to be base64.
-            if values.is_none() && !fields.contains_key("etag") && looks_like_text(&text, &bytes) {
+            if encoding.is_none() && !fields.contains_key("etag") && looks_like_text(&text, &bytes) {
                 collector.warn_at(place, LOOKS_LIKE_TEXT);
             }
             bytes
@@ -202,10 +210,10 @@ fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
     if written.is_empty() || written.len() > MAX_SUSPECT_TEXT_BYTES || written.ends_with('=') {
         return false;
     }
-    let is_readable = |text: &str| text.chars().all(|one| one.is_ascii_graphic() || one.is_ascii_whitespace());
-    let upper = written.bytes().skip(1).filter(u8::is_ascii_uppercase).count();
+    let is_readable = |text: &str| text.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace());
+    let capitals = written.bytes().skip(1).filter(u8::is_ascii_uppercase).count();
     // Encoded bytes have about as many capitals as small letters.
-    let has_one_case = upper * 6 <= written.len() || !written.bytes().any(|byte| byte.is_ascii_lowercase());
+    let has_one_case = capitals * 6 <= written.len() || !written.bytes().any(|byte| byte.is_ascii_lowercase());
     has_one_case && !std::str::from_utf8(decoded).is_ok_and(is_readable)
 }
 
@@ -250,13 +258,13 @@ fn parse_etcd_entry(
 pub(super) fn read_documents(source: impl Read, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let allowance = ReadBudget::new(MAX_ENTRY_BYTES);
     let mut json = serde_json::Deserializer::from_reader(allowance.guard(source, "an entry is longer than 8 MiB"));
-    let mut walk = DocumentVisitor { collector, allowance, entries: 0, values: 0, in_etcd: false };
+    let mut visitor = DocumentVisitor { collector, allowance, entries: 0, non_empty_entries: 0, in_etcd_kvs: false };
     loop {
         // Fails without consuming anything while another document follows.
         let parsed = match json.end() {
             Ok(()) => return Ok(()),
             Err(error) if error.is_io() => Err(error),
-            Err(_) => (&mut walk).deserialize(&mut json),
+            Err(_) => (&mut visitor).deserialize(&mut json),
         };
         parsed.map_err(|error| match error.classify() {
             serde_json::error::Category::Io => Error::from(std::io::Error::from(error)),
@@ -272,8 +280,8 @@ struct DocumentVisitor<'a, 'b> {
     allowance: ReadBudget,
     entries: u64,
     /// Entries that are invalid or whose value is not empty.
-    values: u64,
-    in_etcd: bool,
+    non_empty_entries: u64,
+    in_etcd_kvs: bool,
 }
 
 impl DocumentVisitor<'_, '_> {
@@ -281,16 +289,20 @@ impl DocumentVisitor<'_, '_> {
         self.allowance.renew(MAX_ENTRY_BYTES);
         self.entries += 1;
         let place = InputPosition::Entry(self.entries);
-        let has_flags = matches!(&value, RawEntry::Object(JsonObject { fields, .. })
+        let has_consul_flags = matches!(&value, RawEntry::Object(JsonObject { fields, .. })
             if fields.contains_key("flags") || fields.contains_key("Flags"));
         let entry = match self.collector.options.format {
             Some(ImportFormat::Etcd) => parse_etcd_entry(place, value, self.collector),
-            _ if self.in_etcd => parse_etcd_entry(place, value, self.collector),
+            _ if self.in_etcd_kvs => parse_etcd_entry(place, value, self.collector),
             Some(ImportFormat::Consul) => parse_consul_entry(place, value, self.collector),
-            None if has_flags => parse_consul_entry(place, value, self.collector),
+            None if has_consul_flags => parse_consul_entry(place, value, self.collector),
             _ => parse_native_entry(place, value, self.collector),
         };
-        self.values += u64::from(!entry.as_ref().is_ok_and(|entry| entry.value.is_empty()));
+
+        let has_empty_value = entry.as_ref().is_ok_and(|entry| entry.value.is_empty());
+        if !has_empty_value {
+            self.non_empty_entries += 1;
+        }
         self.collector.record(place, entry);
     }
 
@@ -298,7 +310,7 @@ impl DocumentVisitor<'_, '_> {
         if response.get("more").is_some_and(|more| more == true) {
             self.collector.warn("etcd has more keys than this file; export them without --limit".to_owned());
         }
-        if self.entries > 0 && self.values == 0 {
+        if self.entries > 0 && self.non_empty_entries == 0 {
             self.collector.warn("every value is empty; was it exported with --keys-only?".to_owned());
         }
     }
@@ -331,14 +343,16 @@ impl<'de> Visitor<'de> for &mut DocumentVisitor<'_, '_> {
         let mut is_etcd = false;
         while let Some(name) = map.next_key::<String>()? {
             is_etcd |= name == "kvs" || name == "header";
-            if name == "kvs" && !self.in_etcd {
-                self.in_etcd = true;
+            if name == "kvs" && !self.in_etcd_kvs {
+                self.in_etcd_kvs = true;
                 map.next_value_seed(&mut *self)?;
-                self.in_etcd = false;
+                self.in_etcd_kvs = false;
             } else {
                 object.insert(name, map.next_value()?);
             }
         }
+
+        // An object with a `key` is an entry, even if it has fields that are named like those of etcd's response.
         if is_etcd && !object.fields.contains_key("key") {
             self.end_etcd(&object.fields);
         } else {

@@ -51,10 +51,10 @@ impl CsvDialect {
     /// Reads the next row. After a malformed one, reading continues on the next line.
     pub(super) fn next_row(self, lines: &mut BoundedLines<impl BufRead>) -> io::Result<Option<CsvRow>> {
         let mut row = CsvRow::default();
-        let mut open = None;
+        let mut open_cell = None;
         let mut length = 0;
         while let Some((number, mut line)) = lines.next()? {
-            if open.is_none() {
+            if open_cell.is_none() {
                 row.first_line = number;
                 line = line.strip_prefix(text_file::BOM).unwrap_or(line);
             }
@@ -63,47 +63,49 @@ impl CsvDialect {
             if length > MAX_ENTRY_BYTES {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, format!("line {}: {TOO_LONG}", row.first_line)));
             }
-            match self.split(line, open, &mut row.cells) {
-                Ok(Some(unclosed)) => open = Some(unclosed),
-                result => return Ok(Some(CsvRow { error: result.err(), ..row })),
+            match self.split(line, open_cell, &mut row.cells) {
+                Ok(Some(unclosed)) => open_cell = Some(unclosed),
+                Ok(None) => return Ok(Some(row)),
+                Err(error) => return Ok(Some(CsvRow { error: Some(error), ..row })),
             }
         }
-        Ok(open.map(|text| CsvRow { error: Some(quote_error(&text, UNCLOSED)), ..row }))
+        Ok(open_cell.map(|text| CsvRow { error: Some(quote_error(&text, UNCLOSED)), ..row }))
     }
 
-    /// Adds the cells of a line. `open` and the result hold a quoted cell that continues across a line break.
+    /// Adds the cells of a line. `open_cell` and the result hold a quoted cell that continues across a line break.
     fn split(
         self,
         line: &[u8],
-        mut open: Option<Vec<u8>>,
+        mut open_cell: Option<Vec<u8>>,
         cells: &mut Vec<CsvCell>,
     ) -> Result<Option<Vec<u8>>, &'static str> {
         let (mut rest, ending) = line.split_at(trim_end(line, b"\r\n").len());
         let padding: &[u8] = if self.is_padded { b" " } else { b"" };
         loop {
-            if open.is_none() {
+            if open_cell.is_none() {
                 rest = &rest[rest.iter().take_while(|byte| padding.contains(byte)).count()..];
                 if let Some(inside) = rest.strip_prefix(b"\"") {
-                    (open, rest) = (Some(Vec::new()), inside);
+                    open_cell = Some(Vec::new());
+                    rest = inside;
                 }
             }
 
-            if let Some(text) = &mut open {
+            if let Some(text) = &mut open_cell {
                 let Some(after) = unquote(rest, text) else {
                     // Inside quotes, the line ending belongs to the value.
                     text.extend_from_slice(ending);
-                    return Ok(open);
+                    return Ok(open_cell);
                 };
                 rest = after;
             }
 
             let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
-            let bare = trim_end(&rest[..end], padding);
-            cells.push(match open.take() {
-                _ if bare.contains(&b'\r') => return Err(STRAY_CR),
-                Some(bytes) if bare.is_empty() => CsvCell { bytes, is_quoted: true },
+            let unquoted = trim_end(&rest[..end], padding);
+            cells.push(match open_cell.take() {
+                _ if unquoted.contains(&b'\r') => return Err(STRAY_CR),
+                Some(bytes) if unquoted.is_empty() => CsvCell { bytes, is_quoted: true },
                 Some(bytes) => return Err(quote_error(&bytes, TEXT_AFTER_QUOTE)),
-                None => CsvCell { bytes: bare.to_vec(), is_quoted: false },
+                None => CsvCell { bytes: unquoted.to_vec(), is_quoted: false },
             });
 
             match rest.get(end + 1..) {

@@ -16,29 +16,29 @@ pub(super) const BYTES_PER_PASS: usize = 64 << 20;
 const ENTRY_BYTES: usize = 80;
 
 pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget: usize) -> io::Result<()> {
-    let mut next = Some(Vec::new());
+    let mut next_start = Some(Vec::new());
     let mut buffer = Vec::new();
-    while let Some(start) = next.take() {
+    while let Some(start) = next_start.take() {
         source.rewind()?;
         let mut lines = BoundedLines::new(BufReader::new(&mut *source));
         let mut index = BTreeMap::new();
-        let mut used = 0;
+        let mut used_bytes = 0;
         let mut offset = 0;
-        // A pass covers the keys in `start..next`. Evicting the largest key lowers `next`, where the next pass starts.
+        // A pass covers the keys in `start..next_start`. Evicting the largest key leaves it to the next pass.
         while let Some((_, line)) = lines.next()? {
             let key = decode_key(&String::from_utf8_lossy(encoded_key(line)));
             let cost = key.len() + ENTRY_BYTES;
-            let is_in_pass = key >= start && next.as_ref().is_none_or(|next| key < *next);
+            let is_in_pass = key >= start && next_start.as_ref().is_none_or(|next_start| key < *next_start);
             if is_in_pass && index.insert(key, (offset, line.len())).is_none() {
-                used += cost;
+                used_bytes += cost;
             }
 
-            while used > budget
+            while used_bytes > budget
                 && index.len() > 1
                 && let Some((largest, _)) = index.pop_last()
             {
-                used -= largest.len() + ENTRY_BYTES;
-                next = Some(largest);
+                used_bytes -= largest.len() + ENTRY_BYTES;
+                next_start = Some(largest);
             }
             offset += line.len() as u64;
         }

@@ -80,23 +80,23 @@ struct SupersededLines(Vec<u64>);
 impl SupersededLines {
     /// Finds the superseded lines. Keys are divided among the passes by hash.
     fn find(source: &mut (impl Read + Seek), passes: u64) -> io::Result<Self> {
-        let mut found = Self::default();
+        let mut superseded = Self::default();
         for pass in 0..passes {
             source.rewind()?;
             let mut lines = BoundedLines::new(BufReader::new(&mut *source));
-            let mut latest = HashMap::new();
+            let mut last_line_by_hash = HashMap::new();
             while let Some((number, line)) = lines.next()? {
                 let digest = Sha256::digest(encoded_key(line));
                 let (words, _) = digest.as_chunks();
                 let hash = [u64::from_le_bytes(words[0]), u64::from_le_bytes(words[1])];
                 if hash[0] % passes == pass
-                    && let Some(earlier) = latest.insert(hash, number)
+                    && let Some(earlier) = last_line_by_hash.insert(hash, number)
                 {
-                    found.insert(earlier);
+                    superseded.insert(earlier);
                 }
             }
         }
-        Ok(found)
+        Ok(superseded)
     }
 
     fn position(number: u64) -> (usize, u64) {

@@ -16,6 +16,7 @@ use crate::input::BoundedLines;
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Number of leading lines that are searched for a header.
 const HEADER_SEARCH_LINES: usize = 20;
+const REQUIRED_COLUMNS: [&str; 2] = ["key", "value"];
 const COLUMNS: [&str; 5] = ["key", "value", "content_type", "content_encoding", "expires_at"];
 
 const QUOTED_HEADER: &str =
@@ -29,7 +30,7 @@ const KEPT_BACKSLASHES: &str =
 struct CsvLayout {
     separator: u8,
     /// The line number of the CSV header; 0 if there is none.
-    line: u64,
+    header_line: u64,
     /// The columns' names in lower case.
     names: Vec<String>,
     /// Whether spaces around separators are padding.
@@ -48,17 +49,26 @@ fn column_name(cell: &str) -> String {
 }
 
 fn find_header(sample: &str) -> Option<CsvLayout> {
-    let lines = (1..).zip(sample.lines().take(HEADER_SEARCH_LINES));
-    lines.flat_map(|line| SEPARATORS.map(|separator| (line, separator))).find_map(|((line, text), separator)| {
-        let cells = lenient_reader(text.as_bytes(), separator).into_records().next()?.ok()?;
-        let mut names: Vec<String> = cells.iter().map(column_name).collect();
-        if line == 1 && !names.iter().any(|name| name == "key") {
-            *names.iter_mut().find(|name| *name == "name")? = "key".to_owned();
-        }
-        let is_padded = cells.iter().skip(1).all(|cell| cell.starts_with(' '));
-        let is_header = COLUMNS[..2].iter().all(|wanted| names.iter().any(|name| name == wanted));
-        is_header.then_some(CsvLayout { separator, line, names, is_padded })
-    })
+    let mut lines = (1..).zip(sample.lines().take(HEADER_SEARCH_LINES));
+    lines.find_map(|(line, text)| SEPARATORS.into_iter().find_map(|separator| parse_header(line, text, separator)))
+}
+
+/// Returns the layout if `text`, split at `separator`, names a key and a value column.
+fn parse_header(line: u64, text: &str, separator: u8) -> Option<CsvLayout> {
+    let cells = lenient_reader(text.as_bytes(), separator).into_records().next()?.ok()?;
+    let mut names: Vec<String> = cells.iter().map(column_name).collect();
+
+    // In the first line only, `name` may stand for `key`.
+    if line == 1 && !names.iter().any(|name| name == "key") {
+        let key_column = names.iter_mut().find(|name| *name == "name")?;
+        *key_column = "key".to_owned();
+    }
+    if !REQUIRED_COLUMNS.iter().all(|wanted| names.iter().any(|name| name == wanted)) {
+        return None;
+    }
+
+    let is_padded = cells.iter().skip(1).all(|cell| cell.starts_with(' '));
+    Some(CsvLayout { separator, header_line: line, names, is_padded })
 }
 
 pub(super) fn has_header(sample: &str) -> bool {
@@ -68,17 +78,17 @@ pub(super) fn has_header(sample: &str) -> bool {
 /// The layout of a file without a header: the one separator that splits its first rows in two.
 fn headerless_layout(sample: &str) -> Result<CsvLayout, Error> {
     // The sample may end inside its last line.
-    let sample = sample.rsplit_once('\n').map_or(sample, |(whole, _)| whole);
-    let fits = |separator: &u8| {
+    let sample = sample.rsplit_once('\n').map_or(sample, |(complete_lines, _)| complete_lines);
+    let gives_two_columns = |separator: &u8| {
         let rows = lenient_reader(sample.as_bytes(), *separator).into_records().take(HEADER_SEARCH_LINES).flatten();
         rows.filter(|row| !row.as_slice().trim().is_empty()).all(|row| row.len() == 2)
     };
-    let separator = match SEPARATORS.into_iter().filter(fits).collect::<Vec<_>>()[..] {
+    let separator = match SEPARATORS.into_iter().filter(gives_two_columns).collect::<Vec<_>>()[..] {
         [separator] => separator,
         _ if sample.trim().is_empty() => b',',
         _ => return Err(Error::Malformed("it has no header row with the columns key and value".to_owned())),
     };
-    Ok(CsvLayout { separator, line: 0, names: vec!["key".to_owned(), "value".to_owned()], is_padded: false })
+    Ok(CsvLayout { separator, header_line: 0, names: vec!["key".to_owned(), "value".to_owned()], is_padded: false })
 }
 
 pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
@@ -93,16 +103,16 @@ pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryColl
             continue;
         }
 
-        if row.last_line < layout.line {
+        if row.last_line < layout.header_line {
             // Excel's `sep=;` line is not data.
             if !row.cells.first().is_some_and(|cell| cell.bytes.starts_with(b"sep=")) {
                 collector.warn_at(place, "rows above the header are not imported");
             }
-        } else if row.first_line < layout.line {
+        } else if row.first_line < layout.header_line {
             collector.record(place, Err(QUOTED_HEADER.to_owned()));
         } else if let Some(error) = row.error {
             collector.record(place, Err(error.to_owned()));
-        } else if row.first_line > layout.line {
+        } else if row.first_line > layout.header_line {
             layout.collect(&row, collector);
         }
     }
@@ -117,8 +127,10 @@ fn looks_escaped(cell: &CsvCell, separator: u8) -> bool {
     }
     let escapes: &[u8] = if separator == b'\t' { b"\\\"\r\nnrt" } else { b"\\\"\r\n" };
     let mut bytes = cell.bytes.iter();
+    // `any` advances to just after the next backslash.
     while bytes.any(|byte| *byte == b'\\') {
         if bytes.next().is_some_and(|byte| !escapes.contains(byte)) {
+            // `\N` stands for NULL, but only as the whole cell.
             return cell.bytes == br"\N";
         }
     }
@@ -131,14 +143,16 @@ fn keeps_quotes(cell: &CsvCell) -> bool {
 
 impl CsvLayout {
     fn check(&self, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
-        if self.line == 0 {
+        if self.header_line == 0 {
             collector.warn("there is no header row (key,value), so the first row is imported as data".to_owned());
         }
         for name in self.names.iter().filter(|name| !name.is_empty() && !COLUMNS.contains(&name.as_str())) {
             collector.unknown_field(name);
         }
         match COLUMNS.iter().find(|column| self.names.iter().filter(|name| name == column).count() > 1) {
-            Some(column) => Err(Error::Malformed(format!("line {}: the column {column} appears twice", self.line))),
+            Some(column) => {
+                Err(Error::Malformed(format!("line {}: the column {column} appears twice", self.header_line)))
+            }
             None => Ok(()),
         }
     }
@@ -150,7 +164,8 @@ impl CsvLayout {
             Ok(cells) if self.is_header(&cells) => collector.warn_at(place, "a repeated header is skipped"),
             cells => collector.record(place, cells.and_then(|cells| self.entry(&cells, collector))),
         }
-        let mut stored = row.cells.iter().zip(&self.names).filter(|(_, name)| COLUMNS[..2].contains(&name.as_str()));
+        let mut stored =
+            row.cells.iter().zip(&self.names).filter(|(_, name)| REQUIRED_COLUMNS.contains(&name.as_str()));
         if stored.clone().any(|(cell, _)| keeps_quotes(cell)) {
             collector.warn_at(place, KEPT_QUOTES);
         }
@@ -161,21 +176,28 @@ impl CsvLayout {
 
     /// Whether a row repeats the header, as in files that were concatenated.
     fn is_header(&self, cells: &[&str]) -> bool {
-        self.line > 0 && cells.iter().copied().map(column_name).eq(self.names.iter().cloned())
+        self.header_line > 0 && cells.iter().copied().map(column_name).eq(self.names.iter().cloned())
+    }
+
+    fn column_count_error(&self, found: usize) -> String {
+        let expected = self.names.len();
+        let separator = char::from(self.separator);
+        format!("expected {expected} columns, found {found}; quote values that contain {separator:?}")
     }
 
     fn entry(&self, cells: &[&str], collector: &EntryCollector<'_>) -> Result<ImportEntry, String> {
         let position = |column: &str| self.names.iter().position(|name| name == column);
         let cell = |column: &str| cells.get(position(column)?).copied();
         // Data under no heading is most likely the rest of a value whose separator was not quoted.
-        let is_stray = |(at, cell): (usize, &&str)| !cell.is_empty() && self.names.get(at).is_none_or(String::is_empty);
+        let is_stray =
+            |(index, cell): (usize, &&str)| !cell.is_empty() && self.names.get(index).is_none_or(String::is_empty);
         let has_stray = cells.iter().enumerate().skip(position("key").unwrap_or(0)).any(is_stray);
-        let (Some(key), Some(value), false) = (cell("key"), cell("value"), has_stray) else {
-            let expected = self.names.len();
-            let found = cells.len();
-            let separator = char::from(self.separator);
-            return Err(format!("expected {expected} columns, found {found}; quote values that contain {separator:?}"));
+
+        let (key, value) = match (cell("key"), cell("value")) {
+            (Some(key), Some(value)) if !has_stray => (key, value),
+            _ => return Err(self.column_count_error(cells.len())),
         };
+
         let optional = |column| cell(column).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);
         Ok(ImportEntry {
             key: key.into(),
