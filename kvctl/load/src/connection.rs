@@ -114,10 +114,10 @@ impl LoadTarget {
             let unusable = || LoadTargetError { what: format!("endpoint {endpoint}"), source: None };
             let authority = endpoint.trim_start_matches("https://").trim_end_matches('/');
             let uri: http::uri::Authority = authority.parse().map_err(|_| unusable())?;
-            let bare = uri.host().trim_start_matches('[').trim_end_matches(']');
-            let looked_up = (bare, uri.port_u16().unwrap_or(HTTPS_PORT)).to_socket_addrs();
+            let host_name = uri.host().trim_start_matches('[').trim_end_matches(']');
+            let looked_up = (host_name, uri.port_u16().unwrap_or(HTTPS_PORT)).to_socket_addrs();
             let address = looked_up.ok().and_then(|mut found| found.next()).ok_or_else(unusable)?;
-            let name = ServerName::try_from(bare.to_owned()).map_err(|_| unusable())?;
+            let name = ServerName::try_from(host_name.to_owned()).map_err(|_| unusable())?;
             let host = HeaderValue::from_str(authority).map_err(|_| unusable())?;
             Ok(Self { address, name, host, authorization: authorization.clone(), tls: tls.clone(), timeout: TIMEOUT })
         };
@@ -186,9 +186,9 @@ impl Connection {
     /// # Errors
     /// See [`LoadFailure`]. After any failure except `Status` and `WrongValue`, the caller must reconnect.
     pub async fn get(&mut self, path: &str, length: usize) -> Result<(), LoadFailure> {
-        let (status, body) = self.send(Method::GET, path, Bytes::new(), drain_body).await?;
+        let (status, body_length) = self.send(Method::GET, path, Bytes::new(), drain_body).await?;
         match status {
-            StatusCode::OK if body == length => Ok(()),
+            StatusCode::OK if body_length == length => Ok(()),
             StatusCode::OK | StatusCode::NOT_FOUND => Err(LoadFailure::WrongValue),
             other => Err(LoadFailure::Status(other.as_u16())),
         }

@@ -177,15 +177,23 @@ impl LoadMeasurements {
         (self.begin..self.end).contains(&at)
     }
 
-    fn record_success(&mut self, put: bool, endpoint: usize, begun: Instant, ended: Instant, last: &mut Instant) {
+    fn record_success(
+        &mut self,
+        is_put: bool,
+        endpoint: usize,
+        begun: Instant,
+        ended: Instant,
+        last_success: &mut Instant,
+    ) {
         if !self.is_in_window(ended) {
             return;
         }
         let nanos = u64::try_from(ended.duration_since(begun).as_nanos()).unwrap_or(u64::MAX);
-        let histogram = if put { &mut self.puts } else { &mut self.gets };
+        let histogram = if is_put { &mut self.puts } else { &mut self.gets };
         histogram.saturating_record(nanos);
-        self.longest_gap = self.longest_gap.max(ended.duration_since(*last));
-        *last = ended;
+
+        self.longest_gap = self.longest_gap.max(ended.duration_since(*last_success));
+        *last_success = ended;
         for other in (0..self.gaps_without.len()).filter(|other| *other != endpoint) {
             let gap = ended.saturating_duration_since(self.last_without[other]);
             self.gaps_without[other] = self.gaps_without[other].max(gap);
@@ -203,8 +211,8 @@ impl LoadMeasurements {
     fn record_final_gaps(&mut self, connections: usize) {
         for (endpoint, last) in self.last_without.iter().enumerate() {
             // With only one endpoint in use, there are no other connections to measure.
-            let others = connections > 1 && self.gaps_without.len() > 1;
-            let gap = if others { self.end.saturating_duration_since(*last) } else { Duration::ZERO };
+            let has_other_endpoints = connections > 1 && self.gaps_without.len() > 1;
+            let gap = if has_other_endpoints { self.end.saturating_duration_since(*last) } else { Duration::ZERO };
             self.gaps_without[endpoint] = self.gaps_without[endpoint].max(gap);
         }
     }
@@ -258,8 +266,8 @@ pub async fn run_with<C: LoadClient>(targets: &[LoadTarget], plan: &LoadPlan) ->
     let loops = (0..plan.connections).map(|number| {
         let endpoint = number % targets.len();
         let rng = StdRng::seed_from_u64(plan.seed.wrapping_add(number as u64));
-        let looped = LoadLoop { plan, target: &targets[endpoint], endpoint, measured: Rc::clone(&measured), rng };
-        looped.run::<C>()
+        let load_loop = LoadLoop { plan, target: &targets[endpoint], endpoint, measured: Rc::clone(&measured), rng };
+        load_loop.run::<C>()
     });
     join_all(loops).await;
     let mut measured = measured.replace(LoadMeasurements::new(0, begin, begin));
@@ -278,16 +286,18 @@ struct LoadLoop<'a> {
 impl LoadLoop<'_> {
     async fn run<C: LoadClient>(mut self) {
         let values = random_values(self.plan.value_size, &mut self.rng);
-        let (begin, end) = (self.measured.borrow().begin, self.measured.borrow().end);
-        let mut last = begin;
+        let begin = self.measured.borrow().begin;
+        let end = self.measured.borrow().end;
+
+        let mut last_success = begin;
         let mut connection = None;
         while clock::monotonic_now() < end {
-            let open = match connection.take() {
-                Some(open) => Ok(open),
+            let connected = match connection.take() {
+                Some(client) => Ok(client),
                 None => C::open(self.target).await,
             };
-            match open {
-                Ok(open) => connection = self.operate(open, &values, &mut last).await,
+            match connected {
+                Ok(client) => connection = self.operate(client, &values, &mut last_success).await,
                 Err(failure) => self.measured.borrow_mut().record_failure(failure, clock::monotonic_now()),
             }
             if connection.is_none() {
@@ -295,31 +305,38 @@ impl LoadLoop<'_> {
             }
         }
         let mut measured = self.measured.borrow_mut();
-        measured.longest_gap = measured.longest_gap.max(end.saturating_duration_since(last));
+        measured.longest_gap = measured.longest_gap.max(end.saturating_duration_since(last_success));
     }
 
     /// Performs one operation, and returns the connection if it can be reused.
-    async fn operate<C: LoadClient>(&mut self, mut open: C, values: &[Bytes], last: &mut Instant) -> Option<C> {
-        let put = match self.plan.mix {
+    async fn operate<C: LoadClient>(
+        &mut self,
+        mut client: C,
+        values: &[Bytes],
+        last_success: &mut Instant,
+    ) -> Option<C> {
+        let is_put = match self.plan.mix {
             OperationMix::Put => true,
             OperationMix::Get => false,
             OperationMix::Mixed(puts) => self.rng.random_range(0..100) < puts,
         };
         let key = self.plan.key(self.plan.chooser.next(&mut self.rng));
-        let value = put.then(|| values[self.rng.random_range(0..values.len())].clone());
+        let value = is_put.then(|| values[self.rng.random_range(0..values.len())].clone());
+
         let begun = clock::monotonic_now();
-        let done = match value {
-            Some(value) => open.put(&key, value).await,
-            None => open.get(&key, self.plan.value_size).await,
+        let result = match value {
+            Some(value) => client.put(&key, value).await,
+            None => client.get(&key, self.plan.value_size).await,
         };
         let ended = clock::monotonic_now();
+
         let mut measured = self.measured.borrow_mut();
-        match done {
-            Ok(()) => measured.record_success(put, self.endpoint, begun, ended, last),
+        match result {
+            Ok(()) => measured.record_success(is_put, self.endpoint, begun, ended, last_success),
             Err(failure) => measured.record_failure(failure, ended),
         }
-        let usable = matches!(done, Ok(()) | Err(LoadFailure::Status(_) | LoadFailure::WrongValue));
-        usable.then_some(open)
+        let is_reusable = matches!(result, Ok(()) | Err(LoadFailure::Status(_) | LoadFailure::WrongValue));
+        is_reusable.then_some(client)
     }
 }
 

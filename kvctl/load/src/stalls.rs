@@ -18,6 +18,7 @@ use self::client::CounterClient;
 use crate::REOPEN_PAUSE;
 use crate::connection::{LoadFailure, LoadTarget};
 
+/// Each kind of request has a hot lane, with an even number, and then a cold one.
 const LANES: usize = 2 * RequestKind::ALL.len();
 /// Keys per lane: enough that every node is likely to be the first replica of one.
 const KEYS: usize = 16;
@@ -146,6 +147,8 @@ impl<'a> StallRun<'a> {
         let first_lane = number % LANES;
         let group = number / LANES;
         let mut client = CounterClient::new(&self.load.targets[(first_lane + group) % self.load.targets.len()]);
+
+        // With fewer clients than lanes, each client takes several lanes in turn.
         for lane in (first_lane..LANES).step_by(self.load.clients).cycle() {
             if (self.load.is_stopped)() {
                 break;
@@ -192,8 +195,11 @@ impl<'a> StallRun<'a> {
 
         let mut tallies = self.tallies.borrow_mut();
         let tally = tallies.entry(path).or_default();
-        tally.acknowledged += u64::from(applied == Ok(true));
-        tally.unknown += u64::from(applied.is_err());
+        match applied {
+            Ok(true) => tally.acknowledged += 1,
+            Ok(false) => {}
+            Err(_) => tally.unknown += 1,
+        }
         tally.is_unordered |= kind == RequestKind::Put && (is_hot || applied.is_err());
         applied.map(drop)
     }
@@ -232,7 +238,9 @@ async fn verify_and_delete_counters(
             }
             clock::sleep(REOPEN_PAUSE).await;
         }
-        wrong += usize::from(!is_right && !tally.is_unordered);
+        if !is_right && !tally.is_unordered {
+            wrong += 1;
+        }
     }
     wrong
 }

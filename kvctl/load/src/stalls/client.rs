@@ -73,7 +73,11 @@ impl<'a> CounterClient<'a> {
     /// Returns the headers that name the next write, or none if it stays unnamed.
     fn name_write(&mut self, name: fn(u64, u64) -> [(HeaderName, String); 2]) -> Vec<Header> {
         self.sequence += 1;
-        let Some((seconds, arrived)) = self.node_time.filter(|_| self.sequence % 2 == 1) else { return Vec::new() };
+        if self.sequence.is_multiple_of(2) {
+            return Vec::new();
+        }
+        let Some((seconds, arrived)) = self.node_time else { return Vec::new() };
+
         let issued = seconds.saturating_add((clock::monotonic_now() - arrived).as_secs());
         let headers = name(self.session, self.sequence).into_iter().chain([(KV_ISSUED, issued.to_string())]);
         headers.map(|(name, value)| (name, value.parse().expect("invariant: the value is ASCII"))).collect()

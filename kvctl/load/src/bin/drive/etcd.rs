@@ -16,6 +16,34 @@ use crate::protobuf::{
     bytes_fields, decode_integer_field, encode_bytes_field, encode_integer_field, first_bytes_field,
 };
 
+/// A gRPC message starts with a compression flag and a length of four bytes.
+const GRPC_PREFIX_BYTES: usize = 5;
+const UNCOMPRESSED: u8 = 0;
+
+// Field numbers, named by message and field.
+const PUT_KEY: u8 = 1;
+const PUT_VALUE: u8 = 2;
+const RANGE_KEY: u8 = 1;
+const RANGE_END: u8 = 2;
+const RANGE_LIMIT: u8 = 3;
+const RANGE_KEYS_ONLY: u8 = 8;
+const RANGE_RESPONSE_KVS: u8 = 2;
+const KV_MOD_REVISION: u8 = 3;
+const KV_VALUE: u8 = 5;
+const COMPARE_TARGET: u8 = 2;
+const COMPARE_KEY: u8 = 3;
+const COMPARE_MOD_REVISION: u8 = 6;
+const TXN_COMPARE: u8 = 1;
+const TXN_SUCCESS: u8 = 2;
+const REQUEST_OP_PUT: u8 = 2;
+const TXN_RESPONSE_HEADER: u8 = 1;
+const TXN_RESPONSE_SUCCEEDED: u8 = 2;
+const HEADER_REVISION: u8 = 3;
+const WATCH_CREATE: u8 = 1;
+const WATCH_CREATE_KEY: u8 = 1;
+const WATCH_RESPONSE_EVENTS: u8 = 11;
+const EVENT_KV: u8 = 2;
+
 /// A benchmark client for etcd. Reads are linearizable, which is etcd's default.
 pub(crate) struct EtcdClient {
     sender: h2::client::SendRequest<Bytes>,
@@ -34,7 +62,7 @@ impl EtcdClient {
         let length = u32::try_from(message.len()).map_err(to_load_failure)?.to_be_bytes();
         let (response, mut stream) =
             self.sender.send_request(request.body(()).map_err(to_load_failure)?, false).map_err(to_load_failure)?;
-        stream.send_data([&[0], &length[..], message].concat().into(), is_last).map_err(to_load_failure)?;
+        stream.send_data([&[UNCOMPRESSED], &length[..], message].concat().into(), is_last).map_err(to_load_failure)?;
         Ok((response, stream))
     }
 
@@ -55,7 +83,10 @@ impl EtcdClient {
             while read_more(&mut body, &mut bytes).await? {}
             let trailers = body.trailers().await.map_err(to_load_failure)?.unwrap_or_default();
             let is_ok = trailers.get("grpc-status").is_some_and(|status| status == "0");
-            take_message(&mut bytes).filter(|_| is_ok).ok_or(LoadFailure::Broken)
+            if !is_ok {
+                return Err(LoadFailure::Broken);
+            }
+            take_message(&mut bytes).ok_or(LoadFailure::Broken)
         };
         self.drive_until(exchange).await
     }
@@ -73,14 +104,20 @@ async fn read_more(body: &mut h2::RecvStream, bytes: &mut Vec<u8>) -> Result<boo
 
 /// Removes the first gRPC message, if it is complete.
 fn take_message(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
-    let end = 5 + usize::try_from(u32::from_be_bytes(bytes.get(1..5)?.try_into().ok()?)).ok()?;
-    let message = bytes.get(5..end)?.to_vec();
+    let length = u32::from_be_bytes(bytes.get(1..GRPC_PREFIX_BYTES)?.try_into().ok()?);
+    let end = GRPC_PREFIX_BYTES + usize::try_from(length).ok()?;
+    let message = bytes.get(GRPC_PREFIX_BYTES..end)?.to_vec();
     bytes.drain(..end);
     Some(message)
 }
 
 fn put_request(key: &str, value: &[u8]) -> Vec<u8> {
-    [encode_bytes_field(1, key.as_bytes()), encode_bytes_field(2, value)].concat()
+    [encode_bytes_field(PUT_KEY, key.as_bytes()), encode_bytes_field(PUT_VALUE, value)].concat()
+}
+
+/// The field of a transaction that puts a value if its comparisons hold.
+fn put_on_success(key: &str, value: &[u8]) -> Vec<u8> {
+    encode_bytes_field(TXN_SUCCESS, &encode_bytes_field(REQUEST_OP_PUT, &put_request(key, value)))
 }
 
 impl LoadClient for EtcdClient {
@@ -97,18 +134,15 @@ impl LoadClient for EtcdClient {
     }
 
     async fn get(&mut self, key: &str, length: usize) -> Result<(), LoadFailure> {
-        let response = self.call("KV/Range", &encode_bytes_field(1, key.as_bytes())).await?;
-        let value = first_bytes_field(&response, 2).and_then(|pair| first_bytes_field(pair, 5));
+        let response = self.call("KV/Range", &encode_bytes_field(RANGE_KEY, key.as_bytes())).await?;
+        let value = first_bytes_field(&response, RANGE_RESPONSE_KVS).and_then(|pair| first_bytes_field(pair, KV_VALUE));
         value.filter(|value| value.len() == length).map(|_| ()).ok_or(LoadFailure::WrongValue)
     }
 }
 
 impl BatchClient for EtcdClient {
     async fn put_all(&mut self, items: &[(String, Bytes)]) -> Result<(), LoadFailure> {
-        let on_success: Vec<_> = items
-            .iter()
-            .map(|(key, value)| encode_bytes_field(2, &encode_bytes_field(2, &put_request(key, value))))
-            .collect();
+        let on_success: Vec<_> = items.iter().map(|(key, value)| put_on_success(key, value)).collect();
         self.call("KV/Txn", &on_success.concat()).await.map(drop)
     }
 }
@@ -120,39 +154,47 @@ impl CoordinationClient for EtcdClient {
 
     async fn list(&mut self, prefix: &str, limit: u64, with_values: bool) -> Result<usize, LoadFailure> {
         let end = [prefix.as_bytes(), &[0xFF]].concat();
-        let keys_only = encode_integer_field(8, u64::from(!with_values));
+        let keys_only = encode_integer_field(RANGE_KEYS_ONLY, u64::from(!with_values));
         let request = [
-            encode_bytes_field(1, prefix.as_bytes()),
-            encode_bytes_field(2, &end),
-            encode_integer_field(3, limit),
+            encode_bytes_field(RANGE_KEY, prefix.as_bytes()),
+            encode_bytes_field(RANGE_END, &end),
+            encode_integer_field(RANGE_LIMIT, limit),
             keys_only,
         ]
         .concat();
-        Ok(bytes_fields(&self.call("KV/Range", &request).await?, 2).count())
+        Ok(bytes_fields(&self.call("KV/Range", &request).await?, RANGE_RESPONSE_KVS).count())
     }
 
     async fn read(&mut self, key: &str) -> Result<(Bytes, u64), LoadFailure> {
-        let response = self.call("KV/Range", &encode_bytes_field(1, key.as_bytes())).await?;
-        let pair = first_bytes_field(&response, 2).ok_or(LoadFailure::WrongValue)?;
-        Ok((Bytes::copy_from_slice(first_bytes_field(pair, 5).unwrap_or_default()), decode_integer_field(pair, 3)))
+        let response = self.call("KV/Range", &encode_bytes_field(RANGE_KEY, key.as_bytes())).await?;
+        let pair = first_bytes_field(&response, RANGE_RESPONSE_KVS).ok_or(LoadFailure::WrongValue)?;
+        Ok((
+            Bytes::copy_from_slice(first_bytes_field(pair, KV_VALUE).unwrap_or_default()),
+            decode_integer_field(pair, KV_MOD_REVISION),
+        ))
     }
 
     async fn swap(&mut self, key: &str, expected: Option<&u64>, value: Bytes) -> Result<Option<u64>, LoadFailure> {
         const LAST_CHANGE: u64 = 2;
         // The last change of a key that does not exist is at revision 0.
-        let revision = encode_integer_field(6, expected.copied().unwrap_or(0));
-        let compare = [encode_integer_field(2, LAST_CHANGE), encode_bytes_field(3, key.as_bytes()), revision].concat();
-        let request =
-            [encode_bytes_field(1, &compare), encode_bytes_field(2, &encode_bytes_field(2, &put_request(key, &value)))]
-                .concat();
+        let revision = encode_integer_field(COMPARE_MOD_REVISION, expected.copied().unwrap_or(0));
+        let compare = [
+            encode_integer_field(COMPARE_TARGET, LAST_CHANGE),
+            encode_bytes_field(COMPARE_KEY, key.as_bytes()),
+            revision,
+        ]
+        .concat();
+        let request = [encode_bytes_field(TXN_COMPARE, &compare), put_on_success(key, &value)].concat();
+
         let response = self.call("KV/Txn", &request).await?;
-        let header = first_bytes_field(&response, 1).ok_or(LoadFailure::Broken)?;
-        Ok((decode_integer_field(&response, 2) == 1).then(|| decode_integer_field(header, 3)))
+        let header = first_bytes_field(&response, TXN_RESPONSE_HEADER).ok_or(LoadFailure::Broken)?;
+        let succeeded = decode_integer_field(&response, TXN_RESPONSE_SUCCEEDED) == 1;
+        Ok(succeeded.then(|| decode_integer_field(header, HEADER_REVISION)))
     }
 
     async fn watch(mut self, key: &str) -> Result<EtcdWatch, LoadFailure> {
-        let (response, stream) =
-            self.start("Watch/Watch", &encode_bytes_field(1, &encode_bytes_field(1, key.as_bytes())), false)?;
+        let request = encode_bytes_field(WATCH_CREATE, &encode_bytes_field(WATCH_CREATE_KEY, key.as_bytes()));
+        let (response, stream) = self.start("Watch/Watch", &request, false)?;
         let body = self.drive_until(async { response.await.map_err(to_load_failure) }).await?.into_body();
         let mut watch = EtcdWatch { client: self, body, bytes: Vec::new(), _stream: stream };
         // The first message confirms the watch.
@@ -186,9 +228,9 @@ impl Watch for EtcdWatch {
     async fn wait_for_value(&mut self, value: &[u8]) -> Result<(), LoadFailure> {
         loop {
             let message = self.message().await?;
-            if bytes_fields(&message, 11)
-                .any(|event| first_bytes_field(event, 2).and_then(|pair| first_bytes_field(pair, 5)) == Some(value))
-            {
+            let mut pairs =
+                bytes_fields(&message, WATCH_RESPONSE_EVENTS).filter_map(|event| first_bytes_field(event, EVENT_KV));
+            if pairs.any(|pair| first_bytes_field(pair, KV_VALUE) == Some(value)) {
                 return Ok(());
             }
         }

@@ -43,7 +43,10 @@ struct ListingPage {
 }
 
 fn extract_etag(status: StatusCode, mut headers: HeaderMap) -> Result<HeaderValue, LoadFailure> {
-    headers.remove(ETAG).filter(|_| status.is_success()).ok_or(LoadFailure::Status(status.as_u16()))
+    match headers.remove(ETAG) {
+        Some(etag) if status.is_success() => Ok(etag),
+        _ => Err(LoadFailure::Status(status.as_u16())),
+    }
 }
 
 impl CoordinationClient for Connection {
@@ -73,7 +76,10 @@ impl CoordinationClient for Connection {
             expected.map_or((IF_NONE_MATCH, HeaderValue::from_static("*")), |etag| (IF_MATCH, etag.clone()));
         let (status, headers, _) =
             self.exchange_with(Method::PUT, &format!("/v1/kv/{key}"), Some(condition), value).await?;
-        (status != StatusCode::PRECONDITION_FAILED).then(|| extract_etag(status, headers)).transpose()
+        if status == StatusCode::PRECONDITION_FAILED {
+            return Ok(None);
+        }
+        extract_etag(status, headers).map(Some)
     }
 
     async fn increment(&mut self, key: &str) -> Result<(), LoadFailure> {
@@ -82,6 +88,7 @@ impl CoordinationClient for Connection {
     }
 
     async fn put_once(&mut self, key: &str, value: Bytes) -> Result<(), LoadFailure> {
+        // A UUID of version 7: 48 bits of time, the version and variant, and 48 random bits.
         let millis = clock::wall_micros() / 1000;
         let uuid =
             format!("{:08x}-{:04x}-7000-8000-{:012x}", millis >> 16, millis & 0xffff, rand::random::<u64>() >> 16);

@@ -84,16 +84,20 @@ async fn main() -> Result<(), Error> {
         return Ok(());
     };
     let job: BenchmarkJob = serde_json::from_str(&job)?;
+
     let token = job.token_file.as_ref().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
     let mut targets = LoadTarget::all(&job.endpoints, &std::fs::read(&job.ca_file)?, token.trim())?;
     for target in &mut targets {
         target.timeout = Duration::from_secs_f64(job.timeout);
     }
     direct::NODES.get_or_init(|| job.endpoints.iter().cloned().zip(targets.clone()).collect());
-    let counted = targets.iter().take(job.counted_nodes).map(Connection::open);
-    let mut counted = try_join_all(counted).await.map_err(LoadFailure::name)?;
+
+    let connecting = targets.iter().take(job.counted_nodes).map(Connection::open);
+    let mut metrics_connections = try_join_all(connecting).await.map_err(LoadFailure::name)?;
     let (measured, rates) =
-        tokio::join!(run_job(&job, &targets), counters::rates(&mut counted, job.warmup, job.seconds));
+        tokio::join!(run_job(&job, &targets), counters::rates(&mut metrics_connections, job.warmup, job.seconds));
+
+    // The nodes' counters are reported per operation.
     let mut measured = measured?;
     for (name, rate) in rates.map_err(LoadFailure::name)? {
         measured[name] = measured["rate"].as_f64().map(|operations| rate / operations).into();
@@ -162,7 +166,11 @@ async fn drive_stalls(job: &BenchmarkJob, targets: &[LoadTarget]) -> Value {
         clients: job.connections,
         prefix: "stalls",
         is_stopped: &|| clock::monotonic_now() >= end,
-        record: &|request| requests.borrow_mut().extend((clock::monotonic_now() >= begin).then_some(request)),
+        record: &|request| {
+            if clock::monotonic_now() >= begin {
+                requests.borrow_mut().push(request);
+            }
+        },
     };
     let counters = load.run().await;
     let (hot, cold): (Vec<_>, Vec<_>) = requests.take().into_iter().partition(|request| request.is_hot);
@@ -192,19 +200,19 @@ async fn drive<C: BatchClient>(job: &BenchmarkJob, targets: &[LoadTarget]) -> Re
         return Ok(Value::Null);
     }
     let (measured, cpu_micros) = tokio::join!(load::run_with::<C>(targets, &plan), cpu_time(job, &plan));
-    let mut found = summary_json(job, &(measured.puts.clone() + &measured.gets), cpu_micros?);
-    found["errors"] = measured.errors().into();
-    found["gaps"] = measured.gaps_without.iter().map(Duration::as_secs_f64).collect();
-    Ok(found)
+    let mut summary = summary_json(job, &(measured.puts.clone() + &measured.gets), cpu_micros?);
+    summary["errors"] = measured.errors().into();
+    summary["gaps"] = measured.gaps_without.iter().map(Duration::as_secs_f64).collect();
+    Ok(summary)
 }
 
 /// Writes one connection's share of the keys.
 async fn fill_keys<C: BatchClient>(target: &LoadTarget, plan: &LoadPlan, filler: usize) -> Result<(), LoadFailure> {
     let mut client = C::open(target).await?;
     let values = random_values(plan.value_size, &mut rand::rng());
-    let each = (BATCH_BYTES / plan.value_size).clamp(1, BATCH_KEYS);
-    for first in (0..plan.keys).step_by(each).skip(filler).step_by(plan.connections) {
-        let keys = (first..plan.keys).take(each).map(|number| plan.key(number));
+    let batch_size = (BATCH_BYTES / plan.value_size).clamp(1, BATCH_KEYS);
+    for first in (0..plan.keys).step_by(batch_size).skip(filler).step_by(plan.connections) {
+        let keys = (first..plan.keys).take(batch_size).map(|number| plan.key(number));
         match &keys.zip(values.iter().cycle().cloned()).collect::<Vec<_>>()[..] {
             [(key, value)] => client.put(key, value.clone()).await?,
             items => client.put_all(items).await?,
@@ -219,6 +227,7 @@ fn cpu_ticks(pids: &[u32]) -> Result<u64, Error> {
     for pid in pids {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let (_, after_name) = stat.rsplit_once(')').ok_or("no name in stat")?;
+        // `utime` and `stime` are fields 14 and 15, and the name is field 2.
         for field in after_name.split_whitespace().skip(11).take(2) {
             sum += field.parse::<u64>()?;
         }

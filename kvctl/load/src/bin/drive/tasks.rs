@@ -35,6 +35,13 @@ pub(crate) enum BenchmarkTask {
     Watch,
 }
 
+#[derive(Clone, Copy)]
+struct ListTask {
+    /// The number of trailing digits in which the listed keys differ.
+    digits: u8,
+    with_values: bool,
+}
+
 struct TaskWorker<'a, C: CoordinationClient> {
     plan: &'a LoadPlan,
     client: C,
@@ -65,9 +72,9 @@ pub(crate) async fn run<C: CoordinationClient>(
         let mut now = clock::monotonic_now();
         while now < end {
             worker.perform(task, counter).await?;
-            let began = std::mem::replace(&mut now, clock::monotonic_now());
+            let task_start = std::mem::replace(&mut now, clock::monotonic_now());
             if (begin..end).contains(&now) {
-                latencies.push(u64::try_from((now - began).as_nanos()).unwrap_or(u64::MAX));
+                latencies.push(u64::try_from((now - task_start).as_nanos()).unwrap_or(u64::MAX));
             }
         }
         Ok((worker.done, latencies))
@@ -75,13 +82,14 @@ pub(crate) async fn run<C: CoordinationClient>(
 
     let (done, latencies): (Vec<u64>, Vec<Vec<u64>>) = try_join_all(workers).await?.into_iter().unzip();
     if matches!(task, BenchmarkTask::SwapCounter | BenchmarkTask::Counter) {
-        check(parse_counter(&observer.read(counter).await?.0)? == done.iter().sum::<u64>())?;
+        let (total, _) = observer.read(counter).await?;
+        check(parse_counter(&total)? == done.iter().sum::<u64>())?;
     }
     Ok(latencies.concat())
 }
 
 fn check(holds: bool) -> Result<(), LoadFailure> {
-    holds.then_some(()).ok_or(LoadFailure::WrongValue)
+    if holds { Ok(()) } else { Err(LoadFailure::WrongValue) }
 }
 
 impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
@@ -89,22 +97,22 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
         task: BenchmarkTask,
         targets: &[LoadTarget],
         plan: &'a LoadPlan,
-        own: String,
+        own_key: String,
         number: usize,
     ) -> Result<Self, LoadFailure> {
         let target = |offset: usize| &targets[(number + offset) % targets.len()];
         let watch =
-            if task == BenchmarkTask::Watch { Some(C::open(target(1)).await?.watch(&own).await?) } else { None };
+            if task == BenchmarkTask::Watch { Some(C::open(target(1)).await?.watch(&own_key).await?) } else { None };
         let value = random_values(plan.value_size, &mut rand::rng()).swap_remove(0);
-        Ok(Self { plan, client: C::open(target(0)).await?, own_key: own, value, version: None, watch, done: 0 })
+        Ok(Self { plan, client: C::open(target(0)).await?, own_key, value, version: None, watch, done: 0 })
     }
 
     async fn perform(&mut self, task: BenchmarkTask, counter: &str) -> Result<(), LoadFailure> {
         self.done += 1;
         let value = self.value.clone();
         match task {
-            BenchmarkTask::ListValues => self.list(1, true).await,
-            BenchmarkTask::ListNames => self.list(3, false).await,
+            BenchmarkTask::ListValues => self.list(ListTask { digits: 1, with_values: true }).await,
+            BenchmarkTask::ListNames => self.list(ListTask { digits: 3, with_values: false }).await,
             BenchmarkTask::Batch => {
                 let first = rand::random_range(0..self.plan.keys - 100);
                 let items: Vec<_> = (first..first + 100).map(|number| (self.plan.key(number), value.clone())).collect();
@@ -132,7 +140,7 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
     }
 
     /// Lists the keys that differ from a random one only in their last digits.
-    async fn list(&mut self, digits: u8, with_values: bool) -> Result<(), LoadFailure> {
+    async fn list(&mut self, ListTask { digits, with_values }: ListTask) -> Result<(), LoadFailure> {
         let key = self.plan.key(rand::random_range(0..self.plan.keys));
         let expected = 10_u64.pow(digits.into());
         let listed = self.client.list(&key[..key.len() - usize::from(digits)], expected, with_values).await?;
