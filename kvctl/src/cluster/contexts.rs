@@ -60,12 +60,12 @@ fn save(session: &Session, contexts: &Contexts, dry_run: bool, what: &str) -> Re
     contexts.save(&session.settings.state_dir)
 }
 
-pub(crate) async fn add(session: &Session, contexts: &Contexts, add: &NewContext) -> Result<(), CommandError> {
-    let name = &add.name;
+pub(crate) async fn add(session: &Session, contexts: &Contexts, options: &NewContext) -> Result<(), CommandError> {
+    let name = &options.name;
     name.parse::<ClusterName>()
         .map_err(|error| CommandError::usage(format!("{name:?} is not a valid context name")).because(&error))?;
-    let known = contexts.contexts.get(name).map(|context| context.provider.as_str());
-    if contexts.others.contains(name) || known.is_some_and(|provider| provider != REMOTE) {
+    let existing_provider = contexts.contexts.get(name).map(|context| context.provider.as_str());
+    if contexts.others.contains(name) || existing_provider.is_some_and(|provider| provider != REMOTE) {
         return Err(CommandError::new(
             Exit::Refused,
             format!("{name} is already the name of a cluster created on this machine"),
@@ -76,7 +76,7 @@ pub(crate) async fn add(session: &Session, contexts: &Contexts, add: &NewContext
     // Options that were not given must not be inherited from another cluster's context.
     let (_, given) = session.settings.reach.apply_to(None)?;
     let context = ClusterContext { provider: REMOTE.to_owned(), cluster: name.clone(), ..given };
-    if !add.unchecked {
+    if !options.unchecked {
         let response = session.client_of(&context, TRIAL_TIMEOUT)?.get(TRIAL_KEY, Options::default()).await;
         check_trial_read(response.err())?;
     }
@@ -85,12 +85,12 @@ pub(crate) async fn add(session: &Session, contexts: &Contexts, add: &NewContext
         session.ui.warn(format!("other users of this machine can read the token; restrict it: chmod 600 {shown}"));
     }
 
-    if add.dry_run {
+    if options.dry_run {
         return session.ui.line(format!("would add {name} at {}", context.endpoints.join(" ")));
     }
 
     let mut session = session.clone();
-    session.settings.keep_context = add.keep_context;
+    session.settings.keep_context = options.keep_context;
     save_context::save(&session, name, context)?;
     session.ui.note(format!("added {name}; check it: kvctl --context {name} cluster status"));
     Ok(())

@@ -55,7 +55,7 @@ impl Provider {
 
 /// Returns an error that lists every problem of a specification with its fix.
 pub(crate) fn invalid_spec_error(problems: &[ValidationError]) -> CommandError {
-    let lines: Vec<String> = problems.iter().map(|one| format!("{one}; {}", one.fix)).collect();
+    let lines: Vec<String> = problems.iter().map(|problem| format!("{problem}; {}", problem.fix)).collect();
     CommandError::usage(format!("the cluster specification is not valid:\n{}", lines.join("\n")))
 }
 
@@ -87,9 +87,9 @@ impl LayoutOptions {
     pub(crate) fn to_args(&self, ports: &[(&'static str, u16)]) -> Vec<String> {
         let Self { api_port, peer_port, gossip_port, .. } = self;
         let number = |number: Option<u32>| number.map(|number| number.to_string());
-        let port = |option: &'static str, typed: &Option<u16>| {
-            let other = ports.iter().find(|(moved, _)| *moved == option).map(|(_, port)| *port);
-            (option, number(other.or(*typed).map(u32::from)))
+        let port = |option: &'static str, given: &Option<u16>| {
+            let replacement = ports.iter().find(|(name, _)| *name == option).map(|(_, port)| *port);
+            (option, number(replacement.or(*given).map(u32::from)))
         };
         let options = [
             port("api-port", api_port),
@@ -101,8 +101,13 @@ impl LayoutOptions {
             ("replicas", number(self.replicas.map(u32::from))),
             ("partitions", number(self.partitions)),
         ];
-        let typed = options.into_iter().filter_map(|(option, value)| Some(format!("--{option} {}", value?)));
-        typed.chain(self.accept_zone_outage.then(|| "--accept-zone-outage".to_owned())).collect()
+
+        let given = options.into_iter().filter_map(|(option, value)| Some(format!("--{option} {}", value?)));
+        let mut args: Vec<String> = given.collect();
+        if self.accept_zone_outage {
+            args.push("--accept-zone-outage".to_owned());
+        }
+        args
     }
 
     /// Overrides the values of an AWS `draft` with these options. A zone count selects the region's first zones.
@@ -114,11 +119,11 @@ impl LayoutOptions {
         mut draft: network::NetworkSpec,
     ) -> Result<network::NetworkSpec, CommandError> {
         if let Some(zones) = &self.zones {
-            let counted = zones.parse::<u8>().is_ok();
+            let is_count = zones.parse::<u8>().is_ok();
             let nodes = draft.zones.first().map_or(1, |zone| zone.nodes);
             let region = draft.region.clone();
             let zone = |name: String| {
-                let name = if counted { format!("{region}{name}") } else { name };
+                let name = if is_count { format!("{region}{name}") } else { name };
                 // A zone that stays keeps its addresses.
                 let known = draft.zones.iter().find(|known| known.name == name).cloned();
                 known.unwrap_or_else(|| network::AwsZoneSpec { nodes, ..network::AwsZoneSpec::new(name) })

@@ -55,30 +55,31 @@ pub(crate) fn selected_nodes<'a>(
     if let Some(unknown) = logs.nodes.iter().find(|node| !names.iter().any(|name| name.as_str() == *node)) {
         return Err(CommandError::usage(format!("there is no node {unknown} in cluster {cluster}")));
     }
-    let is_selected = |name: &NodeName| logs.nodes.is_empty() || logs.nodes.iter().any(|one| one == name.as_str());
+    let is_selected =
+        |name: &NodeName| logs.nodes.is_empty() || logs.nodes.iter().any(|requested| requested == name.as_str());
     Ok(names.into_iter().filter(is_selected).collect())
 }
 
 pub(crate) fn parse_journal(node: &str, text: &str) -> Vec<LogLine> {
-    let mut at = String::new();
-    text.lines().map(|line| parse_line(node, &mut at, line)).collect()
+    let mut last_timestamp = String::new();
+    text.lines().map(|line| parse_line(node, &mut last_timestamp, line)).collect()
 }
 
-/// Parses a line. `at` holds the previous line's timestamp, and is updated if this line has its own.
-pub(crate) fn parse_line(node: &str, at: &mut String, text: &str) -> LogLine {
+/// Parses a line. `last_timestamp` holds the previous line's timestamp, and is updated if this line has its own.
+pub(crate) fn parse_line(node: &str, last_timestamp: &mut String, text: &str) -> LogLine {
     // Lines of an instance's boot log begin with their timestamp.
     if let Some((timestamp, rest)) = text.split_once(' ')
         && rest.starts_with("kvstore: ")
         && timestamp.ends_with('Z')
     {
-        timestamp.clone_into(at);
-        return LogLine { at: at.clone(), node: node.to_owned(), text: rest.to_owned() };
+        timestamp.clone_into(last_timestamp);
+        return LogLine { at: last_timestamp.clone(), node: node.to_owned(), text: rest.to_owned() };
     }
     let parsed: Option<Value> = serde_json::from_str(text).ok();
     if let Some(reported) = parsed.as_ref().and_then(|value| value.get("timestamp")?.as_str()) {
-        reported.clone_into(at);
+        reported.clone_into(last_timestamp);
     }
-    LogLine { at: at.clone(), node: node.to_owned(), text: text.to_owned() }
+    LogLine { at: last_timestamp.clone(), node: node.to_owned(), text: text.to_owned() }
 }
 
 /// Filters the lines, sorts them by timestamp, and sends the last `logs.tail` to `sink`.

@@ -185,6 +185,11 @@ impl AffectedCredentials {
     /// Returns the certificates of a plan, together with `others`.
     pub(crate) fn of_plan(plan: &CertificatePlan<'_>, others: &[Self]) -> Self {
         let nodes = Self::Certificates(plan.nodes.iter().map(|planned| planned.node.clone()).collect());
-        Self::Several(others.iter().cloned().chain([nodes]).chain(plan.balancer.map(|_| Self::Balancer)).collect())
+        let mut affected = others.to_vec();
+        affected.push(nodes);
+        if plan.balancer.is_some() {
+            affected.push(Self::Balancer);
+        }
+        Self::Several(affected)
     }
 }

@@ -66,14 +66,14 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
 
     let mut draft = request.layout.apply_to_network(network.draft().clone())?;
     // The path is relative to the file, and later commands read a copy of that file in another directory.
-    if let Some((file, named)) = request.file.as_ref().zip(draft.prometheus_path()) {
-        draft.prometheus = Some(file.resolve_path(named).display().to_string());
+    if let Some((file, path)) = request.file.as_ref().zip(draft.prometheus_path()) {
+        draft.prometheus = Some(file.resolve_path(path).display().to_string());
     }
     let mut existing = network.existing().clone();
-    if let Ok(known) = read_network(&saved_spec_file(&state_entry.dir)) {
-        existing.keep_addresses(&mut draft, &known);
+    if let Ok(saved) = read_network(&saved_spec_file(&state_entry.dir)) {
+        existing.keep_addresses(&mut draft, &saved);
         // An old file that does not mention protection must not turn it off.
-        draft.deletion_protection = draft.deletion_protection.or(known.draft().deletion_protection);
+        draft.deletion_protection = draft.deletion_protection.or(saved.draft().deletion_protection);
         let settings = read_bounded(&state_entry.dir.root().join(NODE_SETTINGS_FILE), MAX_SETTINGS_BYTES)?;
         draft.node_settings = String::from_utf8_lossy(&settings.unwrap_or_default()).into_owned();
     }
@@ -116,18 +116,18 @@ impl AwsTarget {
     pub(super) fn inventory(&self) -> AnsibleInventory {
         let network = &self.network;
         let draft = self.network.draft();
-        let shape = InventoryCluster {
+        let cluster = InventoryCluster {
             cluster: self.name.to_string(),
             ports: draft.ports,
             replicas: draft.replicas,
             partitions: draft.partitions,
-            nodes: network.nodes().iter().map(|one| (one.name.clone(), one.zone.clone(), one.address)).collect(),
+            nodes: network.nodes().iter().map(|node| (node.name.clone(), node.zone.clone(), node.address)).collect(),
         };
-        let address = |name: &NodeName| {
+        let host_variables = |name: &NodeName| {
             let node = network.nodes().iter().find(|node| node.name == *name);
             Map::from_iter([("ansible_host".to_owned(), json!(node.map(|node| node.address)))])
         };
-        shape.inventory(&self.dir, address)
+        cluster.inventory(&self.dir, host_variables)
     }
 
     /// The permissions policy or the trust policy that an existing role needs.
@@ -135,7 +135,7 @@ impl AwsTarget {
     /// # Errors
     /// The account is not known, or the document is not JSON.
     pub(crate) fn role_policy(&self, role: IamRole, trust: bool) -> Result<serde_json::Value, CommandError> {
-        let account = self.pinned.as_ref().map(|place| &place.account).or(self.network.draft().account.as_ref());
+        let account = self.pinned.as_ref().map(|location| &location.account).or(self.network.draft().account.as_ref());
         let account = account.cloned().ok_or_else(|| {
             CommandError::usage("a role's policy names the AWS account, which is not known")
                 .hint("set `account` in cluster.yaml")
@@ -151,7 +151,7 @@ impl AwsTarget {
 
     /// The IAM policy that an operator of the cluster needs, or one part of it.
     pub(crate) fn operator_policy(&self, part: Option<desired::PolicyPart>, shared: bool) -> serde_json::Value {
-        let pinned = self.pinned.as_ref().map(|place| place.account.as_str());
+        let pinned = self.pinned.as_ref().map(|location| location.account.as_str());
         let account = pinned.or(self.network.draft().account.as_deref()).unwrap_or("*");
         match part {
             Some(part) => part.policy(&self.network, account, shared),

@@ -67,8 +67,8 @@ impl AwsClusterDirs {
     /// The state directory or a `place.json` cannot be read.
     pub(crate) fn load(session: &Session, contexts: &Contexts) -> Result<Self, CommandError> {
         let dir = session.settings.state_dir.join(AWS_DIR);
-        let of_contexts = contexts.contexts.iter().filter(|(_, context)| context.aws.is_some());
-        let mut labels: Vec<String> = of_contexts.map(|(label, _)| label.clone()).collect();
+        let aws_contexts = contexts.contexts.iter().filter(|(_, context)| context.aws.is_some());
+        let mut labels: Vec<String> = aws_contexts.map(|(label, _)| label.clone()).collect();
         match fs::read_dir(&dir) {
             Ok(entries) => labels.extend(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok())),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -78,6 +78,7 @@ impl AwsClusterDirs {
         }
         labels.sort_unstable();
         labels.dedup();
+
         let aws_dirs = labels.iter().map(|label| load_entry(&dir, label, contexts));
         let known = aws_dirs.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
         Ok(Self { dir, known })
@@ -97,16 +98,16 @@ impl AwsClusterDirs {
         let region = network.region();
         let account = network.draft().account.as_deref();
         let fits = |entry: &&AwsClusterDir| entry.dir.cluster() == &cluster && entry.is_in(region, account);
-        let fitting: Vec<&AwsClusterDir> = self.known.iter().filter(fits).collect();
-        match fitting[..] {
+        let candidates: Vec<&AwsClusterDir> = self.known.iter().filter(fits).collect();
+        match candidates[..] {
             [] => Ok(self.allocate(&cluster, region, account)),
             [entry] => Ok(entry.clone()),
-            _ => fitting
+            _ => candidates
                 .iter()
                 .find(|entry| Some(entry.label.as_str()) == named)
                 .map(|entry| (*entry).clone())
                 .ok_or_else(|| {
-                    ambiguous_name_error(&cluster, &fitting)
+                    ambiguous_name_error(&cluster, &candidates)
                         .hint("choose one with `account` in cluster.yaml, or give its name on the command line")
                 }),
         }
@@ -124,12 +125,12 @@ impl AwsClusterDirs {
         if let Some(entry) = self.find_by_label(named) {
             return Ok(Some(entry));
         }
-        let fitting: Vec<&AwsClusterDir> =
+        let candidates: Vec<&AwsClusterDir> =
             self.known.iter().filter(|entry| entry.dir.cluster().as_str() == named).collect();
-        match fitting[..] {
+        match candidates[..] {
             [] => Ok(None),
             [entry] => Ok(Some(entry)),
-            _ => Err(ambiguous_name_error(fitting[0].dir.cluster(), &fitting).hint("name one of them")),
+            _ => Err(ambiguous_name_error(candidates[0].dir.cluster(), &candidates).hint("name one of them")),
         }
     }
 
@@ -141,8 +142,8 @@ impl AwsClusterDirs {
         // If all labels were taken, one would match this region and account and would already have been found.
         let label = free.or(labels.last()).cloned().unwrap_or_default();
         let dir = ClusterDir::with_dir_name(&self.dir, &label, cluster);
-        let common = self.known.iter().find(|entry| entry.is_legacy && entry.dir.cluster() == cluster);
-        let legacy_dir = common.map(|entry| entry.dir.clone());
+        let legacy_entry = self.known.iter().find(|entry| entry.is_legacy && entry.dir.cluster() == cluster);
+        let legacy_dir = legacy_entry.map(|entry| entry.dir.clone());
         AwsClusterDir { label, dir, pinned: None, region: None, is_legacy: false, legacy_dir }
     }
 }
@@ -152,24 +153,27 @@ fn load_entry(dir: &Path, label: &str, contexts: &Contexts) -> Result<Option<Aws
     let Ok(cluster) = label.split('.').next().unwrap_or_default().parse::<ClusterName>() else { return Ok(None) };
     let dir = ClusterDir::with_dir_name(dir, label, &cluster);
     let path = dir.root().join(LOCATION_FILE);
-    let (pinned, common) = match read_bounded(&path, MAX_LOCATION_BYTES)? {
+    let (pinned, is_legacy) = match read_bounded(&path, MAX_LOCATION_BYTES)? {
         Some(bytes) => {
-            let place: SavedLocation = serde_json::from_slice(&bytes).map_err(|error| {
+            let location: SavedLocation = serde_json::from_slice(&bytes).map_err(|error| {
                 CommandError::failed(format!("{} cannot be read", path.display()))
                     .because(&error)
                     .hint("move the file away; the next cluster up recreates it")
             })?;
-            (Some(AwsLocation { account: place.account, region: place.region, engine: place.engine }), place.common)
+            let SavedLocation { account, region, engine, common: is_legacy } = location;
+            (Some(AwsLocation { account, region, engine }), is_legacy)
         }
         None => (contexts.contexts.get(label).and_then(|context| context.aws.clone()), true),
     };
-    let options = saved_spec_file(&dir);
-    if pinned.is_none() && !options.exists() {
+
+    let spec_file = saved_spec_file(&dir);
+    if pinned.is_none() && !spec_file.exists() {
         return Ok(None);
     }
-    let of_specification = || read_network(&options).ok().map(|network| network.region().to_owned());
-    let region = pinned.as_ref().map(|place| place.region.clone()).or_else(of_specification);
-    Ok(Some(AwsClusterDir { label: label.to_owned(), dir, pinned, region, is_legacy: common, legacy_dir: None }))
+
+    let region_from_spec = || read_network(&spec_file).ok().map(|network| network.region().to_owned());
+    let region = pinned.as_ref().map(|location| location.region.clone()).or_else(region_from_spec);
+    Ok(Some(AwsClusterDir { label: label.to_owned(), dir, pinned, region, is_legacy, legacy_dir: None }))
 }
 
 fn network_cluster_name(network: &Network) -> ClusterName {
@@ -177,12 +181,12 @@ fn network_cluster_name(network: &Network) -> ClusterName {
 }
 
 fn ambiguous_name_error(cluster: &ClusterName, aws_dirs: &[&AwsClusterDir]) -> CommandError {
-    let reported: Vec<String> =
+    let descriptions: Vec<String> =
         aws_dirs.iter().map(|entry| format!("{} ({})", entry.label, entry.describe_location())).collect();
     CommandError::usage(format!(
         "this machine knows {} clusters named {cluster}: {}",
         aws_dirs.len(),
-        reported.join(", ")
+        descriptions.join(", ")
     ))
 }
 

@@ -25,14 +25,17 @@ pub(super) async fn deliver(
         return Ok(running);
     }
     let expected = ExpectedCredentials { dir: cluster.dir(), files, running: &running, is_rotation: false };
-    let mut left = expected.wait(async || change.fetch_metrics().await).await?;
-    left.retain(|(_, why)| *why != Unconfirmed::OldRelease);
-    if left.iter().any(|(_, why)| matches!(why, Unconfirmed::Stale(_))) {
-        return Err(CommandError::new(Exit::Partial, describe_unconfirmed(&left))
+    let mut unconfirmed = expected.wait(async || change.fetch_metrics().await).await?;
+    unconfirmed.retain(|(_, reason)| *reason != Unconfirmed::OldRelease);
+    if unconfirmed.iter().any(|(_, reason)| matches!(reason, Unconfirmed::Stale(_))) {
+        return Err(CommandError::new(Exit::Partial, describe_unconfirmed(&unconfirmed))
             .hint("to find the cause: kvctl cluster status; then deliver the change again: kvctl certs sync"));
     }
-    if !left.is_empty() {
-        session.ui.warn(format!("warning: the change is not confirmed by every node: {}", describe_unconfirmed(&left)));
+    if !unconfirmed.is_empty() {
+        session.ui.warn(format!(
+            "warning: the change is not confirmed by every node: {}",
+            describe_unconfirmed(&unconfirmed)
+        ));
     }
     Ok(running)
 }
@@ -50,18 +53,18 @@ pub(super) async fn deliver_step(
         running: &running,
         is_rotation: true,
     };
-    let left = expected.wait(async || change.fetch_metrics().await).await?;
-    if left.is_empty() {
+    let unconfirmed = expected.wait(async || change.fetch_metrics().await).await?;
+    if unconfirmed.is_empty() {
         Ok(())
-    } else if left.iter().any(|(_, why)| *why == Unconfirmed::OldRelease) {
-        Err(CommandError::new(Exit::Refused, describe_unconfirmed(&left))
+    } else if unconfirmed.iter().any(|(_, reason)| *reason == Unconfirmed::OldRelease) {
+        Err(CommandError::new(Exit::Refused, describe_unconfirmed(&unconfirmed))
             .hint("upgrade all nodes first: kvctl rolling-restart --upgrade PATH"))
     } else {
-        Err(CommandError::new(Exit::Partial, describe_unconfirmed(&left))
+        Err(CommandError::new(Exit::Partial, describe_unconfirmed(&unconfirmed))
             .hint("to find the cause: kvctl cluster status"))
     }
 }
 
 fn describe_unconfirmed(nodes: &[(NodeName, Unconfirmed)]) -> String {
-    nodes.iter().map(|(node, why)| format!("{node} {why}")).collect::<Vec<_>>().join("\n")
+    nodes.iter().map(|(node, reason)| format!("{node} {reason}")).collect::<Vec<_>>().join("\n")
 }

@@ -61,7 +61,7 @@ async fn rotate(
     let dir = cluster.dir();
     let name = rotation.name.as_deref().unwrap_or(ADMIN_TOKEN);
     let _lock = dir.lock()?;
-    let own = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
+    let kvctl_token = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
     let mut entries = secrets::read_tokens(dir)?;
     let current = entries.iter().find(|entry| entry.owner() == name).map(|entry| (entry.role, entry.terms()));
     let Some((role, terms)) = current else {
@@ -70,12 +70,14 @@ async fn rotate(
 
     let token = secrets::new_token(role)?;
     let terms = new_terms(name, terms, rotation, clock::wall_micros() / 1_000_000)?;
-    replace_token(&mut entries, name, token.hash(), own)?;
+    replace_token(&mut entries, name, token.hash(), kvctl_token)?;
     for entry in entries.iter_mut().filter(|entry| entry.owner() == name) {
         *entry = entry.clone().with_terms(terms);
     }
 
-    if let Some(at) = terms.expiry_text().filter(|_| rotation.expires_at.is_none()) {
+    if rotation.expires_at.is_none()
+        && let Some(at) = terms.expiry_text()
+    {
         session.ui.note(format!("the new token expires when the old one does, at {at}; --expires sets another time"));
     }
     if rotation.dry_run {
@@ -101,15 +103,15 @@ async fn rotate(
         session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
     }
 
-    let old = format!("{name}{PREVIOUS_SUFFIX}");
+    let previous_name = format!("{name}{PREVIOUS_SUFFIX}");
     if !rotation.revoke_old {
-        session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {old}"));
+        session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {previous_name}"));
         return Ok(());
     }
 
-    await_token_loaded(cluster, &token, &format!("kvctl token revoke {old}")).await?;
-    let ended = find_generations(&entries, &old);
-    entries.retain(|entry| entry.owner() == ADMIN_TOKEN || !ended.contains(entry));
+    await_token_loaded(cluster, &token, &format!("kvctl token revoke {previous_name}")).await?;
+    let revoked = find_generations(&entries, &previous_name);
+    entries.retain(|entry| entry.owner() == ADMIN_TOKEN || !revoked.contains(entry));
     deliver_revocation(session, cluster, &entries).await?;
     session.ui.note("the old token is revoked");
     Ok(())
@@ -130,29 +132,31 @@ fn new_terms(name: &str, old: Terms, rotation: &TokenRotation, now: u64) -> Resu
     Ok(terms)
 }
 
-/// Replaces the token of `name`, keeping the old one as `NAME.previous`. `own` is the token that kvctl uses now.
+/// Replaces the token of `name`, keeping the old one as `NAME.previous`. `kvctl_token` is the one that kvctl uses now.
 fn replace_token(
     entries: &mut Vec<Entry>,
     name: &str,
     new: TokenHash,
-    own: Option<TokenHash>,
+    kvctl_token: Option<TokenHash>,
 ) -> Result<(), CommandError> {
-    let old = format!("{name}{PREVIOUS_SUFFIX}");
-    let known = |entries: &[Entry], name: &str| entries.iter().find(|entry| entry.owner() == name).cloned();
-    let Some(current) = known(entries, name) else { return Ok(()) };
+    let previous_name = format!("{name}{PREVIOUS_SUFFIX}");
+    let find_entry = |entries: &[Entry], name: &str| entries.iter().find(|entry| entry.owner() == name).cloned();
+    let Some(current) = find_entry(entries, name) else { return Ok(()) };
 
-    match known(entries, &old) {
+    match find_entry(entries, &previous_name) {
         // An interrupted rotation created a token that kvctl never saved, or kvctl has lost its token. Replace
         // it, and keep the old one.
-        Some(previous) if name == ADMIN_TOKEN && own.is_none_or(|own| own == previous.hash) => {
+        Some(previous) if name == ADMIN_TOKEN && kvctl_token.is_none_or(|kvctl_token| kvctl_token == previous.hash) => {
             entries.retain(|entry| entry.owner() != name);
         }
         Some(_) => {
             return Err(CommandError::new(Exit::Refused, format!("the previous token of {name} is still valid")).hint(
-                format!("nothing was changed; revoke it when it is no longer in use: kvctl token revoke {old}"),
+                format!(
+                    "nothing was changed; revoke it when it is no longer in use: kvctl token revoke {previous_name}"
+                ),
             ));
         }
-        None if old.len() > MAX_NAME => {
+        None if previous_name.len() > MAX_NAME => {
             let longest = MAX_NAME - PREVIOUS_SUFFIX.len();
             return Err(CommandError::usage(format!("the name {name} has more than {longest} characters")).hint(
                 format!(
@@ -168,7 +172,7 @@ fn replace_token(
         None => {
             entries.retain(|entry| entry.owner() != name);
             // Keep the rest of the name, which holds the token's key prefix.
-            entries.push(Entry { name: current.name.replacen(name, &old, 1), ..current.clone() });
+            entries.push(Entry { name: current.name.replacen(name, &previous_name, 1), ..current.clone() });
         }
     }
 
@@ -183,7 +187,7 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token, next_command
     let dir = cluster.dir();
     let (ca_pem, _) = observe::read_credentials(dir)?;
 
-    let with_new = |endpoint: &String| {
+    let client_with_new_token = |endpoint: &String| {
         let mut config =
             kvclient::Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.secret_text().to_owned()));
         config.timeout = REQUEST_TIMEOUT;
@@ -192,7 +196,7 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token, next_command
     let mut clients = Vec::new();
     for (name, client) in NodeClients::new(dir, topology)?.all() {
         for endpoint in client.endpoints() {
-            clients.push((name.to_string(), with_new(endpoint)?));
+            clients.push((name.to_string(), client_with_new_token(endpoint)?));
         }
     }
 
@@ -200,13 +204,14 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token, next_command
     loop {
         let results =
             join_all(clients.iter().map(|(name, client)| async move { (name, accepts_token(client).await) })).await;
-        let unaware: Vec<&str> = results.iter().filter(|(_, knows)| !knows).map(|(name, _)| name.as_str()).collect();
-        if unaware.is_empty() {
+        let rejecting: Vec<&str> =
+            results.iter().filter(|(_, accepts)| !accepts).map(|(name, _)| name.as_str()).collect();
+        if rejecting.is_empty() {
             return Ok(());
         }
 
         if clock::monotonic_now() >= deadline {
-            let message = format!("{} did not load the new token", unaware.join(", "));
+            let message = format!("{} did not load the new token", rejecting.join(", "));
             return Err(CommandError::new(Exit::TimedOut, message)
                 .hint("the old token still works; to find the cause: kvctl logs")
                 .hint(format!("then continue: {next_command}")));

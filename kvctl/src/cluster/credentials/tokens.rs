@@ -52,11 +52,11 @@ pub(crate) async fn revoke(session: &Session, target: &Target, name: &str, dry_r
 async fn add(
     session: &Session,
     cluster: &SyncedCluster<'_>,
-    create: &NewToken,
+    request: &NewToken,
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {
     let dir = cluster.dir();
-    let name = &create.name;
+    let name = &request.name;
     if !is_name(name) {
         return Err(CommandError::usage(format!(
             "a token name must have 1 to {MAX_NAME} characters from a-z, A-Z, 0-9, '.', '_' and '-'"
@@ -65,8 +65,8 @@ async fn add(
     if kvnode_api::credentials::MACHINE_TOKENS.contains(&name.as_str()) {
         return Err(CommandError::usage(format!("the token name {name} is reserved for nodes; choose another")));
     }
-    let role = create.role;
-    if !role.takes_prefix() && create.prefix.is_some() {
+    let role = request.role;
+    if !role.takes_prefix() && request.prefix.is_some() {
         return Err(CommandError::usage(format!("--prefix works only with the roles read and write, not with {role}")));
     }
 
@@ -85,17 +85,17 @@ async fn add(
             .warn(format!("warning: an earlier token of {name} is still valid; to end it: kvctl token revoke {old}"));
     }
 
-    let prefix = create.prefix.as_deref().unwrap_or_default();
-    if create.dry_run {
+    let prefix = request.prefix.as_deref().unwrap_or_default();
+    if request.dry_run {
         let keys =
             if prefix.is_empty() { String::new() } else { format!(", only for keys with the prefix {prefix:?}") };
         return session
             .ui
-            .line(format!("would create a token with role {role} for {name}{keys}{}", describe_terms(create.terms)));
+            .line(format!("would create a token with role {role} for {name}{keys}{}", describe_terms(request.terms)));
     }
 
     let token = secrets::new_token(role)?;
-    entries.push(Entry::limited(role, name, prefix.as_bytes(), token.hash()).with_terms(create.terms));
+    entries.push(Entry::limited(role, name, prefix.as_bytes(), token.hash()).with_terms(request.terms));
     let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
     secrets::write_tokens(dir, &entries)?;
 
@@ -110,27 +110,27 @@ async fn remove(session: &Session, cluster: &SyncedCluster<'_>, name: &str, dry_
     let dir = cluster.dir();
     let _lock = dir.lock()?;
     let mut entries = secrets::read_tokens(dir)?;
-    let ended = find_generations(&entries, name);
+    let revoked = find_generations(&entries, name);
 
     // After an interrupted rotation, kvctl may still be using the previous token.
-    let own = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
-    if name == ADMIN_TOKEN || ended.iter().any(|entry| Some(entry.hash) == own) {
+    let kvctl_token = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
+    if name == ADMIN_TOKEN || revoked.iter().any(|entry| Some(entry.hash) == kvctl_token) {
         return Err(CommandError::new(Exit::Refused, format!("{name} is kvctl's own token"))
             .hint("nothing was changed; kvctl needs this token to reach the cluster")
             .hint("to replace it: kvctl token rotate"));
     }
-    if ended.is_empty() {
+    if revoked.is_empty() {
         return Err(CommandError::usage(format!("{name} has no token"))
             .hint("see: kvctl token list")
             .hint("if an earlier revocation did not reach every node: kvctl certs sync"));
     }
 
-    let names = ended.iter().map(Entry::owner).collect::<Vec<_>>().join(" and ");
+    let names = revoked.iter().map(Entry::owner).collect::<Vec<_>>().join(" and ");
     if dry_run {
         return session.ui.line(format!("would revoke the token of {names}"));
     }
 
-    entries.retain(|entry| !ended.contains(entry));
+    entries.retain(|entry| !revoked.contains(entry));
     let running = deliver_revocation(session, cluster, &entries).await?;
     session.ui.note(format!("revoked {names}; {}", describe_reload(&running, "tokens")));
     Ok(())
@@ -160,9 +160,17 @@ pub(super) async fn deliver_revocation(
 
 /// Describes a token's terms, each preceded by a comma.
 fn describe_terms(terms: Terms) -> String {
-    let expiry = terms.expiry_text().map(|at| format!(", valid until {at}"));
-    let rate = terms.rate.map(|rate| format!(", for {} per second on each node", pluralize(rate, "request")));
-    expiry.into_iter().chain(rate).chain(terms.is_unpaced.then(|| ", without pacing".to_owned())).collect()
+    let mut text = String::new();
+    if let Some(at) = terms.expiry_text() {
+        text.push_str(&format!(", valid until {at}"));
+    }
+    if let Some(rate) = terms.rate {
+        text.push_str(&format!(", for {} per second on each node", pluralize(rate, "request")));
+    }
+    if terms.is_unpaced {
+        text.push_str(", without pacing");
+    }
+    text
 }
 
 pub(super) fn describe_reload(nodes: &[String], credentials: &str) -> String {

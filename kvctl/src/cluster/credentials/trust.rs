@@ -109,11 +109,11 @@ impl Rotation<'_> {
             );
         }
 
-        let is_first_half = matches!(phase, CaPhase::Idle | CaPhase::Trusting);
+        let must_add_new_ca = matches!(phase, CaPhase::Idle | CaPhase::Trusting);
         // No client can connect under an expired CA, so there is nothing to wait for.
-        let pauses = is_first_half && !finish && !is_expired;
+        let pauses_for_clients = must_add_new_ca && !finish && !is_expired;
         if dry_run {
-            return self.session.ui.line(match pauses {
+            return self.session.ui.line(match pauses_for_clients {
                 true => "would have every node trust a new CA as well, and stop until the clients have the new bundle",
                 false => "would issue all certificates from the new CA, and remove the old CA",
             });
@@ -124,16 +124,16 @@ impl Rotation<'_> {
             // This takes the lock in AWS. The next step delivers the bundle.
             self.cluster.begin_change(self.session, &AffectedCredentials::Trust).await?;
             rotation::trust_new_ca(dir)?;
-        } else if is_first_half {
+        } else if must_add_new_ca {
             self.check_nodes().await?;
             self.step("adding the new CA to the bundle", &AffectedCredentials::Trust, &|| rotation::trust_new_ca(dir))
                 .await?;
         }
 
-        if !pauses {
+        if !pauses_for_clients {
             self.switch_ca(phase).await?;
         }
-        self.report_ca(!pauses)
+        self.report_ca(!pauses_for_clients)
     }
 
     async fn switch_ca(&self, phase: CaPhase) -> Result<(), CommandError> {

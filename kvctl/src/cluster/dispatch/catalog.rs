@@ -72,18 +72,18 @@ pub(crate) async fn run_doctor_checks(
     session: &Session,
     check_data: DataCheck,
 ) -> Result<Vec<DoctorCheck>, CommandError> {
-    let state = &session.settings.state_dir;
+    let state_dir = &session.settings.state_dir;
     let caller = &session.ui.caller;
-    let dirs = ClusterDir::all(state)?;
-    let on_hosts = cluster_state::list_clusters(state)?;
+    let local_dirs = ClusterDir::all(state_dir)?;
+    let on_hosts = cluster_state::list_clusters(state_dir)?;
     let remotes = remote_contexts(session)?;
     let in_aws = aws::clusters(session)?;
 
-    let usage = if !dirs.is_empty() {
+    let usage = if !local_dirs.is_empty() {
         let has_own_binary = |dir: &ClusterDir| {
             dir.load().ok().flatten().and_then(|saved| saved.program).is_some_and(|program| program.is_file())
         };
-        MachineUse::LocalNodes { searches_binary: !dirs.iter().all(has_own_binary) }
+        MachineUse::LocalNodes { searches_binary: !local_dirs.iter().all(has_own_binary) }
     } else if on_hosts.is_empty() && in_aws.is_empty() && remotes.is_empty() {
         MachineUse::FirstCluster
     } else {
@@ -92,9 +92,9 @@ pub(crate) async fn run_doctor_checks(
     let mut checks = machine_checks::check_machine(session, usage);
 
     let mut add = |cluster: &str, found: Vec<DoctorCheck>| {
-        checks.extend(found.into_iter().map(|one| one.for_cluster(caller, cluster)));
+        checks.extend(found.into_iter().map(|check| check.for_cluster(caller, cluster)));
     };
-    for dir in &dirs {
+    for dir in &local_dirs {
         add(dir.cluster().as_str(), local::doctor_checks(dir, check_data).await);
         add(dir.cluster().as_str(), token_expiry::doctor_checks(dir));
     }

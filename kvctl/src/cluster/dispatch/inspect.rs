@@ -72,24 +72,24 @@ pub(crate) struct LockHolder {
 
 /// Describes the command that holds the cluster's lock. Any other problem is left for the waiting command to report.
 pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Option<LockHolder> {
-    let holder_in = |error: CommandError| {
+    let holder_from_error = |error: CommandError| {
         error.is_contended().then(|| LockHolder { description: error.message().to_owned(), is_lease: false })
     };
     let cluster = inspect(session, target).ok()?;
     if let Err(error) = cluster.dir.check_unlocked() {
-        return holder_in(error.into());
+        return holder_from_error(error.into());
     }
 
     let refusal = match &cluster.desired {
         Specification::Aws(_) => {
             let checked = Box::pin(aws::check_unlocked(&session.detached(), &target.request)).await;
-            return holder_in(checked.err()?);
+            return holder_from_error(checked.err()?);
         }
         Specification::Local(topology) => lease_refusal(&cluster.dir, topology).await?,
         Specification::Hosts(machines) => match lease_refusal(&cluster.dir, machines.topology()).await? {
             // The nodes may be behind a jump host. Their tunnels stay open for the next call.
             LeaseRefused::TooFew { .. } => {
-                Box::pin(hosts::open_for_context(session, &cluster.label, true)).await;
+                Box::pin(hosts::open_for_context(session, &cluster.label, hosts::NeededNodes::All)).await;
                 lease_refusal(&cluster.dir, machines.topology()).await?
             }
             held @ LeaseRefused::Held { .. } => held,

@@ -32,8 +32,11 @@ pub(crate) async fn open_tunnels(
 /// context.
 pub(crate) async fn open_ssh_tunnels(session: &Session, access: ApiAccess<'_>) {
     if let Some((_, context)) = access.context(session).filter(|(_, context)| context.provider == hosts::PROVIDER) {
-        hosts::open_for_context(session, &context.cluster, matches!(access, ApiAccess::Nodes(_) | ApiAccess::EachNode))
-            .await;
+        let needed = match access {
+            ApiAccess::Nodes(_) | ApiAccess::EachNode => hosts::NeededNodes::All,
+            _ => hosts::NeededNodes::Any,
+        };
+        hosts::open_for_context(session, &context.cluster, needed).await;
     }
 }
 
@@ -163,10 +166,11 @@ pub(crate) async fn verify(
     input: Option<Input>,
 ) -> Result<Exit, CommandError> {
     let request = target.map(|target| &target.request);
-    let is_guessed = options.provider.is_none() && target.is_some_and(|target| target.source == TargetSource::Default);
+    let is_default_target =
+        options.provider.is_none() && target.is_some_and(|target| target.source == TargetSource::Default);
     let input = match (input, target.map(Target::provider).transpose()?) {
         (Some(input), _) => input,
-        (None, Some(Provider::Aws)) if is_guessed => {
+        (None, Some(Provider::Aws)) if is_default_target => {
             return verify_default_aws_cluster(session, request, options).await;
         }
         (None, Some(Provider::Aws) | None) => Input::Live,

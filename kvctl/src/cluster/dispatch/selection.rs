@@ -91,28 +91,29 @@ fn check_default(session: &Session, target: &Target, may_create: bool, effect: E
     let default = &target.request.label;
     let contexts = Contexts::load(&session.settings.state_dir)?;
     let known: Vec<&String> = contexts.contexts.keys().chain(&contexts.others).collect();
-    let exists = match target.location {
+    let default_exists = match target.location {
         Location::Managed(Provider::Aws) => AwsClusterDirs::load(session, &contexts)?.find_by_label(default).is_some(),
         _ => known.contains(&default),
     };
-    let meant = session.settings.context.as_ref().or(contexts.current.as_ref()).or(contexts.deselected.as_ref());
-    if meant == Some(default) || (may_create && !exists) {
+    let intended = session.settings.context.as_ref().or(contexts.current.as_ref()).or(contexts.deselected.as_ref());
+    if intended == Some(default) || (may_create && !default_exists) {
         return Ok(());
     }
 
-    let is_typed = typed_context(session).is_some();
+    let has_context_flag = typed_context(session).is_some();
     let destroys = effect == Effect::Destroys;
-    let reason = match meant {
+    let reason = match intended {
         // A command for AWS passes over a context of another provider.
         Some(name) if contexts.contexts.contains_key(name) => {
-            if !(is_typed && destroys) {
+            if !(has_context_flag && destroys) {
                 return Ok(());
             }
             format!("the context {name} is not in AWS")
         }
-        Some(name) if is_typed || destroys => format!("the context {name} no longer exists"),
+        Some(name) if has_context_flag || destroys => format!("the context {name} no longer exists"),
         _ => {
-            if meant.is_some() || (exists && known.iter().any(|name| *name != default)) {
+            let has_other_clusters = known.iter().any(|name| *name != default);
+            if intended.is_some() || (default_exists && has_other_clusters) {
                 session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
             }
             return Ok(());

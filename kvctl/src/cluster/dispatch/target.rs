@@ -156,11 +156,12 @@ impl Resolver<'_> {
             (None, Some(selected)) => (selected, TargetSource::Context),
             (None, None) => (DEFAULT_CLUSTER, TargetSource::Default),
         };
-        let given =
+        let requested_provider =
             if let ProviderScope::Only(provider) = scope { Some(provider) } else { self.arguments.layout.provider };
 
         // `--provider local` must not divert a command from a remote cluster to an existing one on this machine.
-        let may_be_remote = given.is_none() || (given == Some(Provider::Local) && !may_create);
+        let may_be_remote =
+            requested_provider.is_none() || (requested_provider == Some(Provider::Local) && !may_create);
         if may_be_remote && let Some((label, context)) = self.session.api_only_among(self.contexts, name)? {
             let has_endpoint = name.is_none() && !self.session.settings.reach.endpoints.is_empty();
             let source = if has_endpoint { TargetSource::Endpoint } else { source };
@@ -168,7 +169,7 @@ impl Resolver<'_> {
             return Ok(Target { request: ClusterRequest::recorded(&label), source, location });
         }
 
-        let provider = match given {
+        let provider = match requested_provider {
             Some(provider) => provider,
             None if source == TargetSource::Default => Provider::Local,
             None => self.recorded_provider(label),

@@ -23,6 +23,7 @@ pub(crate) async fn specification_in_vpc(
     let Specification::Aws(network) = initial_specification(name, region, &layout)? else {
         return Err(CommandError::usage("--vpc is for clusters on AWS").hint("use --provider aws"));
     };
+    // `--zones` is either a count or a list of names.
     let zones_are_fixed = layout.zones.as_ref().is_some_and(|zones| zones.parse::<u8>().is_err());
     Ok(Specification::Aws(Box::new(
         crate::cluster::aws::suggest_network(session, &network, vpc, zones_are_fixed).await?,
@@ -33,7 +34,11 @@ pub(crate) async fn specification_in_vpc(
 ///
 /// Zones that the command line names may lie in the default region. That region then stays.
 pub(crate) async fn configured_region(layout: &LayoutOptions, in_vpc: bool) -> Option<String> {
-    if layout.provider != Some(Provider::Aws) && !(in_vpc && layout.provider.is_none()) {
+    let is_for_aws = match layout.provider {
+        Some(provider) => provider == Provider::Aws,
+        None => in_vpc,
+    };
+    if !is_for_aws {
         return None;
     }
     if layout.zones.as_ref().is_some_and(|zones| zones.contains(&network::NetworkSpec::default().region)) {

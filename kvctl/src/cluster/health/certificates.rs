@@ -48,30 +48,31 @@ pub fn read_expiries<'a>(dir: &ClusterDir, nodes: impl Iterator<Item = &'a NodeN
 /// Like [`read_expiries`], with the load balancer's certificate.
 pub(crate) fn read_planned_expiries(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Vec<CertificateExpiry> {
     let mut rows = read_expiries(dir, plan.nodes.iter().map(|planned| planned.node));
-    rows.extend(
-        plan.balancer.map(|_| read_expiry(("the load balancer".to_owned(), secrets::balancer_files(dir).certificate))),
-    );
+    if plan.balancer.is_some() {
+        rows.push(read_expiry(("the load balancer".to_owned(), secrets::balancer_files(dir).certificate)));
+    }
     rows
 }
 
-fn read_expiry((of, path): (String, PathBuf)) -> CertificateExpiry {
-    let read = days_left(&path);
+fn read_expiry((owner, path): (String, PathBuf)) -> CertificateExpiry {
+    let days = days_left(&path);
     let file = path.display().to_string();
-    CertificateExpiry { of, file, days_left: read.as_ref().ok().copied(), problem: read.err() }
+    CertificateExpiry { of: owner, file, days_left: days.as_ref().ok().copied(), problem: days.err() }
 }
 
 fn read_issued<'a>(dir: &ClusterDir, plan: &CertificatePlan<'a>) -> IssuedCertificates<'a> {
-    let read = |path: PathBuf| {
-        secrets::read_certificate(&path).map(|it| Validity { not_before: it.not_before, not_after: it.not_after })
+    let read_validity = |path: PathBuf| {
+        secrets::read_certificate(&path)
+            .map(|facts| Validity { not_before: facts.not_before, not_after: facts.not_after })
     };
     let nodes = plan.nodes.iter().map(|planned| planned.node);
     IssuedCertificates {
-        ca: read(rotation::issuer_file(dir)),
+        ca: read_validity(rotation::issuer_file(dir)),
         has_newer_ca: rotation::ca_phase(dir).is_ok_and(|phase| phase != CaPhase::Idle),
         nodes: nodes
-            .filter_map(|node| Some((node.as_str(), read(secrets::node_files(dir, node).certificate)?)))
+            .filter_map(|node| Some((node.as_str(), read_validity(secrets::node_files(dir, node).certificate)?)))
             .collect(),
-        balancer: plan.balancer.and_then(|_| read(secrets::balancer_files(dir).certificate)),
+        balancer: plan.balancer.and_then(|_| read_validity(secrets::balancer_files(dir).certificate)),
     }
 }
 
@@ -107,8 +108,11 @@ pub(crate) fn warn_of_conditions(session: &Session, dir: &ClusterDir, plan: &Cer
 pub(crate) fn describe_expired(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Option<(String, String)> {
     let issued = read_issued(dir, plan);
     let now = secrets::now_seconds();
-    let mut all = issued.nodes.iter().map(|(_, validity)| *validity).chain(issued.ca).chain(issued.balancer);
-    all.find(|validity| validity.not_after < now)?;
+    let mut validities = issued.nodes.iter().map(|(_, validity)| *validity).chain(issued.ca).chain(issued.balancer);
+    if !validities.any(|validity| validity.not_after < now) {
+        return None;
+    }
+
     let conditions = issued.conditions(now);
     let summaries: Vec<&str> = conditions.iter().map(|condition| condition.summary.as_str()).collect();
     Some((summaries.join("; "), format_advice(&conditions.first()?.advice)))

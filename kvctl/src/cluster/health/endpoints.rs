@@ -50,27 +50,29 @@ impl<'a> EndpointTracker<'a> {
     pub(crate) fn follow(&self, health: &HealthDocument) {
         let members: BTreeSet<String> = health.nodes.iter().map(|node| format!("https://{}", node.api)).collect();
         let mut state = self.state.lock();
-        let endpoints =
-            updated_endpoints(&self.context.endpoints, state.first.get_or_insert_with(|| members.clone()), &members);
-        if endpoints != state.given
-            && self.context.aws.is_none()
-            && let Ok(client) = self
-                .session
-                .client_of(&ClusterContext { endpoints: endpoints.clone(), ..self.context.clone() }, self.timeout)
-        {
-            (state.client, state.given) = (client, endpoints);
+        let initial_members = state.first.get_or_insert_with(|| members.clone());
+        let endpoints = updated_endpoints(&self.context.endpoints, initial_members, &members);
+        if endpoints == state.given || self.context.aws.is_some() {
+            return;
+        }
+
+        let context = ClusterContext { endpoints, ..self.context.clone() };
+        if let Ok(client) = self.session.client_of(&context, self.timeout) {
+            state.client = client;
+            state.given = context.endpoints;
         }
     }
 }
 
 /// Returns `given` plus the members that joined, minus those that left. Members that the context omitted from the start
 /// stay omitted, because they may be unreachable from this machine.
-fn updated_endpoints(given: &[String], first: &BTreeSet<String>, members: &BTreeSet<String>) -> Vec<String> {
-    if !given.iter().any(|endpoint| first.contains(endpoint)) {
+fn updated_endpoints(given: &[String], initial_members: &BTreeSet<String>, members: &BTreeSet<String>) -> Vec<String> {
+    if !given.iter().any(|endpoint| initial_members.contains(endpoint)) {
         return given.to_vec();
     }
-    let kept = given.iter().filter(|endpoint| members.contains(*endpoint) || !first.contains(*endpoint));
-    kept.chain(members.difference(first).filter(|endpoint| !given.contains(endpoint))).cloned().collect()
+    let kept = given.iter().filter(|endpoint| members.contains(*endpoint) || !initial_members.contains(*endpoint));
+    let joined = members.difference(initial_members).filter(|endpoint| !given.contains(endpoint));
+    kept.chain(joined).cloned().collect()
 }
 
 #[cfg(test)]

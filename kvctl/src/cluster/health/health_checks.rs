@@ -16,7 +16,7 @@ pub(crate) async fn doctor_checks(assessment: &ClusterAssessment, check_data: Da
     let mut checks = grade_assessment(assessment);
     // Without a quorum no Terraform state can be read, and the `health` check already reports that.
     let is_readable = matches!(assessment.evaluation.verdict, StatusVerdict::Healthy | StatusVerdict::Degraded);
-    if let Some(view) = assessment.views.first().filter(|_| is_readable) {
+    if is_readable && let Some(view) = assessment.views.first() {
         checks.extend(check_data(&view.client).await);
     }
     checks
@@ -26,27 +26,33 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
     let verdict = assessment.evaluation.verdict;
     let reasons = assessment.evaluation.reasons.join("; ");
     let Some(health) = assessment.health() else {
+        if verdict == StatusVerdict::Stopped {
+            return Vec::new();
+        }
         let unknown = ["stores", "clocks"].map(|check| DoctorCheck::new(check, CheckGrade::Unknown, "no node answers"));
         let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
         let fix = assessment.expiry_advice.as_deref().unwrap_or("kvctl cluster up");
-        let checks = [failed].into_iter().chain(unknown).map(|check| check.with_fix(fix.to_owned()));
-        return checks.filter(|_| verdict != StatusVerdict::Stopped).collect();
+        return [failed].into_iter().chain(unknown).map(|check| check.with_fix(fix.to_owned())).collect();
     };
 
+    // Merges the matching conditions into one check, if there are any.
     let topic = |check: &str, grade: CheckGrade, belongs: fn(&Condition) -> bool| {
         let conditions: Vec<&Condition> = health.conditions.iter().filter(|condition| belongs(condition)).collect();
+        if conditions.is_empty() {
+            return None;
+        }
         let found: Vec<String> = conditions.iter().map(|it| format!("{}: {}", it.summary, it.cause)).collect();
         let mut steps: Vec<String> = conditions.iter().map(|it| assessment.format_advice(&it.advice)).collect();
         steps.dedup();
-        (!found.is_empty()).then(|| DoctorCheck::new(check, grade, found.join("; ")).with_fix(steps.join("; ")))
+        Some(DoctorCheck::new(check, grade, found.join("; ")).with_fix(steps.join("; ")))
     };
 
-    let overall = match topic("health", CheckGrade::Fail, |it| it.severity == Severity::Warning) {
-        _ if verdict == StatusVerdict::Healthy => {
-            DoctorCheck::new("health", CheckGrade::Ok, format!("HEALTHY: {}", health.summary))
-        }
-        Some(check) => DoctorCheck { found: format!("{}: {reasons}", verdict.label()), ..check },
-        None => DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label())),
+    let overall = if verdict == StatusVerdict::Healthy {
+        DoctorCheck::new("health", CheckGrade::Ok, format!("HEALTHY: {}", health.summary))
+    } else {
+        let warnings = topic("health", CheckGrade::Fail, |it| it.severity == Severity::Warning);
+        let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
+        DoctorCheck { fix: warnings.and_then(|check| check.fix), ..failed }
     };
 
     let stores = topic("stores", CheckGrade::Fail, |it| {
@@ -78,10 +84,12 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
 /// Warns of clocks that differ while no majority can decide which one is wrong.
 fn check_clock_spread(health: &HealthDocument) -> DoctorCheck {
     let clocks = health.nodes.iter().filter_map(|node| node.clock);
-    let apart = clocks.map(|clock| clock.ahead_micros.unsigned_abs().saturating_sub(clock.uncertainty_micros)).max();
-    match apart.filter(|apart| *apart > CLOCK_BOUND) {
-        Some(apart) => {
-            let found = format!("up to {} ms apart, with too few nodes to tell which clock is wrong", apart / 1000);
+    let spread_micros =
+        clocks.map(|clock| clock.ahead_micros.unsigned_abs().saturating_sub(clock.uncertainty_micros)).max();
+    match spread_micros.filter(|spread_micros| *spread_micros > CLOCK_BOUND) {
+        Some(spread_micros) => {
+            let found =
+                format!("up to {} ms apart, with too few nodes to tell which clock is wrong", spread_micros / 1000);
             DoctorCheck::new("clocks", CheckGrade::Warning, found)
                 .with_fix("synchronize the clocks with chrony or systemd-timesyncd")
         }

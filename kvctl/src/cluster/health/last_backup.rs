@@ -27,7 +27,8 @@ impl LastBackup {
     }
 
     pub(crate) fn text(&self) -> String {
-        let [ago, limit] = [self.age_seconds, self.max_age_seconds].map(format_age);
+        let ago = format_age(self.age_seconds);
+        let limit = format_age(self.max_age_seconds);
         let overdue = if self.overdue { format!(", overdue: the limit is {limit}") } else { String::new() };
         format!("last backup {ago} ago ({}Z){overdue}", self.started.split('.').next().unwrap_or_default())
     }

@@ -37,14 +37,15 @@ pub(crate) enum MachineUse {
 /// Checks this machine.
 pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorCheck> {
     let runs_nodes = usage != MachineUse::Operator;
-    let state = &session.settings.state_dir;
-    let mut state_check = check_state_dir(state);
-    if state_check.grade == CheckGrade::Fail && !runs_nodes && !state.exists() {
+    let state_dir = &session.settings.state_dir;
+    let mut state_check = check_state_dir(state_dir);
+    if state_check.grade == CheckGrade::Fail && !runs_nodes && !state_dir.exists() {
         state_check = DoctorCheck::new("state folder", CheckGrade::Ok, "there is none, and --endpoint needs none");
     }
+
     let mut checks = vec![check_kernel(), state_check, check_clock()];
     if runs_nodes && platform::IS_LINUX {
-        checks.extend([check_open_files(), check_disk(state), check_memory()]);
+        checks.extend([check_open_files(), check_disk(state_dir), check_memory()]);
         if usage != (MachineUse::LocalNodes { searches_binary: false }) {
             checks.push(check_daemon(session));
         }
@@ -52,6 +53,7 @@ pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorC
             checks.push(check_default_ports());
         }
     }
+
     for check in &mut checks {
         check.fix = check.fix.as_deref().map(|fix| session.ui.caller.complete_for(None, fix));
     }
@@ -93,28 +95,30 @@ fn check_open_files() -> DoctorCheck {
 
 /// Returns the nearest existing ancestor, because the state directory may not exist yet.
 fn existing_ancestor(path: &Path) -> &Path {
-    path.ancestors().find(|part| part.exists()).unwrap_or(Path::new("/"))
+    path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"))
 }
 
-fn check_state_dir(state: &Path) -> DoctorCheck {
-    let shown = state.display();
-    if let Err(error) = check_private(state, 0o700) {
+fn check_state_dir(state_dir: &Path) -> DoctorCheck {
+    let shown = state_dir.display();
+    if let Err(error) = check_private(state_dir, 0o700) {
         return DoctorCheck::new("state folder", CheckGrade::Fail, error.to_string())
             .with_fix(format!("chmod 700 {shown}"));
     }
-    let part = existing_ancestor(state);
-    match nix::unistd::access(part, nix::unistd::AccessFlags::W_OK) {
+    let ancestor = existing_ancestor(state_dir);
+    match nix::unistd::access(ancestor, nix::unistd::AccessFlags::W_OK) {
         Ok(()) => DoctorCheck::new("state folder", CheckGrade::Ok, format!("{shown} is writable")),
-        Err(error) => {
-            DoctorCheck::new("state folder", CheckGrade::Fail, format!("{} is not writable: {error}", part.display()))
-                .with_fix("to use another directory, add --state-dir DIR")
-        }
+        Err(error) => DoctorCheck::new(
+            "state folder",
+            CheckGrade::Fail,
+            format!("{} is not writable: {error}", ancestor.display()),
+        )
+        .with_fix("to use another directory, add --state-dir DIR"),
     }
 }
 
-fn check_disk(state: &Path) -> DoctorCheck {
-    let part = existing_ancestor(state);
-    let stat = match nix::sys::statvfs::statvfs(part) {
+fn check_disk(state_dir: &Path) -> DoctorCheck {
+    let ancestor = existing_ancestor(state_dir);
+    let stat = match nix::sys::statvfs::statvfs(ancestor) {
         Ok(stat) => stat,
         Err(error) => return DoctorCheck::new("disk", CheckGrade::Unknown, error.to_string()),
     };
@@ -123,7 +127,7 @@ fn check_disk(state: &Path) -> DoctorCheck {
     let free = to_bytes(stat.blocks_available());
     // Assume the daemon's default disk floor.
     let floor = DiskFloor::DEFAULT.of(to_bytes(stat.blocks()));
-    DoctorCheck::new("disk", disk_grade(free, floor), format!("{} free at {}", format_bytes(free), part.display()))
+    DoctorCheck::new("disk", disk_grade(free, floor), format!("{} free at {}", format_bytes(free), ancestor.display()))
         .with_fix(format!("nodes refuse writes when less than {} is free; free some disk space", format_bytes(floor)))
 }
 
@@ -152,7 +156,9 @@ fn check_clock() -> DoctorCheck {
 
 fn is_chrony_synchronised() -> bool {
     let Ok(output) = Program::new("chronyc").args(["-n", "tracking"]).output() else { return false };
-    String::from_utf8_lossy(&output.stdout).lines().any(|it| it.starts_with("Leap status") && it.ends_with(": Normal"))
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .any(|line| line.starts_with("Leap status") && line.ends_with(": Normal"))
 }
 
 fn check_daemon(session: &Session) -> DoctorCheck {
@@ -189,25 +195,20 @@ fn check_default_ports() -> DoctorCheck {
     };
 
     let conflicts = ports::find_conflicts(topology.nodes().iter().flat_map(ports::node_addresses));
-    match conflicts.first() {
-        None => DoctorCheck::new(
-            "ports",
-            CheckGrade::Ok,
-            "8080, 7946 and 7947 are free on 127.0.1.1, 127.0.2.1 and 127.0.3.1",
-        ),
-        Some(_) => {
-            let found = conflicts.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-            DoctorCheck::new("ports", CheckGrade::Warning, found).with_fix(
-                match ports::suggest_ports(topology.nodes(), &conflicts) {
-                    Some(other) => {
-                        let options: Vec<_> = other.iter().map(|(option, port)| format!("--{option} {port}")).collect();
-                        format!("use other ports: kvctl cluster up {}", options.join(" "))
-                    }
-                    None => "stop the process that is using these ports".to_owned(),
-                },
-            )
-        }
+    if conflicts.is_empty() {
+        let found = "8080, 7946 and 7947 are free on 127.0.1.1, 127.0.2.1 and 127.0.3.1";
+        return DoctorCheck::new("ports", CheckGrade::Ok, found);
     }
+
+    let found = conflicts.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let fix = match ports::suggest_ports(topology.nodes(), &conflicts) {
+        Some(suggested) => {
+            let options: Vec<_> = suggested.iter().map(|(option, port)| format!("--{option} {port}")).collect();
+            format!("use other ports: kvctl cluster up {}", options.join(" "))
+        }
+        None => "stop the process that is using these ports".to_owned(),
+    };
+    DoctorCheck::new("ports", CheckGrade::Warning, found).with_fix(fix)
 }
 
 #[cfg(test)]

@@ -65,17 +65,19 @@ pub(crate) async fn survey(client: &Client) -> Result<HealthSurvey, Error> {
 /// Adds the members that are not endpoints themselves.
 async fn add_relayed_views(views: &mut Vec<EndpointView>, endpoints: &[String]) {
     let Some(best) = views.first().filter(|best| relay::is_supported(&best.cluster.nodes)) else { return };
-    let entry = best.client.clone();
-    let mut hidden = best.cluster.nodes.clone();
-    hidden.retain(|node| node.connected && !endpoints.contains(&format!("https://{}", node.api)));
+    let relay_client = best.client.clone();
+    let mut unlisted_members = best.cluster.nodes.clone();
+    unlisted_members.retain(|node| node.connected && !endpoints.contains(&format!("https://{}", node.api)));
+
     let mut clients = Vec::new();
-    for node in hidden {
+    for node in unlisted_members {
         match views.iter_mut().find(|view| view.cluster.this_node.id == node.id) {
             // A load balancer may send the next request to another node.
             Some(view) => view.client = view.client.relayed_to(&node.name),
-            None => clients.push(entry.relayed_to(&node.name)),
+            None => clients.push(relay_client.relayed_to(&node.name)),
         }
     }
+
     views.extend(fetch_views(clients).await.unwrap_or_default());
     views.sort_by_key(|view| Reverse(view.cluster.epoch));
 }
@@ -87,9 +89,9 @@ pub(crate) async fn survey_nodes(clients: Vec<Client>) -> Result<HealthSurvey, E
 
 async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
     let mut failure = Error::Unreachable { attempts: Vec::new() };
-    let newest = views.first().map_or(0, |view| view.cluster.epoch);
+    let newest_epoch = views.first().map_or(0, |view| view.cluster.epoch);
     // A node without a ring knows less than any node that has one.
-    for view in views.iter().filter(|view| view.cluster.epoch > 0 || newest == 0) {
+    for view in views.iter().filter(|view| view.cluster.epoch > 0 || newest_epoch == 0) {
         match view.client.health().await {
             Ok(health) => return Ok(HealthSurvey { health, views }),
             Err(error) => failure = error,
@@ -111,6 +113,7 @@ async fn fetch_views(clients: Vec<Client>) -> Result<Vec<EndpointView>, Error> {
             Err(error) => failure = error,
         }
     }
+
     views.sort_by_key(|EndpointView { cluster, .. }| {
         let connected = cluster.nodes.iter().filter(|node| node.connected).count();
         (Reverse((cluster.epoch, connected)), cluster.this_node.started.clone())

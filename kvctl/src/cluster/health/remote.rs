@@ -26,7 +26,9 @@ const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
 pub(crate) async fn status(session: &Session, context: &ClusterContext) -> Result<Exit, CommandError> {
     let assessment = assess(session, context).await?;
     if session.is_machine_readable() {
-        assessment.print_json(session, assessment.health().is_some_and(|health| health.epoch > 0), &[] as &[()])?;
+        let is_formed = assessment.health().is_some_and(|health| health.epoch > 0);
+        let no_hosts: &[()] = &[];
+        assessment.print_json(session, is_formed, no_hosts)?;
     } else {
         assessment.draw(session)?;
     }
@@ -55,26 +57,30 @@ pub(crate) async fn doctor_checks(
         }
     };
 
-    let count = assessment.views.len();
-    let all = context.endpoints.len();
+    let node_count = assessment.views.len();
+    let endpoint_count = context.endpoints.len();
     let mut checks = vec![DoctorCheck::new(
         "API",
         CheckGrade::Ok,
-        format!("{} responded at {}", pluralize(count, "node"), pluralize(all, "endpoint")),
+        format!("{} responded at {}", pluralize(node_count, "node"), pluralize(endpoint_count, "endpoint")),
     )];
     checks.extend(health_checks::doctor_checks(&assessment, check_data).await);
 
-    let nodes = assessment.health().into_iter().flat_map(|health| &health.nodes);
+    checks.extend(check_earliest_expiry(&assessment));
+    checks
+}
+
+/// Checks the node certificate that expires first. Returns `None` if no node reports its expiry.
+fn check_earliest_expiry(assessment: &ClusterAssessment) -> Option<DoctorCheck> {
+    let health = assessment.health()?;
+    let nodes = health.nodes.iter();
     let expiries = nodes.filter_map(|node| Some((node.name.as_str(), node.report.as_ref()?.certificate_end_seconds?)));
-    let first = expiries.min_by_key(|(_, end)| *end);
+    let (node, end) = expiries.min_by_key(|(_, end)| *end)?;
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     // Only the nodes know a certificate's lifetime, and so whether a short-lived one is renewed on time.
-    let mut conditions = assessment.health().into_iter().flat_map(|health| &health.conditions);
-    let is_on_time = conditions.all(|it| CredentialTopic::of(it) != Some(CredentialTopic::NODE_EXPIRY));
-    checks
-        .extend(first.map(|(node, end)| check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_on_time)));
-
-    checks
+    let is_on_time =
+        health.conditions.iter().all(|condition| CredentialTopic::of(condition) != Some(CredentialTopic::NODE_EXPIRY));
+    Some(check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_on_time))
 }
 
 fn check_certificate(node: &str, days: i64, is_on_time: bool) -> DoctorCheck {

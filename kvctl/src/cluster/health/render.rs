@@ -36,19 +36,23 @@ fn node_table(ring: &RingDocument, partitions: &PartitionsDocument) -> String {
 }
 
 fn partition_map(node: &str, change: Option<&RingChangeDocument>, partitions: &PartitionsDocument) -> String {
-    let arriving = |number: usize| {
-        change.is_some_and(|change| change.moving.iter().any(|one| one.partition == number && one.to == node))
+    let is_incoming = |number: usize| {
+        change.is_some_and(|change| change.moving.iter().any(|moved| moved.partition == number && moved.to == node))
     };
-    let width = partitions.partitions.len().div_ceil(MAX_COLUMNS).max(1);
-    let shade = |some: &[kvnode_api::types::PartitionDocument]| {
-        if some.iter().any(|one| arriving(one.partition)) {
+    let partitions_per_column = partitions.partitions.len().div_ceil(MAX_COLUMNS).max(1);
+    let shade = |column: &[kvnode_api::types::PartitionDocument]| {
+        if column.iter().any(|entry| is_incoming(entry.partition)) {
             return INCOMING_SYMBOL;
         }
-        let held = some.iter().filter(|one| one.replicas.iter().any(|name| name == node)).count();
+        let held = column.iter().filter(|entry| entry.replicas.iter().any(|name| name == node)).count();
+        let full = SHADES.len() - 1;
+        if held == column.len() {
+            return SHADES[full];
+        }
         // Never round to the full or the empty symbol.
-        SHADES[(held * (SHADES.len() - 1)).div_ceil(some.len().max(1)).min(if held == some.len() { 4 } else { 3 })]
+        SHADES[(held * full).div_ceil(column.len()).min(full - 1)]
     };
-    partitions.partitions.chunks(width).map(shade).collect()
+    partitions.partitions.chunks(partitions_per_column).map(shade).collect()
 }
 
 /// Describes the change in progress, one line per activity. Empty for a stable ring.
@@ -58,8 +62,8 @@ pub(crate) fn change_lines(change: &RingChangeDocument) -> Vec<String> {
         lines.push(format!("rebuilding the lost data of {} from the other replicas", change.rebuilding.join(", ")));
     }
     let mut routes: BTreeMap<(&str, &str), usize> = BTreeMap::new();
-    for one in &change.moving {
-        *routes.entry((&one.from, &one.to)).or_default() += 1;
+    for moved in &change.moving {
+        *routes.entry((&moved.from, &moved.to)).or_default() += 1;
     }
     if !routes.is_empty() {
         let routes: Vec<String> = routes.iter().map(|((from, to), count)| format!("{from} → {to} {count}")).collect();

@@ -130,7 +130,7 @@ impl ClusterAssessment {
     ) -> Self {
         let processes = processes.iter().filter(|(name, _)| topology.node(name).is_some());
         let processes: BTreeMap<NodeName, ObservedProcess> =
-            processes.map(|(name, it)| (name.clone(), it.clone())).collect();
+            processes.map(|(name, process)| (name.clone(), process.clone())).collect();
 
         let survey = health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await;
         let (health, views) =
@@ -138,13 +138,18 @@ impl ClusterAssessment {
         let mut assessment = Self::new(cluster, verdict::evaluate(health, &processes), views).await;
 
         // The rows follow the layout's order. Nodes that only the cluster knows come last.
-        let mut others = std::mem::take(&mut assessment.rows);
+        let mut reported_rows = std::mem::take(&mut assessment.rows);
         for node in topology.nodes() {
-            let known = others.iter().position(|row| row.name == node.name.as_str()).map(|at| others.remove(at));
-            let name = node.name.to_string();
-            let zone = node.zone.to_string();
-            let state = "unknown".to_owned();
-            let row = known.unwrap_or_else(|| NodeStatusRow { name, zone, state, ..NodeStatusRow::default() });
+            let reported = reported_rows
+                .iter()
+                .position(|row| row.name == node.name.as_str())
+                .map(|index| reported_rows.remove(index));
+            let row = reported.unwrap_or_else(|| NodeStatusRow {
+                name: node.name.to_string(),
+                zone: node.zone.to_string(),
+                state: "unknown".to_owned(),
+                ..NodeStatusRow::default()
+            });
             let row = NodeStatusRow {
                 api: configured_endpoint(node),
                 peer: node.peer.to_string(),
@@ -153,7 +158,7 @@ impl ClusterAssessment {
             };
             assessment.rows.push(with_process(row, processes.get(&node.name)));
         }
-        assessment.rows.append(&mut others);
+        assessment.rows.append(&mut reported_rows);
 
         Self { replicas: usize::from(topology.draft().replicas), is_managed: true, ..assessment }
     }
@@ -178,7 +183,9 @@ impl ClusterAssessment {
         let mut rows = Vec::new();
         let mut change = None;
         let mut replicas = 0;
-        if let (Some(health), Some(best)) = (&evaluation.health, views.first()) {
+        if let Some(health) = &evaluation.health
+            && let Some(best) = views.first()
+        {
             rows = health.nodes.iter().map(|node| node_status_row(health, node, &best.cluster.nodes)).collect();
             change = best.client.ring().await.ok().and_then(|ring| ring.change);
             replicas = health.replicas;
@@ -198,11 +205,11 @@ impl ClusterAssessment {
     /// Adds what the state directory shows about the certificates and the nodes did not report.
     pub(crate) fn with_certificates(mut self, dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Self {
         if let Some(mut health) = self.evaluation.health.take() {
-            let mut own = certificates::conditions(dir, plan);
-            own.retain(|own| {
-                health.conditions.iter().all(|other| CredentialTopic::of(other) != CredentialTopic::of(own))
+            let mut unreported = certificates::conditions(dir, plan);
+            unreported.retain(|local| {
+                health.conditions.iter().all(|reported| CredentialTopic::of(reported) != CredentialTopic::of(local))
             });
-            health.conditions.append(&mut own);
+            health.conditions.append(&mut unreported);
             self.evaluation = verdict::evaluate(Ok(health), &BTreeMap::new());
         } else if let Some((cause, advice)) = certificates::describe_expired(dir, plan) {
             self.evaluation.reasons.insert(0, cause);
@@ -267,10 +274,12 @@ impl ClusterAssessment {
         let rows: Vec<[String; 12]> = self.rows.iter().map(row_cells).collect();
         let headings =
             ["zone", "node", "state", "since", "pid", "api", "data", "hints", "version", "keys", "free", "engine"];
-        session.ui.line(draw_ranked_table(headings, [1, 2, 0, 10, 9, 3, 6, 7, 8, 4, 5, 11], &rows))?;
+        let columns_by_importance = [1, 2, 0, 10, 9, 3, 6, 7, 8, 4, 5, 11];
+        session.ui.line(draw_ranked_table(headings, columns_by_importance, &rows))?;
         if let Some(backup) = self.health().and_then(LastBackup::from_health) {
             session.ui.line(backup.text())?;
         }
+
         let conditions = self.condition_lines();
         if !conditions.is_empty() {
             session.ui.advise(format!("\n{}", conditions.join("\n")))?;
@@ -303,8 +312,8 @@ impl ClusterAssessment {
             _ => String::new(),
         };
         let transfers = self.transfer_lines().into_iter().map(|line| format!("\n{line}"));
-        let word = session.ui.paint(tone, verdict.label());
-        format!("{word}{backlog}  {}: {text}{caveat}{}", self.cluster, transfers.collect::<String>())
+        let label = session.ui.paint(tone, verdict.label());
+        format!("{label}{backlog}  {}: {text}{caveat}{}", self.cluster, transfers.collect::<String>())
     }
 
     /// Renders a line for each data rebuild or move.
@@ -327,9 +336,9 @@ impl ClusterAssessment {
     /// Renders advice, with its commands only if they work from this machine.
     pub(crate) fn format_advice(&self, Advice { action, commands }: &Advice) -> String {
         let needs_state = |command: &String| {
-            COMMANDS_NEEDING_STATE
-                .iter()
-                .any(|start| command.split_once(' ').is_some_and(|(_, rest)| rest.starts_with(start)))
+            COMMANDS_NEEDING_STATE.iter().any(|subcommand| {
+                command.split_once(' ').is_some_and(|(_, arguments)| arguments.starts_with(subcommand))
+            })
         };
         match &commands[..] {
             [] => action.clone(),
@@ -358,15 +367,15 @@ fn check_against_layout(
 /// Finds a member by name, preferring the one in the ring. A name occurs twice if a node lost its store and returned
 /// with a new id.
 pub(crate) fn find_member<'a>(nodes: &'a [NodeDocument], name: &str) -> Option<&'a NodeDocument> {
-    nodes.iter().filter(|one| one.name == name).max_by_key(|one| one.in_ring)
+    nodes.iter().filter(|node| node.name == name).max_by_key(|node| node.in_ring)
 }
 
 fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDocument]) -> NodeStatusRow {
     let report = node.report.as_ref();
     let member = members.iter().find(|member| member.id == node.id);
     // The observer may be the node whose clock is wrong.
-    let right = health.nodes.iter().filter_map(|other| other.clock).find(|clock| !clock.wrong);
-    let reference = right.map_or(0, |clock| clock.ahead_micros);
+    let correct_clock = health.nodes.iter().filter_map(|other| other.clock).find(|clock| !clock.wrong);
+    let reference_micros = correct_clock.map_or(0, |clock| clock.ahead_micros);
     NodeStatusRow {
         name: node.name.clone(),
         zone: node.zone.clone(),
@@ -382,7 +391,10 @@ fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDo
         epoch: report.map(|report| report.epoch),
         store: report.map(StoreSummary::from_report).unwrap_or_default(),
         put_aside: report.and_then(|report| report.quarantine.clone()),
-        wrong_clock: node.clock.filter(|clock| clock.wrong).map(|clock| clock.ahead_micros.saturating_sub(reference)),
+        wrong_clock: node
+            .clock
+            .filter(|clock| clock.wrong)
+            .map(|clock| clock.ahead_micros.saturating_sub(reference_micros)),
     }
 }
 

@@ -20,7 +20,11 @@ pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
 fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {
     let name = entry.owner();
     let terms = entry.terms();
-    let at = terms.expiry_text().filter(|_| terms.is_expired(now) || terms.expires_soon(now))?;
+    if !terms.is_expired(now) && !terms.expires_soon(now) {
+        return None;
+    }
+
+    let at = terms.expiry_text()?;
     let verb = if terms.is_expired(now) { "expired" } else { "expires" };
     let fix = if name.ends_with(".previous") {
         format!("kvctl token revoke {name}")

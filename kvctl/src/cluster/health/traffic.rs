@@ -23,8 +23,8 @@ pub(crate) struct CounterSample {
 struct NodeCounters {
     process: String,
     requests: RequestCounterSnapshot,
-    /// The total and failed counts of batched operations.
-    batched: [u64; 2],
+    batched_total: u64,
+    batched_failed: u64,
 }
 
 /// The rates and latency of key operations.
@@ -50,10 +50,8 @@ pub(crate) async fn sample(views: &[EndpointView]) -> CounterSample {
 fn parse_node_counters(node: &str, process: &str, metrics: &str) -> Option<(String, NodeCounters)> {
     let requests =
         RequestCounterSnapshot::of_node(node.parse().ok()?, process.to_owned(), metrics::parse_latencies(metrics));
-    Some((
-        node.to_owned(),
-        NodeCounters { process: process.to_owned(), requests, batched: metrics::batch_operation_counts(metrics) },
-    ))
+    let [batched_total, batched_failed] = metrics::batch_operation_counts(metrics);
+    Some((node.to_owned(), NodeCounters { process: process.to_owned(), requests, batched_total, batched_failed }))
 }
 
 impl CounterSample {
@@ -70,24 +68,35 @@ impl CounterSample {
     #[expect(clippy::cast_precision_loss, reason = "exact far beyond the requests of a few seconds")]
     fn rates(&self, earlier: &Self, is_included: impl Fn(&str) -> bool) -> Option<RequestRates> {
         let included = self.nodes.iter().filter(|(name, _)| is_included(name));
-        let mut pairs = included.filter_map(|(name, now)| Some((now, earlier.nodes.get(name)?))).peekable();
-        pairs.peek()?;
+        let pairs: Vec<_> = included.filter_map(|(name, current)| Some((current, earlier.nodes.get(name)?))).collect();
+        if pairs.is_empty() {
+            return None;
+        }
+
         let mut after = RequestCounterSnapshot::default();
         let mut before = RequestCounterSnapshot::default();
-        let mut batched = [0; 2];
-        for (now, then) in pairs {
-            after.add(now.requests.clone());
-            before.add(then.requests.clone());
-            let start = if now.process == then.process { then.batched } else { [0; 2] };
-            batched = std::array::from_fn(|at| batched[at] + now.batched[at].saturating_sub(start[at]));
+        let mut batched_total = 0;
+        let mut batched_failed = 0;
+        for (current, previous) in pairs {
+            after.add(current.requests.clone());
+            before.add(previous.requests.clone());
+            if current.process == previous.process {
+                batched_total += current.batched_total.saturating_sub(previous.batched_total);
+                batched_failed += current.batched_failed.saturating_sub(previous.batched_failed);
+            } else {
+                // The node has restarted, so it counts from zero.
+                batched_total += current.batched_total;
+                batched_failed += current.batched_failed;
+            }
         }
+
         let traffic = after.since(&before);
         let seconds = self.at.saturating_duration_since(earlier.at).as_secs_f64();
-        let each_second = |count: u64| count as f64 / seconds.max(f64::EPSILON);
+        let per_second = |count: u64| count as f64 / seconds.max(f64::EPSILON);
         Some(RequestRates {
-            requests_per_second: each_second(traffic.requests),
-            operations_per_second: each_second(traffic.requests + batched[0]),
-            failed_per_second: each_second(traffic.failed + batched[1]),
+            requests_per_second: per_second(traffic.requests),
+            operations_per_second: per_second(traffic.requests + batched_total),
+            failed_per_second: per_second(traffic.failed + batched_failed),
             p99_seconds: (traffic.requests > 0).then_some(traffic.p99),
         })
     }

@@ -51,7 +51,7 @@ pub(crate) fn evaluate(
 ) -> HealthEvaluation {
     let mut health = match health {
         Ok(health) => health,
-        Err(why) => return evaluate_from_processes(why, processes),
+        Err(request_error) => return evaluate_from_processes(request_error, processes),
     };
     for (name, observed) in processes {
         add_process(&mut health, name.as_str(), observed);
@@ -68,18 +68,21 @@ pub(crate) fn evaluate(
     HealthEvaluation { verdict, certain: true, reasons: health::reasons(&health), health: Some(health) }
 }
 
-fn evaluate_from_processes(why: String, processes: &BTreeMap<NodeName, ObservedProcess>) -> HealthEvaluation {
+fn evaluate_from_processes(request_error: String, processes: &BTreeMap<NodeName, ObservedProcess>) -> HealthEvaluation {
     if !processes.is_empty()
         && processes.values().all(|observed| matches!(observed, ObservedProcess::Stopped | ObservedProcess::Absent))
     {
         let reasons = vec!["every node is stopped".to_owned()];
         return HealthEvaluation { verdict: StatusVerdict::Stopped, certain: true, reasons, health: None };
     }
+
     let mut reasons: Vec<String> =
-        processes.iter().filter_map(|(name, it)| process_problem(name.as_str(), it)).collect();
-    if reasons.len() < processes.len().max(1) || super::certificates::reports_expiry(&why) {
-        reasons.push(why);
+        processes.iter().filter_map(|(name, process)| process_problem(name.as_str(), process)).collect();
+    let all_have_problems = !processes.is_empty() && reasons.len() == processes.len();
+    if !all_have_problems || super::certificates::reports_expiry(&request_error) {
+        reasons.push(request_error);
     }
+
     // The verdict is certain only if all processes are gone, because a running one may be serving other clients.
     let certain = !processes.is_empty() && processes.values().all(is_gone);
     HealthEvaluation { verdict: StatusVerdict::Unavailable, certain, reasons, health: None }
@@ -87,14 +90,18 @@ fn evaluate_from_processes(why: String, processes: &BTreeMap<NodeName, ObservedP
 
 /// Raises the nodes' notice about replicas in a shared zone to a warning if the layout has an unused zone. The nodes
 /// accept sharing because they know of no other zone.
-pub(crate) fn warn_of_unused_zones(health: &mut HealthDocument, layout: &BTreeSet<&str>) {
-    let known: BTreeSet<&str> = health.nodes.iter().map(|node| node.zone.as_str()).collect();
-    if known.len() >= layout.len() || health.conditions.iter().any(|it| it.kind == ConditionKind::Moving) {
+pub(crate) fn warn_of_unused_zones(health: &mut HealthDocument, layout_zones: &BTreeSet<&str>) {
+    let used_zones: BTreeSet<&str> = health.nodes.iter().map(|node| node.zone.as_str()).collect();
+    if used_zones.len() >= layout_zones.len()
+        || health.conditions.iter().any(|condition| condition.kind == ConditionKind::Moving)
+    {
         return;
     }
-    let unused = layout.difference(&known).copied().collect::<Vec<_>>().join(", ");
-    let is_accepted = |it: &&mut Condition| it.kind == ConditionKind::SharedZone && it.severity == Severity::Notice;
-    if let Some(shared) = health.conditions.iter_mut().find(is_accepted) {
+    let unused = layout_zones.difference(&used_zones).copied().collect::<Vec<_>>().join(", ");
+    let is_shared_zone_notice = |condition: &&mut Condition| {
+        condition.kind == ConditionKind::SharedZone && condition.severity == Severity::Notice
+    };
+    if let Some(shared) = health.conditions.iter_mut().find(is_shared_zone_notice) {
         shared.severity = Severity::Warning;
         shared.cause = format!("the layout has zone {unused}, but the ring has no node there");
         shared.advice = Advice { action: "use all zones".to_owned(), commands: vec!["kvctl cluster up".to_owned()] };
@@ -106,11 +113,11 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
     let action = if is_gone(observed) { format!("start {name}") } else { format!("bring {name} back under control") };
     let advice = Advice { action, commands: vec!["kvctl cluster up".to_owned()] };
 
-    let is_about_it = |condition: &&mut Condition| {
+    let reports_node_down = |condition: &&mut Condition| {
         condition.node.as_deref() == Some(name)
             && matches!(condition.kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable)
     };
-    if let Some(condition) = health.conditions.iter_mut().find(is_about_it) {
+    if let Some(condition) = health.conditions.iter_mut().find(reports_node_down) {
         condition.summary = summary;
         if is_gone(observed) {
             condition.advice = advice;
@@ -119,8 +126,8 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
     }
 
     // A warning degrades the verdict, which a node outside a formed ring must not do.
-    let counts = health.epoch == 0 || health.nodes.iter().any(|node| node.name == name && node.in_ring);
-    let (severity, cause) = if counts {
+    let affects_verdict = health.epoch == 0 || health.nodes.iter().any(|node| node.name == name && node.in_ring);
+    let (severity, cause) = if affects_verdict {
         (Severity::Warning, "seen from this machine")
     } else {
         (Severity::Notice, "it is not in the ring, but still in this machine's layout of the cluster")

@@ -21,13 +21,15 @@ pub(super) struct AbsentHost {
 pub(super) struct AbsentHosts(Vec<AbsentHost>);
 
 impl AbsentHosts {
-    /// Moves the failed observations out of `seen`.
-    pub(super) fn take_from(seen: &mut Vec<HostObservation<'_>>) -> Self {
+    /// Moves the failed observations out of `observations`.
+    pub(super) fn take_from(observations: &mut Vec<HostObservation<'_>>) -> Self {
         let mut absent = Vec::new();
-        for one in std::mem::take(seen) {
-            match one.facts {
-                Ok(_) => seen.push(one),
-                Err(error) => absent.push(AbsentHost { host: one.host.clone(), error: failure::explain_ssh(error) }),
+        for observed in std::mem::take(observations) {
+            match observed.facts {
+                Ok(_) => observations.push(observed),
+                Err(error) => {
+                    absent.push(AbsentHost { host: observed.host.clone(), error: failure::explain_ssh(error) });
+                }
             }
         }
         Self(absent)
@@ -35,8 +37,12 @@ impl AbsentHosts {
 
     /// Like [`Self::take_from`], for `plan` and `up`. It takes none if the command cannot do without them: the first ring
     /// needs every host, and without any host there is nothing to do.
-    pub(super) fn take_if_dispensable(seen: &mut Vec<HostObservation<'_>>, is_formed: bool) -> Self {
-        if is_formed && seen.iter().any(|one| one.facts.is_ok()) { Self::take_from(seen) } else { Self::default() }
+    pub(super) fn take_if_dispensable(observations: &mut Vec<HostObservation<'_>>, is_formed: bool) -> Self {
+        if is_formed && observations.iter().any(|observed| observed.facts.is_ok()) {
+            Self::take_from(observations)
+        } else {
+            Self::default()
+        }
     }
 
     pub(super) fn all(&self) -> &[AbsentHost] {

@@ -28,13 +28,20 @@ use crate::session::Session;
 const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The nodes that a command must reach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NeededNodes {
+    Any,
+    All,
+}
+
 /// Opens tunnels for a command that uses a context. If any node will do, one that answers directly is enough.
 /// Errors are left to the command, which meets them again.
-pub(crate) async fn open_for_context(session: &Session, cluster: &str, needs_all: bool) {
+pub(crate) async fn open_for_context(session: &Session, cluster: &str, needed: NeededNodes) {
     let Ok(cluster) = cluster.parse() else { return };
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, &cluster);
     let Ok(hosts) = target::read(&cluster_state::specification_file(&dir)) else { return };
-    if !needs_all && tunnel::any_is_direct(hosts.hosts()).await {
+    if needed == NeededNodes::Any && tunnel::any_is_direct(hosts.hosts()).await {
         return;
     }
     let Ok(hosts) = logins::complete(session, &hosts, None) else { return };
@@ -52,17 +59,17 @@ pub(super) async fn open(session: &Session, target: &HostsTarget) -> Result<(), 
     Ok(())
 }
 
-fn announce_tunnels(session: &Session, blocked: &[BlockedNode<'_>]) {
-    let tunnelled = blocked.iter().filter(|one| one.ssh_failure.is_none());
-    let names: Vec<&str> = tunnelled.map(|one| one.host.node.name.as_str()).collect();
+fn announce_tunnels(session: &Session, blocked_nodes: &[BlockedNode<'_>]) {
+    let tunnelled = blocked_nodes.iter().filter(|blocked| blocked.ssh_failure.is_none());
+    let names: Vec<&str> = tunnelled.map(|blocked| blocked.host.node.name.as_str()).collect();
     if !names.is_empty() {
         session.ui.note(format!("reaching {} through ssh", names.join(", ")));
     }
-    for one in blocked.iter().filter(|one| one.direct != ErrorKind::ConnectionRefused) {
-        if let Some(failure) = &one.ssh_failure {
-            let node = &one.host.node;
-            let direct = one.direct;
-            session.ui.note(format!("{} cannot be reached at {} ({direct}), and {failure}", node.name, node.api));
+    for blocked in blocked_nodes.iter().filter(|blocked| blocked.direct != ErrorKind::ConnectionRefused) {
+        if let Some(failure) = &blocked.ssh_failure {
+            let node = &blocked.host.node;
+            let direct_error = blocked.direct;
+            session.ui.note(format!("{} cannot be reached at {} ({direct_error}), and {failure}", node.name, node.api));
         }
     }
 }
@@ -144,11 +151,11 @@ pub(super) async fn require_peers(
         let listen = inspections.get(&host.node.name).and_then(|inspection| inspection.listen);
         unreachable_peers(ssh, hosts, host, listen.unwrap_or(*host.node.peer.ip()))
     });
-    let filters = |host: &Host| inspections.get(&host.node.name).and_then(describe_other_firewalls);
+    let firewalls_of = |host: &Host| inspections.get(&host.node.name).and_then(describe_other_firewalls);
     let mut failures = Vec::new();
     for (host, probed) in hosts.hosts().iter().zip(join_all(probes).await) {
         for (peer, reason) in probed.map_err(|error| failure::from_ssh(error, RESUME_HINT))? {
-            let cause = filters(peer).map(|cause| format!(": {cause}")).unwrap_or_default();
+            let cause = firewalls_of(peer).map(|cause| format!(": {cause}")).unwrap_or_default();
             let from = &host.node.name;
             let to = &peer.node;
             failures.push(format!("{from} cannot connect to {} at {} ({reason}){cause}", to.name, to.peer));

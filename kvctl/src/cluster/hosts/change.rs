@@ -62,23 +62,25 @@ impl HostChange {
     /// There would be too many machines at once. Nothing was changed.
     pub(super) fn begin<'a>(
         target: &HostsTarget,
-        seen: Vec<HostObservation<'a>>,
+        observations: Vec<HostObservation<'a>>,
     ) -> Result<(Self, Vec<HostObservation<'a>>), CommandError> {
-        let stays = |one: &HostObservation<'_>| target.desired.host(&one.host.node.name).is_some();
-        let (mut staying, leaving): (Vec<_>, Vec<_>) = seen.into_iter().partition(stays);
+        let stays = |observed: &HostObservation<'_>| target.desired.host(&observed.host.node.name).is_some();
+        let (mut staying, leaving): (Vec<_>, Vec<_>) = observations.into_iter().partition(stays);
         let absent = AbsentHosts::take_if_dispensable(&mut staying, target.state.formed);
 
-        let own = observation::ca_digests(&target.dir)?;
+        let own_cas = observation::ca_digests(&target.dir)?;
         let mut reached = Vec::new();
-        let mut nodes = Vec::new();
+        let mut still_set_up = Vec::new();
         let mut lost = Vec::new();
-        for one in &leaving {
-            match lost_reason(one, &own) {
-                Some(why) => lost.push((one.host.clone(), why)),
+        for observed in &leaving {
+            match lost_reason(observed, &own_cas) {
+                Some(reason) => lost.push((observed.host.clone(), reason)),
                 None => {
-                    reached.push(one.host.clone());
+                    reached.push(observed.host.clone());
                     // Do not set up a host again that an interrupted run has already cleaned.
-                    nodes.extend(one.facts.as_ref().is_ok_and(is_set_up).then_some(one.host));
+                    if observed.facts.as_ref().is_ok_and(is_set_up) {
+                        still_set_up.push(observed.host);
+                    }
                 }
             }
         }
@@ -88,9 +90,9 @@ impl HostChange {
             desired: target.desired.clone(),
             queryable: target
                 .desired
-                .with_hosts_of(&target.hosts, nodes)
+                .with_hosts_of(&target.hosts, still_set_up)
                 .map_err(|problems| invalid_spec_error(&problems))?,
-            leaving: leaving.iter().map(|one| one.host.node.clone()).collect(),
+            leaving: leaving.iter().map(|observed| observed.host.node.clone()).collect(),
             reached,
             lost,
             absent,
@@ -133,10 +135,10 @@ impl HostChange {
         session: &Session,
         ssh: &Ssh,
         workspace: &AnsibleWorkspace,
-        reshaping: &RingResizer<'_>,
+        resizer: &RingResizer<'_>,
     ) -> Result<(), CommandError> {
         for node in &self.leaving {
-            reshaping.await_safe_to_stop(&node.name).await?;
+            resizer.await_safe_to_stop(&node.name).await?;
             if let Some(host) = self.reachable_host(&node.name) {
                 stop_node(ssh, host).await.map_err(|error| failure::from_ssh(error, RESUME_HINT))?;
             }
@@ -144,22 +146,22 @@ impl HostChange {
 
         let only: Vec<String> = self.reached.iter().map(|host| host.node.name.to_string()).collect();
         if !only.is_empty() {
-            let screen = AnsibleDisplay::new(session, &self.reached);
-            let variables = decommission_variables(false);
+            let display = AnsibleDisplay::new(session, &self.reached);
+            let variables = decommission_variables(DecommissionScope::LeavingHosts);
             let playbook =
                 Playbook { name: "decommission.yml", only: &only, variables, check: false, limit: DEFAULT_TIMEOUT };
-            let done = workspace.run(&playbook, &mut |event| screen.handle_event(event)).await;
-            screen.end(done.as_ref().ok());
-            done.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
+            let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
+            display.end(result.as_ref().ok());
+            result.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
         }
 
         for node in &self.leaving {
             self.dir.remove_node(&node.name)?;
             secrets::remove_node_certificate(&self.dir, &node.name)?;
         }
-        for (host, why) in &self.lost {
+        for (host, reason) in &self.lost {
             session.ui.note(format!(
-                "{} is out of the cluster; its host was left as it is, with its data: {why}",
+                "{} is out of the cluster; its host was left as it is, with its data: {reason}",
                 host.node.name
             ));
         }
@@ -168,11 +170,18 @@ impl HostChange {
     }
 }
 
+/// The hosts that `decommission.yml` cleans.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DecommissionScope {
+    LeavingHosts,
+    WholeCluster,
+}
+
 /// Returns the variables of `decommission.yml`. The firewall is removed even if cluster.yaml has since disabled it.
 /// kvctl has already checked that the ring no longer needs the data.
-pub(super) fn decommission_variables(is_whole_cluster: bool) -> Value {
+pub(super) fn decommission_variables(scope: DecommissionScope) -> Value {
     json!({
-        "kvstore_whole_cluster": is_whole_cluster,
+        "kvstore_whole_cluster": scope == DecommissionScope::WholeCluster,
         "kvstore_delete_data": true,
         "kvstore_accept_data_loss": true,
         "kvstore_firewall": true,
@@ -180,8 +189,8 @@ pub(super) fn decommission_variables(is_whole_cluster: bool) -> Value {
 }
 
 /// Returns the reason that a leaving host cannot be cleaned, if there is one.
-fn lost_reason(seen: &HostObservation<'_>, own_cas: &[String]) -> Option<String> {
-    match &seen.facts {
+fn lost_reason(observed: &HostObservation<'_>, own_cas: &[String]) -> Option<String> {
+    match &observed.facts {
         Err(error) => Some(error.to_string()),
         Ok(facts) if facts.authority.as_ref().is_some_and(|digest| !own_cas.contains(digest)) => {
             Some("it belongs to another cluster now".to_owned())
@@ -196,12 +205,12 @@ fn lost_reason(seen: &HostObservation<'_>, own_cas: &[String]) -> Option<String>
 /// The cluster's CA certificate cannot be read.
 pub(super) fn exclude_lost_hosts<'a>(
     target: &HostsTarget,
-    mut seen: Vec<HostObservation<'a>>,
+    mut observations: Vec<HostObservation<'a>>,
 ) -> Result<Vec<HostObservation<'a>>, CommandError> {
-    let own = observation::ca_digests(&target.dir)?;
-    let leaves = |one: &HostObservation<'_>| target.desired.host(&one.host.node.name).is_none();
-    seen.retain(|one| !leaves(one) || lost_reason(one, &own).is_none());
-    Ok(seen)
+    let own_cas = observation::ca_digests(&target.dir)?;
+    let leaves = |observed: &HostObservation<'_>| target.desired.host(&observed.host.node.name).is_none();
+    observations.retain(|observed| !leaves(observed) || lost_reason(observed, &own_cas).is_none());
+    Ok(observations)
 }
 
 /// Stops a node and returns whether it was running.

@@ -47,23 +47,25 @@ pub(crate) async fn doctor_checks(
     let views = clients.all().map(|(name, client)| async move { (name.clone(), client.cluster().await.ok()) });
     let views = join_all(views);
     let (views, assessed) = join(views, assess(&ssh, target)).await;
-    let (assessment, seen) = assessed?;
+    let (assessment, observations) = assessed?;
 
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     let mut checks = health_checks::doctor_checks(&assessment, check_data).await;
-    checks.extend(seen.iter().flat_map(|one| check_host(one, now)));
+    checks.extend(observations.iter().flat_map(|observed| check_host(observed, now)));
 
-    let reached = seen.iter().filter(|one| one.facts.is_ok()).map(|one| one.host);
+    let reached = observations.iter().filter(|observed| observed.facts.is_ok()).map(|observed| observed.host);
     let inspected = join_all(reached.clone().map(|host| inspect(&ssh, hosts, host))).await;
     for (host, inspection) in reached.zip(&inspected) {
         let inspection = inspection.as_ref().ok();
         checks.push(check_libraries(host, inspection));
-        checks.extend(blocked.iter().find(|one| one.host == host).and_then(|one| check_api(hosts, one, inspection)));
+        if let Some(blocked_node) = blocked.iter().find(|node| node.host == host) {
+            checks.extend(check_api(hosts, blocked_node, inspection));
+        }
     }
 
     let nodes = views.into_iter().map(|(name, view)| (name, view.map(|view| view.nodes)));
     checks.push(check_peer_connectivity(&nodes.collect::<Vec<_>>()));
-    checks.push(check_binaries(&seen));
+    checks.push(check_binaries(&observations));
     Ok(checks)
 }
 
@@ -71,12 +73,12 @@ fn host_check(host: &Host, what: &str, grade: CheckGrade, found: impl Into<Strin
     DoctorCheck::new(format!("{} {what}", host.node.name), grade, found).with_fix(fix)
 }
 
-fn check_host(seen: &HostObservation<'_>, now: i64) -> Vec<DoctorCheck> {
-    match &seen.facts {
-        Ok(facts) => check_facts(seen.host, facts, now),
+fn check_host(observed: &HostObservation<'_>, now: i64) -> Vec<DoctorCheck> {
+    match &observed.facts {
+        Ok(facts) => check_facts(observed.host, facts, now),
         Err(error) => {
             vec![host_check(
-                seen.host,
+                observed.host,
                 "host",
                 CheckGrade::Unknown,
                 error.to_string(),
@@ -110,13 +112,13 @@ fn check_libraries(host: &Host, inspection: Option<&HostInspection>) -> DoctorCh
 
 /// Reports an API that accepts no direct connection. A stopped node is left to the service check.
 fn check_api(hosts: &Hosts, blocked: &BlockedNode<'_>, inspection: Option<&HostInspection>) -> Option<DoctorCheck> {
-    let (grade, then) = match &blocked.ssh_failure {
+    let (grade, ssh_outcome) = match &blocked.ssh_failure {
         Some(_) if blocked.direct == ErrorKind::ConnectionRefused => return None,
         Some(failure) => (CheckGrade::Fail, failure.as_str()),
         None if hosts.jump(blocked.host).is_some() => (CheckGrade::Ok, "it is reached through ssh"),
         None => (CheckGrade::Warning, "it is reached through ssh"),
     };
-    let found = format!("{}; {then}", explain_blocked(hosts, blocked, inspection));
+    let found = format!("{}; {ssh_outcome}", explain_blocked(hosts, blocked, inspection));
     Some(host_check(blocked.host, "api", grade, found, "open the port to this machine if clients here need it"))
 }
 
@@ -136,14 +138,17 @@ fn grade_service(facts: &HostFacts) -> (CheckGrade, String) {
 
 fn grade_clock(facts: &HostFacts) -> (CheckGrade, String) {
     let Some(clock) = facts.clock else { return (CheckGrade::Unknown, "the host did not report its time".to_owned()) };
-    let off = Duration::from_micros(clock.micros.unsigned_abs());
-    let grade = match (off.saturating_sub(clock.uncertainty) > MAX_CLOCK_OFFSET, facts.synchronised) {
-        (true, _) => CheckGrade::Fail,
-        (false, false) if clock.uncertainty > MAX_CLOCK_OFFSET => CheckGrade::Unknown,
-        (false, _) => CheckGrade::Ok,
+    let offset = Duration::from_micros(clock.micros.unsigned_abs());
+    let smallest_possible_offset = offset.saturating_sub(clock.uncertainty);
+    let grade = if smallest_possible_offset > MAX_CLOCK_OFFSET {
+        CheckGrade::Fail
+    } else if !facts.synchronised && clock.uncertainty > MAX_CLOCK_OFFSET {
+        CheckGrade::Unknown
+    } else {
+        CheckGrade::Ok
     };
-    let service = if facts.synchronised { ", synchronised" } else { "" };
-    (grade, format!("{}{service}", format_offset(clock)))
+    let suffix = if facts.synchronised { ", synchronised" } else { "" };
+    (grade, format!("{}{suffix}", format_offset(clock)))
 }
 
 fn grade_disk(facts: &HostFacts) -> (CheckGrade, String) {
@@ -177,10 +182,10 @@ fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> D
         for (other, _) in views.iter().filter(|(other, _)| other != viewer) {
             match find_member(view, other.as_str()) {
                 None => problems.push(format!("{viewer} has never heard of {other}")),
-                Some(seen) if !matches!(seen.state, NodeState::Alive | NodeState::Draining) => {
-                    problems.push(format!("{viewer} sees {other} as {}", state_name(seen.state)));
+                Some(member) if !matches!(member.state, NodeState::Alive | NodeState::Draining) => {
+                    problems.push(format!("{viewer} sees {other} as {}", state_name(member.state)));
                 }
-                Some(seen) if !seen.connected => problems.push(format!("{viewer} has no connection to {other}")),
+                Some(member) if !member.connected => problems.push(format!("{viewer} has no connection to {other}")),
                 Some(_) => {}
             }
         }
@@ -196,18 +201,21 @@ fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> D
 }
 
 /// Checks that all hosts have the same binary installed and are running it.
-fn check_binaries(seen: &[HostObservation<'_>]) -> DoctorCheck {
-    let facts = || seen.iter().filter_map(|one| Some((one.host, one.facts.as_ref().ok()?)));
+fn check_binaries(observations: &[HostObservation<'_>]) -> DoctorCheck {
+    let facts = || observations.iter().filter_map(|observed| Some((observed.host, observed.facts.as_ref().ok()?)));
     let mut installed: Vec<&str> = facts().filter_map(|(_, facts)| facts.next_program.as_deref()).collect();
     installed.sort_unstable();
     installed.dedup();
-    let due = facts().filter(|(_, facts)| facts.restart_is_due());
-    let due: Vec<&str> = due.map(|(host, _)| host.node.name.as_str()).collect();
+    let needing_restart = facts().filter(|(_, facts)| facts.restart_is_due());
+    let needing_restart: Vec<&str> = needing_restart.map(|(host, _)| host.node.name.as_str()).collect();
+
     let version = facts().find_map(|(_, facts)| facts.version.clone()).unwrap_or_default();
-    let (grade, found) = match (installed.len(), due.as_slice()) {
+    let (grade, found) = match (installed.len(), needing_restart.as_slice()) {
         (0, _) => (CheckGrade::Unknown, "no host has a kvnode binary".to_owned()),
         (1, []) => (CheckGrade::Ok, format!("{version} everywhere")),
-        (1, due) => (CheckGrade::Warning, format!("{version}; {} still run another binary", due.join(", "))),
+        (1, needing_restart) => {
+            (CheckGrade::Warning, format!("{version}; {} still run another binary", needing_restart.join(", ")))
+        }
         (count, _) => (CheckGrade::Warning, format!("{count} different binaries are installed")),
     };
     DoctorCheck::new("program", grade, found).with_fix("finish the change: kvctl rolling-restart")

@@ -20,10 +20,10 @@ use crate::session::Session;
 /// # Errors
 /// A host has a CA that the directory does not know. Nothing was changed.
 pub(crate) async fn check_directory_is_current(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
-    let mut seen = observation::observe(&observation::ssh_client(session, target)?, &target.desired).await;
+    let mut observations = observation::observe(&observation::ssh_client(session, target)?, &target.desired).await;
     // An unreachable host must not keep a revocation from the others.
-    seen.retain(|one| one.facts.is_ok());
-    observation::refuse_unmanaged(target, seen)?;
+    observations.retain(|observed| observed.facts.is_ok());
+    observation::refuse_unmanaged(target, observations)?;
     access::open(session, target).await?;
     warn_of_other_tokens(session, target).await;
     Ok(())
@@ -33,14 +33,14 @@ pub(crate) async fn check_directory_is_current(session: &Session, target: &Hosts
 pub(super) async fn warn_of_other_tokens(session: &Session, target: &HostsTarget) {
     let Ok(clients) = NodeClients::new(&target.dir, target.hosts.topology()) else { return };
     let expected = ExpectedCredentials { dir: &target.dir, files: &[TOKENS], running: &[], is_rotation: false };
-    let found = expected.find_unconfirmed(fetch_metrics(clients.all()).await);
-    let others = found.iter().filter(|(_, why)| matches!(why, Unconfirmed::Stale(_)));
-    let others: Vec<&str> = others.map(|(node, _)| node.as_str()).collect();
-    if !others.is_empty() {
+    let unconfirmed = expected.find_unconfirmed(fetch_metrics(clients.all()).await);
+    let stale_nodes = unconfirmed.iter().filter(|(_, why)| matches!(why, Unconfirmed::Stale(_)));
+    let stale_nodes: Vec<&str> = stale_nodes.map(|(node, _)| node.as_str()).collect();
+    if !stale_nodes.is_empty() {
         session.ui.warn(format!(
             "warning: the token list on {} differs from this machine's, which replaces it. If this state directory is \
              an old copy, revoked tokens become valid again; check: kvctl token list",
-            others.join(", ")
+            stale_nodes.join(", ")
         ));
     }
 }
@@ -51,12 +51,12 @@ pub(crate) async fn deliver(session: &Session, target: &HostsTarget) -> Result<V
     let ssh = Ssh::find(&session.settings.search_path, &target.hosts, &target.dir);
     let ssh = ssh.map_err(|error| from_ssh(error, resume_hint))?;
     let ssh = &ssh;
-    let delivered =
+    let deliveries =
         target.hosts.hosts().iter().map(|host| async move {
             (host.node.name.to_string(), credentials::deliver(ssh, host, &target.dir).await)
         });
     let mut reloaded = Vec::new();
-    for (node, running) in join_all(delivered).await {
+    for (node, running) in join_all(deliveries).await {
         if running.map_err(|error| from_ssh(error, resume_hint))? {
             reloaded.push(node);
         }

@@ -32,7 +32,9 @@ pub(crate) async fn rolling_restart(
     let unfinished = journal_file::load(&dir)?;
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
 
-    if let Some(binary) = change.program.as_deref().filter(|_| unfinished.is_none()) {
+    if unfinished.is_none()
+        && let Some(binary) = change.program.as_deref()
+    {
         check_upgrade_compatible(session, &target, binary).await?;
     }
     if let Some(config) = &change.config {
@@ -83,10 +85,10 @@ pub(crate) async fn drill(
 /// # Errors
 /// There is no ssh, or a file of the cluster or of the change cannot be used. Nothing was changed.
 fn build_driver(session: &Session, target: HostsTarget, change: &RollChange) -> Result<HostsRollDriver, CommandError> {
-    let HostsTarget { dir, state: memory, hosts, .. } = target;
+    let HostsTarget { dir, state, hosts, .. } = target;
     let ssh = Ssh::find(&session.settings.search_path, &hosts, &dir);
     let ssh = ssh.map_err(|error| from_ssh(error, "nothing was changed"))?;
-    HostsRollDriver::new(dir, hosts, memory, ssh, change).map_err(driver_error)
+    HostsRollDriver::new(dir, hosts, state, ssh, change).map_err(driver_error)
 }
 
 fn driver_error(error: Error) -> CommandError {

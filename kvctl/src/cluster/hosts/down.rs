@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use infra::hosts::Host;
 
 use super::absent::AbsentHosts;
-use super::change::{decommission_variables, exclude_lost_hosts, stop_node};
+use super::change::{DecommissionScope, decommission_variables, exclude_lost_hosts, stop_node};
 use super::progress::AnsibleDisplay;
 use super::target::HostsTarget;
 use super::up::find_ansible;
@@ -31,57 +31,62 @@ use crate::ui::pluralize;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const RESUME_HINT: &str = "completed steps are kept; to resume: kvctl cluster down";
 
-pub(super) async fn run(session: &Session, target: &HostsTarget, down: &DownOptions) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownOptions) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let cluster = target.name();
     let count = target.hosts.hosts().len();
-    if down.dry_run {
-        return dry_run(session, target, &ssh, down).await;
+    if options.dry_run {
+        return dry_run(session, target, &ssh, options).await;
     }
-    if down.delete_data {
+    if options.delete_data {
         let what = format!("Deletes all data of {cluster} from {}", pluralize(count, "host"));
         session.ui.confirm(&what, cluster.as_str())?;
     }
-    let lock = target.dir.lock()?;
-    let DownHosts { seen, absent } = observe(target, &ssh, down).await?;
-    let hosts: Vec<Host> = seen.into_iter().map(|(host, _)| host.clone()).collect();
-    let mut document = DownReport {
-        cluster: cluster.to_string(),
-        stopped: Vec::new(),
-        killed: Vec::new(),
-        data_deleted: down.delete_data,
-    };
-    let progress = &session.ui.progress();
-    let ssh = &ssh;
-    let stops = hosts.iter().map(|host| async move {
-        let task = progress.task(format!("zone {}  {}", host.node.zone, host.node.name));
-        let stopped = stop_node(ssh, host).await;
-        match &stopped {
-            Ok(true) => task.done("stopped"),
-            Ok(false) => task.done("did not run"),
-            Err(_) => task.failed("was not stopped"),
-        }
-        (host, stopped)
-    });
-    for (host, stopped) in join_all(stops).await {
-        if stopped.map_err(|error| failure::from_ssh(error, RESUME_HINT))? {
-            document.stopped.push(host.node.name.to_string());
-        }
-    }
-    // An empty list would select all hosts.
-    if down.delete_data && !hosts.is_empty() {
-        decommission(session, target, &hosts, down).await?;
-    }
-    report_absent(session, &absent, down)?;
 
-    if down.delete_data {
+    let lock = target.dir.lock()?;
+    let DownHosts { seen, absent } = observe(target, &ssh, options).await?;
+    let hosts: Vec<Host> = seen.into_iter().map(|(host, _)| host.clone()).collect();
+    let stopped = stop_nodes(session, &ssh, &hosts).await?;
+    // An empty list would select all hosts.
+    if options.delete_data && !hosts.is_empty() {
+        decommission(session, target, &hosts, options).await?;
+    }
+    report_absent(session, &absent, options)?;
+
+    if options.delete_data {
         target.dir.remove(&lock)?;
         let mut contexts = Contexts::load(&session.settings.state_dir)?;
         contexts.remove(cluster.as_str());
         contexts.save(&session.settings.state_dir)?;
     }
     drop(lock);
-    print_report(session, &document)
+
+    let report =
+        DownReport { cluster: cluster.to_string(), stopped, killed: Vec::new(), data_deleted: options.delete_data };
+    print_report(session, &report)
+}
+
+/// Stops the nodes of all hosts in parallel, and returns the names of those that were running.
+async fn stop_nodes(session: &Session, ssh: &Ssh, hosts: &[Host]) -> Result<Vec<String>, CommandError> {
+    let progress = &session.ui.progress();
+    let stops = hosts.iter().map(|host| async move {
+        let task = progress.task(format!("zone {}  {}", host.node.zone, host.node.name));
+        let was_running = stop_node(ssh, host).await;
+        match &was_running {
+            Ok(true) => task.done("stopped"),
+            Ok(false) => task.done("did not run"),
+            Err(_) => task.failed("was not stopped"),
+        }
+        (host, was_running)
+    });
+
+    let mut stopped = Vec::new();
+    for (host, was_running) in join_all(stops).await {
+        if was_running.map_err(|error| failure::from_ssh(error, RESUME_HINT))? {
+            stopped.push(host.node.name.to_string());
+        }
+    }
+    Ok(stopped)
 }
 
 struct DownHosts<'a> {
@@ -90,29 +95,29 @@ struct DownHosts<'a> {
 }
 
 /// Observes the hosts, and refuses one that belongs to another cluster.
-async fn observe<'a>(target: &'a HostsTarget, ssh: &Ssh, down: &DownOptions) -> Result<DownHosts<'a>, CommandError> {
+async fn observe<'a>(target: &'a HostsTarget, ssh: &Ssh, options: &DownOptions) -> Result<DownHosts<'a>, CommandError> {
     let mut seen = exclude_lost_hosts(target, observation::observe(ssh, &target.hosts).await)?;
     let absent = AbsentHosts::take_from(&mut seen);
-    if seen.is_empty() && !absent.is_empty() && !down.skip_unreachable {
+    if seen.is_empty() && !absent.is_empty() && !options.skip_unreachable {
         return Err(absent.report("nothing was changed"));
     }
     Ok(DownHosts { seen: observation::refuse_unmanaged(target, seen)?, absent })
 }
 
 /// Fails if a host is absent, or only warns if the operator has given such hosts up.
-fn report_absent(session: &Session, absent: &AbsentHosts, down: &DownOptions) -> Result<(), CommandError> {
+fn report_absent(session: &Session, absent: &AbsentHosts, options: &DownOptions) -> Result<(), CommandError> {
     if absent.is_empty() {
         return Ok(());
     }
     let names = absent.names();
-    if down.skip_unreachable {
+    if options.skip_unreachable {
         session.ui.warn(format!("warning: skipping {names}; kvnode may still run there, and its data stays"));
         return Ok(());
     }
 
-    let outcome = if down.dry_run {
+    let outcome = if options.dry_run {
         "nothing was changed"
-    } else if down.delete_data {
+    } else if options.delete_data {
         "kvnode and its data were removed from the other hosts; the state directory is kept"
     } else {
         "the other nodes are stopped"
@@ -125,45 +130,52 @@ async fn decommission(
     session: &Session,
     target: &HostsTarget,
     hosts: &[Host],
-    down: &DownOptions,
+    options: &DownOptions,
 ) -> Result<(), CommandError> {
-    let binary = find_ansible(session, down.tools.ansible.as_deref()).await?;
+    let binary = find_ansible(session, options.tools.ansible.as_deref()).await?;
     let inventory = inventory::from_hosts(&target.dir, &target.hosts, &target.state).file();
     let workspace = AnsibleWorkspace::prepare(&target.dir, binary, &inventory);
     let workspace = workspace.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
-    let screen = AnsibleDisplay::new(session, hosts);
+
+    let display = AnsibleDisplay::new(session, hosts);
     let only: Vec<String> = hosts.iter().map(|host| host.node.name.to_string()).collect();
     let playbook = Playbook {
         name: "decommission.yml",
         only: &only,
-        variables: decommission_variables(true),
+        variables: decommission_variables(DecommissionScope::WholeCluster),
         check: false,
-        limit: down.timeout.unwrap_or(DEFAULT_TIMEOUT),
+        limit: options.timeout.unwrap_or(DEFAULT_TIMEOUT),
     };
-    let done = workspace.run(&playbook, &mut |event| screen.handle_event(event)).await;
-    screen.end(done.as_ref().ok());
-    done.map(drop).map_err(|error| failure::from_ansible(error, RESUME_HINT))
+    let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
+    display.end(result.as_ref().ok());
+    result.map(drop).map_err(|error| failure::from_ansible(error, RESUME_HINT))
 }
 
-async fn dry_run(session: &Session, target: &HostsTarget, ssh: &Ssh, down: &DownOptions) -> Result<Exit, CommandError> {
-    let DownHosts { seen, absent } = observe(target, ssh, down).await?;
-    let delete_data = down.delete_data;
+async fn dry_run(
+    session: &Session,
+    target: &HostsTarget,
+    ssh: &Ssh,
+    options: &DownOptions,
+) -> Result<Exit, CommandError> {
+    let DownHosts { seen, absent } = observe(target, ssh, options).await?;
+    let delete_data = options.delete_data;
     let running = seen.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(SystemdService::runs));
-    let mut nothing = !delete_data;
+    let mut has_nothing_to_do = !delete_data;
     for (host, _) in running {
         session.ui.line(format!("would stop {} ({})", host.node.name, host.ssh_host))?;
-        nothing = false;
+        has_nothing_to_do = false;
     }
     if delete_data {
         let except = if absent.is_empty() { String::new() } else { format!(" except {}", absent.names()) };
         session.ui.line(format!("would remove kvnode and its data from every host{except}"))?;
     }
-    report_absent(session, &absent, down)?;
+    report_absent(session, &absent, options)?;
     if delete_data {
         session.ui.line(format!("would delete {}", target.dir.root().display()))?;
     }
-    if nothing {
+
+    if has_nothing_to_do {
         session.ui.line("nothing would be done: no node runs")?;
     }
-    Ok(if nothing { Exit::Ok } else { Exit::Findings })
+    Ok(if has_nothing_to_do { Exit::Ok } else { Exit::Findings })
 }

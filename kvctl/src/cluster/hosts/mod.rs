@@ -31,7 +31,7 @@ use crate::provider::hosts::cluster_state;
 use crate::session::Session;
 use crate::ui::pluralize;
 
-pub(super) use access::open_for_context;
+pub(super) use access::{NeededNodes, open_for_context};
 pub(crate) use checks::doctor_checks;
 pub(super) use credentials::{check_directory_is_current, deliver};
 pub(super) use disruptions::{drill, rolling_restart};

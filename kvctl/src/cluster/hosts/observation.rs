@@ -55,13 +55,13 @@ pub(super) fn ca_digests(dir: &ClusterDir) -> Result<Vec<String>, CommandError> 
 /// A host could not be observed, or belongs to another cluster. Nothing was changed.
 pub(super) fn refuse_unmanaged<'a>(
     target: &HostsTarget,
-    seen: Vec<HostObservation<'a>>,
+    observations: Vec<HostObservation<'a>>,
 ) -> Result<Vec<(&'a Host, HostFacts)>, CommandError> {
-    let own = ca_digests(&target.dir)?;
-    let mut known = Vec::new();
-    for HostObservation { host, facts } in seen {
+    let own_cas = ca_digests(&target.dir)?;
+    let mut managed = Vec::new();
+    for HostObservation { host, facts } in observations {
         let facts = facts.map_err(|error| failure::from_ssh(error, "nothing was changed"))?;
-        if facts.authority.as_ref().is_some_and(|digest| !own.contains(digest)) {
+        if facts.authority.as_ref().is_some_and(|digest| !own_cas.contains(digest)) {
             let message = format!(
                 "{} ({}) is a node already, with certificates from a CA that this machine does not have",
                 host.node.name, host.ssh_host
@@ -73,18 +73,21 @@ pub(super) fn refuse_unmanaged<'a>(
                 ))
                 .hint("if the host belongs to another cluster, remove it there: kvctl cluster down --delete-data"));
         }
-        known.push((host, facts));
+        managed.push((host, facts));
     }
-    Ok(known)
+    Ok(managed)
 }
 
 /// Returns the loss, if the cluster has served and no host has a store. A running node may still hold the data, so
 /// `lifecycle::startup` asks it.
-pub(super) fn find_lost_data(target: &HostsTarget, seen: &[HostObservation<'_>]) -> Option<LostData> {
+pub(super) fn find_lost_data(target: &HostsTarget, observations: &[HostObservation<'_>]) -> Option<LostData> {
     let is_empty = |facts: &HostFacts| facts.lacks_store && !facts.service.as_ref().is_some_and(SystemdService::runs);
-    let is_lost = target.state.formed && seen.iter().all(|one| one.facts.as_ref().is_ok_and(is_empty));
-    is_lost
-        .then(|| LostData::new(&target.dir, "no host has a store in its data directory, or its volume is not mounted"))
+    let is_lost =
+        target.state.formed && observations.iter().all(|observed| observed.facts.as_ref().is_ok_and(is_empty));
+    if !is_lost {
+        return None;
+    }
+    Some(LostData::new(&target.dir, "no host has a store in its data directory, or its volume is not mounted"))
 }
 
 /// Refuses a binary that one of the observed hosts cannot run.
@@ -93,11 +96,11 @@ pub(super) fn find_lost_data(target: &HostsTarget, seen: &[HostObservation<'_>])
 /// The binary is unreadable or incompatible. Nothing was changed.
 pub(super) fn check_binary_compatible<'a>(
     binary: &Path,
-    seen: impl IntoIterator<Item = (&'a Host, &'a HostFacts)>,
+    observations: impl IntoIterator<Item = (&'a Host, &'a HostFacts)>,
 ) -> Result<(), CommandError> {
     let machine =
         |(host, facts): (&Host, &'a HostFacts)| (format!("{} ({})", host.node.name, host.ssh_host), &facts.machine);
-    Ok(binary_check::check(binary, seen.into_iter().map(machine))?)
+    Ok(binary_check::check(binary, observations.into_iter().map(machine))?)
 }
 
 /// Observes the hosts, then applies [`check_binary_compatible`] to the binary of an upgrade. Skips unreachable hosts.
@@ -109,8 +112,11 @@ pub(crate) async fn check_upgrade_compatible(
     target: &HostsTarget,
     binary: &Path,
 ) -> Result<(), CommandError> {
-    let seen = observe(&ssh_client(session, target)?, &target.hosts).await;
-    check_binary_compatible(binary, seen.iter().filter_map(|one| Some((one.host, one.facts.as_ref().ok()?))))
+    let observations = observe(&ssh_client(session, target)?, &target.hosts).await;
+    check_binary_compatible(
+        binary,
+        observations.iter().filter_map(|observed| Some((observed.host, observed.facts.as_ref().ok()?))),
+    )
 }
 
 pub(super) fn is_set_up(facts: &HostFacts) -> bool {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::absent::{AbsentHost, AbsentHosts};
 use super::change::HostChange;
 use super::observation::{self, is_set_up};
-use super::progress::AnsibleDisplay;
+use super::progress::{AnsibleDisplay, strip_role};
 use super::target::HostsTarget;
 use super::up::{find_ansible, select_binary};
 use super::{access, failure, requirements};
@@ -73,27 +73,32 @@ pub(super) async fn run(
 ) -> Result<Exit, CommandError> {
     partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, target)?;
-    let all = observation::observe(&ssh, &target.hosts).await;
-    if let Some(lost) = observation::find_lost_data(target, &all) {
+    let observations = observation::observe(&ssh, &target.hosts).await;
+    if let Some(lost) = observation::find_lost_data(target, &observations) {
         lost.warn(session);
     }
-    let (change, staying) = HostChange::begin(target, all)?;
-    let seen = observation::refuse_unmanaged(target, staying)?;
+
+    let (change, staying) = HostChange::begin(target, observations)?;
+    let managed = observation::refuse_unmanaged(target, staying)?;
     observation::check_binary_compatible(
         &select_binary(session, target, binary)?,
-        seen.iter().map(|(host, facts)| (*host, facts)),
+        managed.iter().map(|(host, facts)| (*host, facts)),
     )?;
     let reached = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
     access::open(session, target).await?;
-    let known: Vec<String> =
-        seen.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| host.node.name.to_string()).collect();
+
+    let set_up_nodes: Vec<String> =
+        managed.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| host.node.name.to_string()).collect();
     // Check mode needs the cluster's secrets. If they do not exist yet, no host is set up either.
-    let changes =
-        if known.is_empty() { BTreeMap::new() } else { run_check_mode(session, target, ansible, &known).await? };
+    let changes = if set_up_nodes.is_empty() {
+        BTreeMap::new()
+    } else {
+        run_check_mode(session, target, ansible, &set_up_nodes).await?
+    };
 
     let mut rows = Vec::new();
-    for (host, facts) in &seen {
+    for (host, facts) in &managed {
         let mut row = row(host, facts, &changes);
         if !is_set_up(facts)
             && let Some(inspection) = inspections.get(&host.node.name)
@@ -104,6 +109,7 @@ pub(super) async fn run(
     }
     rows.extend(change.absent.all().iter().map(absent_row));
     rows.extend(target.leaving().map(|host| leaving_row(host, &change.lost)));
+
     let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await)?;
     warn_of_absent_hosts(session, &change.absent);
     Ok(change.absent.exit().unwrap_or(exit))
@@ -165,13 +171,15 @@ async fn run_check_mode(
     let inventory = inventory::from_hosts(&target.dir, &target.desired, &target.state).file();
     let workspace = AnsibleWorkspace::prepare(&target.dir, binary, &inventory);
     let workspace = workspace.map_err(|error| failure::from_ansible(error, UNCHANGED))?;
-    let screen = AnsibleDisplay::new(session, target.desired.hosts());
+
+    let display = AnsibleDisplay::new(session, target.desired.hosts());
     let playbook = Playbook { name: "bootstrap.yml", only, variables: Value::Null, check: true, limit: CHECK_TIMEOUT };
-    let done = workspace.run(&playbook, &mut |event| screen.handle_event(event)).await;
-    let done = done.map_err(|error| failure::from_ansible(error, UNCHANGED))?;
+    let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
+    let result = result.map_err(|error| failure::from_ansible(error, UNCHANGED))?;
+
     let mut changes: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (host, task) in done.changes {
-        changes.entry(host).or_default().push(task.rsplit(" : ").next().unwrap_or(&task).to_owned());
+    for (host, task) in result.changes {
+        changes.entry(host).or_default().push(strip_role(&task));
     }
     Ok(changes)
 }
@@ -192,7 +200,7 @@ fn absent_row(absent: &AbsentHost) -> HostPlanRow {
 
 /// Returns the row for a host that the specification no longer lists.
 fn leaving_row(host: &Host, lost: &[(Host, String)]) -> HostPlanRow {
-    let lost = lost.iter().find(|(one, _)| one == host);
+    let lost = lost.iter().find(|(lost_host, _)| lost_host == host);
     let because = match lost {
         None => "it is no longer listed; its data is deleted too".to_owned(),
         Some((_, why)) => format!("it is no longer listed; the host is left as it is: {why}"),
@@ -209,25 +217,28 @@ fn show(
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(target.hosts.topology()));
     let cluster = target.name().to_string();
     let forms_ring = !target.state.formed;
-    let count = rows.iter().filter(|row| row.action != "keep").count();
-    let changes = count > 0 || forms_ring || !ring.is_empty();
+    let changed_hosts = rows.iter().filter(|row| row.action != "keep").count();
+    let changes = changed_hosts > 0 || forms_ring || !ring.is_empty();
     let exit = if changes { Exit::Findings } else { Exit::Ok };
 
     if session.is_machine_readable() {
-        let ring = (!ring.is_empty()).then_some(ring);
+        let ring = if ring.is_empty() { None } else { Some(ring) };
         session.ui.json(&HostsPlanReport { cluster, changes, forms_ring, hosts: rows, ring })?;
         return Ok(exit);
     }
 
-    let then = if forms_ring { "; then the ring is formed" } else { "" };
-    let (tone, word) = if changes { (Tone::Warning, "CHANGES") } else { (Tone::Good, "NOTHING TO DO") };
+    let ring_note = if forms_ring { "; then the ring is formed" } else { "" };
+    let (tone, label) = if changes { (Tone::Warning, "CHANGES") } else { (Tone::Good, "NOTHING TO DO") };
     let total = rows.len();
-    session.ui.line(format!("{}  {cluster}: {count} of {total} hosts{then}", session.ui.paint(tone, word)))?;
+    session
+        .ui
+        .line(format!("{}  {cluster}: {changed_hosts} of {total} hosts{ring_note}", session.ui.paint(tone, label)))?;
 
     let installs = render_installs(&rows);
     let cells = |row: HostPlanRow| [row.action.to_owned(), row.zone, row.node, row.host, row.because];
     let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
-    session.ui.line(draw_ranked_table(["action", "zone", "node", "host", "because"], [0, 2, 4, 3, 1], &rows))?;
+    let columns_by_importance = [0, 2, 4, 3, 1];
+    session.ui.line(draw_ranked_table(["action", "zone", "node", "host", "because"], columns_by_importance, &rows))?;
     for line in installs.iter().map(String::as_str).chain(ring.to_string().lines()) {
         session.ui.line(format!("  {line}"))?;
     }

@@ -45,10 +45,10 @@ impl AnsibleDisplay {
     }
 
     /// Shows each host's number of changed tasks, if the run succeeded.
-    pub(super) fn end(&self, done: Option<&PlaybookResult>) {
-        let Some(done) = done else { return };
+    pub(super) fn end(&self, result: Option<&PlaybookResult>) {
+        let Some(result) = result else { return };
         for (host, line) in &self.tasks {
-            let counts = done.counts.get(host).copied().unwrap_or_default();
+            let counts = result.counts.get(host).copied().unwrap_or_default();
             line.done(&match counts.changed {
                 0 => "as desired".to_owned(),
                 changed => format!("{changed} of {} tasks changed something", counts.ok),
@@ -58,6 +58,6 @@ impl AnsibleDisplay {
 }
 
 /// Strips the role from a task name such as `kvnode : Copy the program`.
-fn strip_role(task: &str) -> String {
+pub(super) fn strip_role(task: &str) -> String {
     task.rsplit(" : ").next().unwrap_or(task).to_owned()
 }

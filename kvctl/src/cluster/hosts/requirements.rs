@@ -33,10 +33,11 @@ pub(super) async fn check(
         let inspection = inspection.map_err(|error| failure::from_ssh(error, "nothing was changed"))?;
         inspections.insert(host.node.name.clone(), inspection);
     }
-    for warning in group_by_message(&inspections, |one| &one.warnings) {
+
+    for warning in group_by_message(&inspections, |found| &found.warnings) {
         session.ui.warn(format!("warning: {warning}"));
     }
-    let problems = group_by_message(&inspections, |one| &one.problems);
+    let problems = group_by_message(&inspections, |found| &found.problems);
     if problems.is_empty() {
         return Ok(inspections);
     }

@@ -49,9 +49,9 @@ pub(crate) struct HostStatusRow {
 
 pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
-    let (assessment, seen) = assess(&ssh, target).await?;
+    let (assessment, observations) = assess(&ssh, target).await?;
     let now = i64::try_from(kvnode_runtime::clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
-    let rows: Vec<HostStatusRow> = seen.iter().map(|one| row(one, now)).collect();
+    let rows: Vec<HostStatusRow> = observations.iter().map(|observed| row(observed, now)).collect();
     if session.is_machine_readable() {
         assessment.print_json(session, target.state.formed, &rows)?;
     } else {
@@ -71,15 +71,16 @@ pub(super) async fn assess<'a>(
     let clients = NodeClients::new(&target.dir, topology)?;
     let requests =
         join_all(clients.all().map(|(name, client)| async move { (name.clone(), query_node(client).await) }));
-    let (responses, seen) = join(requests, observation::observe(ssh, &target.hosts)).await;
+    let (responses, observations) = join(requests, observation::observe(ssh, &target.hosts)).await;
     let responses: BTreeMap<NodeName, Option<ObservedProcess>> = responses.into_iter().collect();
-    let observed = seen.iter().map(|one| {
-        let response = responses.get(&one.host.node.name).cloned().flatten();
-        (one.host.node.name.clone(), response.unwrap_or_else(|| state_from_host(one)))
+
+    let processes = observations.iter().map(|observed| {
+        let response = responses.get(&observed.host.node.name).cloned().flatten();
+        (observed.host.node.name.clone(), response.unwrap_or_else(|| state_from_host(observed)))
     });
     let assessment =
-        ClusterAssessment::from_processes(target.name().as_str(), topology, &observed.collect(), &clients).await;
-    Ok((assessment.with_certificates(&target.dir, &CertificatePlan::of_topology(topology)), seen))
+        ClusterAssessment::from_processes(target.name().as_str(), topology, &processes.collect(), &clients).await;
+    Ok((assessment.with_certificates(&target.dir, &CertificatePlan::of_topology(topology)), observations))
 }
 
 /// Returns the state that a node reports, or `None` if it does not respond.
@@ -88,14 +89,14 @@ async fn query_node(client: &Client) -> Option<ObservedProcess> {
     if health == ProcessHealth::Silent {
         return None;
     }
-    let this = client.cluster().await.ok().map(|view| view.this_node);
-    let (pid, seconds) = this.map_or((0, 0), |this| (this.pid, this.uptime_seconds));
+    let node = client.cluster().await.ok().map(|view| view.this_node);
+    let (pid, seconds) = node.map_or((0, 0), |node| (node.pid, node.uptime_seconds));
     Some(ObservedProcess::Running { pid, age: Duration::from_secs(seconds), health, drift: Vec::new() })
 }
 
 /// Infers the state of an unresponsive node from its host's facts.
-fn state_from_host(seen: &HostObservation<'_>) -> ObservedProcess {
-    let facts = match &seen.facts {
+fn state_from_host(observed: &HostObservation<'_>) -> ObservedProcess {
+    let facts = match &observed.facts {
         Ok(facts) => facts,
         Err(error) => return ObservedProcess::NotSeen { why: format!("its API does not respond, and {error}") },
     };
@@ -113,9 +114,9 @@ fn state_from_host(seen: &HostObservation<'_>) -> ObservedProcess {
     }
 }
 
-fn row(seen: &HostObservation<'_>, now: i64) -> HostStatusRow {
-    let facts = seen.facts.as_ref().ok();
-    let service = match &seen.facts {
+fn row(observed: &HostObservation<'_>, now: i64) -> HostStatusRow {
+    let facts = observed.facts.as_ref().ok();
+    let service = match &observed.facts {
         Err(error) => error.to_string(),
         Ok(HostFacts { service: None, .. }) => "not installed".to_owned(),
         Ok(HostFacts { service: Some(service), .. }) if service.state == "failed" => {
@@ -124,15 +125,15 @@ fn row(seen: &HostObservation<'_>, now: i64) -> HostStatusRow {
         Ok(HostFacts { service: Some(service), .. }) => service.state.clone(),
     };
 
-    let of_service = facts.and_then(|facts| facts.service.as_ref());
+    let unit = facts.and_then(|facts| facts.service.as_ref());
     let clock = facts.and_then(|facts| facts.clock);
     let disk = facts.and_then(|facts| facts.disk);
     HostStatusRow {
-        node: seen.host.node.name.to_string(),
-        host: seen.host.ssh_host.clone(),
+        node: observed.host.node.name.to_string(),
+        host: observed.host.ssh_host.clone(),
         service,
-        enabled: of_service.map(|service| service.enabled),
-        restarts: of_service.map(|service| service.restarts),
+        enabled: unit.map(|service| service.enabled),
+        restarts: unit.map(|service| service.restarts),
         system: facts.map(|facts| facts.system.clone()),
         clock_milliseconds: clock.map(|clock| milliseconds(clock.micros)),
         clock_uncertainty_milliseconds: clock.map(|clock| clock.uncertainty.as_secs_f64() * 1000.0),

@@ -56,17 +56,18 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Hos
 
     session.ui.caller.set_cluster(hosts.cluster().as_str());
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, hosts.cluster());
-    let memory = HostsState::load(&dir)?;
-    if !memory.formed {
+    let state = HostsState::load(&dir)?;
+    if !state.formed {
         let hosts = logins::complete(session, &hosts, None)?;
-        return Ok(HostsTarget { dir, state: memory, desired: hosts.clone(), hosts });
+        return Ok(HostsTarget { dir, state, desired: hosts.clone(), hosts });
     }
+
     let formed = logins::complete(session, &read(&cluster_state::specification_file(&dir))?, None)?;
     let desired = logins::complete(session, &parse(draft.after(&formed))?, Some(&formed))?;
     refuse_immutable_changes(&formed, &desired)?;
     let leaving = formed.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
     let hosts = desired.with_hosts_of(&formed, leaving).map_err(|problems| invalid_spec_error(&problems))?;
-    Ok(HostsTarget { dir, state: memory, hosts, desired })
+    Ok(HostsTarget { dir, state, hosts, desired })
 }
 
 /// Applies the layout options to `draft`, except those for zones and node counts.

@@ -69,17 +69,12 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
         credentials::warn_of_other_tokens(session, &target).await;
     }
 
-    let reshape = change.preview_resize(target.state.formed).await;
-    reshape.show_and_confirm(session, target.name().as_str())?;
+    let resize_plan = change.preview_resize(target.state.formed).await;
+    resize_plan.show_and_confirm(session, target.name().as_str())?;
 
     // `make_secrets` overwrites the saved specification, so the comparison must come first.
-    let saved = read(&cluster_state::specification_file(&target.dir)).ok().filter(|_| target.state.formed);
-    if saved.is_some_and(|saved| {
-        saved.draft().api_certificate.is_some() != target.desired.draft().api_certificate.is_some()
-    }) {
-        session.ui.warn(
-            "adding or removing api_certificate takes effect at a restart; afterwards run: kvctl rolling-restart",
-        );
+    if target.state.formed {
+        warn_if_api_certificate_toggled(session, &target);
     }
 
     store_binary(session, &mut target, options.binary)?;
@@ -93,12 +88,23 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
         return Err(run.start_reachable_nodes(&target).await?);
     }
 
-    let formed = target.state.formed;
-    let changed = run.apply(&mut target).await? || !formed || !reshape.is_empty();
+    let was_formed = target.state.formed;
+    let hosts_changed = run.apply(&mut target).await?;
+    let changed = hosts_changed || !was_formed || !resize_plan.is_empty();
     drop(lock);
 
     let stale = nodes_needing_restart(&ssh, &target).await;
     print_report(session, &target, changed, &stale, began)
+}
+
+/// Warns if the desired specification adds or removes `api_certificate`.
+fn warn_if_api_certificate_toggled(session: &Session, target: &HostsTarget) {
+    let Ok(saved) = read(&cluster_state::specification_file(&target.dir)) else { return };
+    if saved.draft().api_certificate.is_some() != target.desired.draft().api_certificate.is_some() {
+        session.ui.warn(
+            "adding or removing api_certificate takes effect at a restart; afterwards run: kvctl rolling-restart",
+        );
+    }
 }
 
 /// Observes the hosts and runs the checks that can fail before anything is changed.
@@ -110,22 +116,24 @@ async fn observe_all(
 ) -> Result<HostChange, CommandError> {
     let task = session.ui.progress().task("hosts");
     task.waiting("connecting over ssh");
-    let all = observation::observe(ssh, &target.hosts).await;
-    if let Some(lost) = observation::find_lost_data(target, &all) {
+    let observations = observation::observe(ssh, &target.hosts).await;
+    if let Some(lost) = observation::find_lost_data(target, &observations) {
         lost.require_consent(session).inspect_err(|_| task.failed(""))?;
     }
-    let (change, staying) = HostChange::begin(target, all)?;
-    let seen = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
+
+    let (change, staying) = HostChange::begin(target, observations)?;
+    let managed = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
     task.done(&format!("{} reached", target.hosts.hosts().len() - change.lost.len() - change.absent.all().len()));
+
     let binary = select_binary(session, target, options.binary)?;
-    observation::check_binary_compatible(&binary, seen.iter().map(|(host, facts)| (*host, facts)))?;
+    observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
     Ok(change)
 }
 
 /// Finds Ansible: the given path, else the configured one, else the one in the search path.
-pub(super) async fn find_ansible(session: &Session, named: Option<&Path>) -> Result<AnsibleBinary, CommandError> {
-    let named = named.or(session.settings.ansible.as_deref());
-    let found = AnsibleBinary::find(named, &session.settings.search_path).await;
+pub(super) async fn find_ansible(session: &Session, given: Option<&Path>) -> Result<AnsibleBinary, CommandError> {
+    let given = given.or(session.settings.ansible.as_deref());
+    let found = AnsibleBinary::find(given, &session.settings.search_path).await;
     found.map_err(|error| failure::from_ansible(error, "nothing was changed"))
 }
 
@@ -133,32 +141,33 @@ pub(super) async fn find_ansible(session: &Session, named: Option<&Path>) -> Res
 pub(super) fn select_binary(
     session: &Session,
     target: &HostsTarget,
-    named: Option<&Path>,
+    given: Option<&Path>,
 ) -> Result<PathBuf, CommandError> {
-    let kept = target.state.program.as_deref().map(|digest| cluster_state::stored_binary_path(&target.dir, digest));
-    match kept.filter(|kept| named.is_none() && kept.exists()) {
-        Some(kept) => Ok(kept),
-        None => Ok(launch::find_binary(named, &session.settings.search_path)?),
+    let stored = target.state.program.as_deref().map(|digest| cluster_state::stored_binary_path(&target.dir, digest));
+    match stored {
+        Some(stored) if given.is_none() && stored.exists() => Ok(stored),
+        _ => Ok(launch::find_binary(given, &session.settings.search_path)?),
     }
 }
 
 /// Stores the kvnode binary in the cluster's directory. Once the ring is formed, a different binary is refused.
-fn store_binary(session: &Session, target: &mut HostsTarget, named: Option<&Path>) -> Result<(), CommandError> {
+fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path>) -> Result<(), CommandError> {
     if let Some(digest) = &target.state.program {
-        let kept = cluster_state::stored_binary_path(&target.dir, digest);
-        let other = named.map(sha256).transpose()?.is_some_and(|named| named != *digest);
-        if other && target.state.formed {
+        let stored = cluster_state::stored_binary_path(&target.dir, digest);
+        let is_different = given.map(sha256).transpose()?.is_some_and(|given| given != *digest);
+        if is_different && target.state.formed {
             return Err(CommandError::new(Exit::Refused, "the cluster runs a different binary from the one given")
                 .hint("nothing was changed; to change it, node by node: kvctl rolling-restart --upgrade PATH"));
         }
-        if !other && kept.exists() {
+        if !is_different && stored.exists() {
             return Ok(());
         }
     }
-    let binary = launch::find_binary(named, &session.settings.search_path)?;
+
+    let binary = launch::find_binary(given, &session.settings.search_path)?;
     let digest = cluster_state::store_binary(&target.dir, &binary)?;
-    let known = target.state.program.replace(digest.clone());
-    if target.state.formed && known.is_some_and(|known| known != digest) {
+    let previous_digest = target.state.program.replace(digest.clone());
+    if target.state.formed && previous_digest.is_some_and(|previous_digest| previous_digest != digest) {
         return Err(CommandError::new(Exit::Refused, "the cluster's binary is no longer in the state directory")
             .hint("nothing was changed; name the same one: kvctl cluster up --kvnode PATH"));
     }
@@ -192,18 +201,21 @@ impl HostsUpRun<'_> {
     async fn apply(&self, target: &mut HostsTarget) -> Result<bool, CommandError> {
         let workspace = self.workspace(target, &target.hosts, "nothing was changed")?;
         let mut changed = self.set_up(&workspace, self.change.queryable.hosts()).await?.changed();
+
         let progress = self.session.ui.progress();
-        let shapes = self.change.desired_ring().with_accepted_risk(self.session);
-        let reshaping = RingResizer { desired_ring: shapes, progress: &progress, deadline: self.deadline.fixed() };
-        self.bring_into_service(target, &progress, &reshaping).await?;
+        let desired_ring = self.change.desired_ring().with_accepted_risk(self.session);
+        let resizer = RingResizer { desired_ring, progress: &progress, deadline: self.deadline.fixed() };
+        self.bring_into_service(target, &progress, &resizer).await?;
+
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, target.name().as_str(), target.context())?;
         if self.change.has_leaving_hosts() {
-            self.change.retire(self.session, self.ssh, &workspace, &reshaping).await?;
+            self.change.retire(self.session, self.ssh, &workspace, &resizer).await?;
             // Run the playbook again, so that the remaining hosts' firewalls no longer admit the removed ones.
             let workspace = self.workspace(target, &target.desired, RESUME_HINT)?;
             changed |= self.set_up(&workspace, target.desired.hosts()).await?.changed();
         }
+
         target.hosts = target.desired.clone();
         target.state.save(&target.dir, &target.hosts)?;
         cluster_state::remove_target_spec(&target.dir)?;
@@ -217,24 +229,9 @@ impl HostsUpRun<'_> {
         self.set_up(&self.workspace(target, &target.hosts, "nothing was changed")?, &reached).await?;
         access::require_apis(self.session, self.ssh, queryable, &reached, &self.inspections).await?;
 
-        // A host that is still to join has no part in serving.
-        let all_clients = NodeClients::new(&target.dir, queryable.topology())?;
-        let mut members = Vec::new();
-        for host in &reached {
-            let Some(client) = all_clients.of(&host.node.name) else { continue };
-            if !client.cluster().await.is_ok_and(|view| is_outside_ring(&view.nodes, host)) {
-                members.push((host.node.name.clone(), client.clone()));
-            }
-        }
-        let task = self.session.ui.progress().task("probe");
-        let deadline = UpDeadline::new(clock::monotonic_now(), None, DEGRADED_TIMEOUT);
-        let has_members = !members.is_empty();
-        let serves = has_members && deadline.wait(&mut [], &task).probe(&members.into_iter().collect()).await.is_ok();
-        let service = if serves {
-            task.done("a quorum write and read through each running node");
+        let service = if self.probe_ring_members(target, &reached).await? {
             "the cluster serves requests"
         } else {
-            task.failed("");
             "a write and read failed; see: kvctl cluster status"
         };
 
@@ -244,6 +241,30 @@ impl HostsUpRun<'_> {
             .report(&format!("without {names}, the cluster has {running} running, and {service}"))
             .hint(format!("the ring was not changed; when you can reach {names} again: kvctl cluster up"))
             .hint("if a host is gone for good, replace it in cluster.yaml, and run up with that file"))
+    }
+
+    /// Returns whether a write and a read succeed through each ring member among the `reached` hosts.
+    async fn probe_ring_members(&self, target: &HostsTarget, reached: &[Host]) -> Result<bool, CommandError> {
+        // A host that is still to join has no part in serving.
+        let all_clients = NodeClients::new(&target.dir, self.change.queryable.topology())?;
+        let mut members = Vec::new();
+        for host in reached {
+            let Some(client) = all_clients.of(&host.node.name) else { continue };
+            if !client.cluster().await.is_ok_and(|view| is_outside_ring(&view.nodes, host)) {
+                members.push((host.node.name.clone(), client.clone()));
+            }
+        }
+
+        let task = self.session.ui.progress().task("probe");
+        let deadline = UpDeadline::new(clock::monotonic_now(), None, DEGRADED_TIMEOUT);
+        let has_members = !members.is_empty();
+        let serves = has_members && deadline.wait_remote(&task).probe(&members.into_iter().collect()).await.is_ok();
+        if serves {
+            task.done("a quorum write and read through each running node");
+        } else {
+            task.failed("");
+        }
+        Ok(serves)
     }
 
     fn workspace(
@@ -259,15 +280,15 @@ impl HostsUpRun<'_> {
 
     /// Runs the bootstrap playbook on `hosts`.
     async fn set_up(&self, workspace: &AnsibleWorkspace, hosts: &[Host]) -> Result<PlaybookResult, CommandError> {
-        let screen = AnsibleDisplay::new(self.session, hosts);
+        let display = AnsibleDisplay::new(self.session, hosts);
         let only: Vec<String> = hosts.iter().map(|host| host.node.name.to_string()).collect();
         let limit = self.timeout.unwrap_or(DEFAULT_TIMEOUT);
         // kvctl waits for the ring itself, and can name what blocks it.
         let variables = json!({ "kvstore_wait_for_ring": false });
         let playbook = Playbook { name: "bootstrap.yml", only: &only, variables, check: false, limit };
-        let done = workspace.run(&playbook, &mut |event| screen.handle_event(event)).await;
-        screen.end(done.as_ref().ok());
-        done.map_err(|error| failure::from_ansible(error, RESUME_HINT))
+        let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
+        display.end(result.as_ref().ok());
+        result.map_err(|error| failure::from_ansible(error, RESUME_HINT))
     }
 
     /// Waits for the running nodes, forms or changes the ring, and waits until the desired nodes serve.
@@ -275,39 +296,51 @@ impl HostsUpRun<'_> {
         &self,
         target: &mut HostsTarget,
         progress: &ProgressDisplay,
-        reshaping: &RingResizer<'_>,
+        resizer: &RingResizer<'_>,
     ) -> Result<(), CommandError> {
         let HostsTarget { dir, state, hosts, desired } = target;
         let queryable = &self.change.queryable;
         access::require_apis(self.session, self.ssh, queryable, queryable.hosts(), &self.inspections).await?;
-        let clients = NodeClients::new(dir, self.change.queryable.topology())?;
-        let task = progress.task("nodes");
-        for (name, client) in clients.all() {
-            self.deadline.wait(&mut [], &task).answers(name, client).await.inspect_err(|_| task.failed(""))?;
-        }
-        task.done("all respond");
+        let clients = NodeClients::new(dir, queryable.topology())?;
+        self.await_responses(progress, &clients).await?;
         access::require_peers(self.session, self.ssh, desired, &clients, &self.inspections).await?;
 
         // Leaving nodes take part in the ring change, but only the others have to become ready.
-        let formed = state.formed;
+        let was_formed = state.formed;
         let staying = NodeClients::new(dir, desired.topology())?;
         let startup =
             ClusterStartup { progress, topology: desired.topology(), clients: &staying, deadline: &self.deadline };
-        if formed {
-            let task = progress.task("members");
-            self.deadline.wait(&mut [], &task).all_see_all(&clients).await.inspect_err(|_| task.failed(""))?;
-            drop(task);
+        if was_formed {
+            self.await_membership(progress, &clients).await?;
             startup.replace_lost_ring(self.session, dir, &clients).await?;
-            reshaping.converge().await?;
+            resizer.converge().await?;
             self.deadline.renew(clock::monotonic_now());
         }
 
-        let remember = || -> Result<(), CommandError> {
+        let record_formed = || -> Result<(), CommandError> {
             state.formed = true;
             Ok(state.save(dir, hosts)?)
         };
-        startup.run(&mut [], formed, remember).await?;
+        let no_child_processes: &mut [_] = &mut [];
+        startup.run(no_child_processes, was_formed, record_formed).await?;
         self.session.ui.note("");
+        Ok(())
+    }
+
+    /// Waits until every node responds.
+    async fn await_responses(&self, progress: &ProgressDisplay, clients: &NodeClients) -> Result<(), CommandError> {
+        let task = progress.task("nodes");
+        for (name, client) in clients.all() {
+            self.deadline.wait_remote(&task).answers(name, client).await.inspect_err(|_| task.failed(""))?;
+        }
+        task.done("all respond");
+        Ok(())
+    }
+
+    /// Waits until every node sees all others.
+    async fn await_membership(&self, progress: &ProgressDisplay, clients: &NodeClients) -> Result<(), CommandError> {
+        let task = progress.task("members");
+        self.deadline.wait_remote(&task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         Ok(())
     }
 }
@@ -318,9 +351,9 @@ fn is_outside_ring(members: &[NodeDocument], host: &Host) -> bool {
 
 /// Returns the nodes whose running binary differs from the installed one. Unreachable hosts are omitted.
 async fn nodes_needing_restart(ssh: &Ssh, target: &HostsTarget) -> Vec<String> {
-    let seen = observation::observe(ssh, &target.hosts).await;
-    let stale = seen.iter().filter(|one| one.facts.as_ref().is_ok_and(HostFacts::restart_is_due));
-    stale.map(|one| one.host.node.name.to_string()).collect()
+    let observations = observation::observe(ssh, &target.hosts).await;
+    let stale = observations.iter().filter(|observed| observed.facts.as_ref().is_ok_and(HostFacts::restart_is_due));
+    stale.map(|observed| observed.host.node.name.to_string()).collect()
 }
 
 fn print_report(

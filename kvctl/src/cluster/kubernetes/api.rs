@@ -54,6 +54,7 @@ impl<'a> KubernetesApi<'a> {
             CommandError::usage("this command runs only in the Jobs of the Helm chart")
                 .hint("see docs/operations/containers.md")
         })?;
+
         let unusable =
             |error: &dyn std::error::Error| CommandError::failed("cannot set up TLS to Kubernetes").because(error);
         let mut roots = rustls::RootCertStore::empty();
@@ -64,6 +65,7 @@ impl<'a> KubernetesApi<'a> {
             .map_err(|error| unusable(&error))?
             .with_root_certificates(roots)
             .with_no_client_auth();
+
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(REQUEST_TIMEOUT);
         Ok(Self { http: http.build().map_err(|error| unusable(&error))?, server, release })
     }
@@ -160,12 +162,14 @@ impl<'a> KubernetesApi<'a> {
             _ => "api/v1",
         };
         let url = format!("https://{}/{group}/namespaces/{}/{path}", self.server, self.release.namespace);
+
         // The kubelet replaces the token while a long Job runs.
         let mut request = self.http.request(method.clone(), url).bearer_auth(read_account_file("token")?.trim());
         if let Some(body) = body {
             let format = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
             request = request.header(http::header::CONTENT_TYPE, format).body(body.to_string());
         }
+
         let failed = |error: reqwest::Error| {
             CommandError::failed(format!("the Kubernetes API at {} does not respond", self.server)).because(&error)
         };

@@ -24,13 +24,17 @@ pub(super) async fn ensure(api: &KubernetesApi<'_>, formed: bool) -> Result<(), 
         refuse_replacement(api.release, &gossip.secret, formed)?;
         api.create("secrets", &gossip.secret, json!({"stringData": {"keyring": secrets::new_gossip_key()?}})).await?;
     }
+
     generate_tokens(api).await?;
     let mut tokens = TokenSecrets::read(api).await;
     // A parent chart creates or corrects its Secrets only after this Job. The rollout Job then checks them.
     if api.release.dependency.is_none() {
         api.secret(&gossip.secret).await?.text("keyring")?;
-        tokens.problem.take().map_or(Ok(()), Err)?;
+        if let Some(problem) = tokens.problem.take() {
+            return Err(problem);
+        }
     }
+
     // Bad limits must fail before the certificate is replaced.
     token_file::next_entries(&api.release.tokens, &tokens, &[], 0)?;
     if api.release.tls.generate {

@@ -159,7 +159,9 @@ impl<'a> StepExecutor<'a> {
         observed: &ObservedRelease,
     ) -> Result<Outcome, CommandError> {
         let release = self.api.release;
-        self.safe_since = self.safe_since.filter(|_| matches!(step, Step::Evict(_)));
+        if !matches!(step, Step::Evict(_)) {
+            self.safe_since = None;
+        }
 
         let line = match step {
             Step::Done => return Ok(Outcome::Done),

@@ -53,12 +53,12 @@ impl ObservedRelease {
     /// Returns the newest ring and a pod that has it, preferring a ready one. A volume left over from earlier may be
     /// the first to respond, so only the recorded ring and its successors count.
     pub(super) fn newest_ring(&self) -> Option<(&ObservedPod, &RingDocument)> {
-        let counts = |ring: &RingDocument| match &self.record.ring {
+        let is_current = |ring: &RingDocument| match &self.record.ring {
             Some(recorded) => ring.cluster == recorded.cluster && ring.epoch >= recorded.epoch,
             None => ring.epoch > 0,
         };
         let rings = self.pods.iter().filter_map(|pod| Some((pod, pod.ring.as_ref()?)));
-        rings.filter(|(_, ring)| counts(ring)).max_by_key(|(pod, ring)| (ring.epoch, pod.is_ready))
+        rings.filter(|(_, ring)| is_current(ring)).max_by_key(|(pod, ring)| (ring.epoch, pod.is_ready))
     }
 }
 
@@ -100,10 +100,12 @@ pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> R
     let mut pods = list_pods(api, &sets).await?;
     let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
     join_all(running.map(|pod| nodes.fetch_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
+
     // Nodes that were asked just before the reconciler formed and recorded their ring would seem to have lost it.
     if record != record::load(api).await? {
         return Err(CommandError::failed(format!("the ConfigMap {} has just changed", api.release.record)));
     }
+
     let mut observed = ObservedRelease { record, pods, is_reconciled, conditions: None, is_copying: false };
     if let Some((pod, _)) = observed.newest_ring() {
         let health = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok();
@@ -119,7 +121,8 @@ pub(super) async fn list_pods(api: &KubernetesApi<'_>, sets: &[Value]) -> Result
     Ok(pods.iter().filter(|pod| !is_of_other_store(api.release, pod)).map(|pod| parse_pod(pod, sets)).collect())
 }
 
-/// A pod with another name alone belongs to this store before a rename, which must be noticed and refused.
+/// Whether both the pod's dependency path and its store name differ from ours. If only the name differs, this store
+/// was renamed, which must be noticed and refused.
 pub(super) fn is_of_other_store(release: &Release, pod: &Value) -> bool {
     let Some(own) = &release.dependency else { return false };
     let metadata = &pod["metadata"];
@@ -174,7 +177,7 @@ pub(super) async fn find_stale_credentials(
 
     for pod in pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
         let metrics = nodes.client(pod, QUERY_TIMEOUT)?.metrics().await.unwrap_or_default();
-        let stale = expected.iter().find(|(file, it)| loaded_fingerprint(&metrics, file) != Some(it.as_str()));
+        let stale = expected.iter().find(|(file, digest)| loaded_fingerprint(&metrics, file) != Some(digest.as_str()));
         if let Some((file, _)) = stale {
             return Ok(Some(format!("{} has not loaded the current {file} file", pod.name)));
         }

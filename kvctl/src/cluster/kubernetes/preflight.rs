@@ -46,9 +46,11 @@ pub(super) async fn check(
 pub(super) fn check_volumes(release: &Release, sets: &[Value]) -> Result<(), CommandError> {
     let Some(wanted) = release.objects.get("statefulsets").and_then(|sets| sets.first()) else { return Ok(()) };
     let wanted = ClaimTemplate::of(wanted);
+    // The revision keeps a StatefulSet if its first pod is still a desired node.
     let kept = sets.iter().filter(|set| release.nodes.contains(&format!("{}-0", name_of(set))));
     let changed: Vec<&Value> = kept.filter(|set| !ClaimTemplate::of(set).matches(&wanted)).collect();
     let Some(ClaimTemplate { size, class }) = changed.first().copied().map(ClaimTemplate::of) else { return Ok(()) };
+
     let names: Vec<&str> = changed.into_iter().map(name_of).collect();
     Err(CommandError::new(Exit::Refused, "Kubernetes cannot change the volumes of a StatefulSet; nothing was changed")
         .hint(format!("to keep them, set persistence.size={size} and persistence.storageClass={class:?}"))
@@ -85,12 +87,14 @@ impl<'a> ClaimTemplate<'a> {
 /// Returns a quantity in thousandths. Kubernetes rewrites `1.5Gi` as `1536Mi`, and `1.1Gi` as `1181116006400m`.
 fn parse_quantity(text: &str) -> Option<u128> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let power = |units: &[&str]| units.iter().zip(0u32..).find_map(|(it, power)| (*it == unit).then_some(power));
-    let scale = match power(&["", "Ki", "Mi", "Gi", "Ti", "Pi"]) {
+    let power_among = |units: &[&str]| u32::try_from(units.iter().position(|known| *known == unit)?).ok();
+    let thousandths_per_unit = match power_among(&["", "Ki", "Mi", "Gi", "Ti", "Pi"]) {
         Some(power) => 1000 * 1024u128.pow(power),
-        None => 1000u128.pow(power(&["m", "", "k", "M", "G", "T", "P"])?),
+        None => 1000u128.pow(power_among(&["m", "", "k", "M", "G", "T", "P"])?),
     };
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-    Some(digits.checked_mul(scale)?.div_ceil(10u128.checked_pow(fraction.len().try_into().ok()?)?))
+
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = format!("{integer}{fraction}").parse().ok()?;
+    let decimal_places = u32::try_from(fraction.len()).ok()?;
+    Some(digits.checked_mul(thousandths_per_unit)?.div_ceil(10u128.checked_pow(decimal_places)?))
 }

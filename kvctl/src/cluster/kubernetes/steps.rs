@@ -81,12 +81,14 @@ pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRele
     let Some((_, ring)) = observed.newest_ring() else {
         let recorded = observed.record.ring.as_ref();
         let remove = recorded.map(|ring| difference(&ring.nodes, &release.nodes)).unwrap_or_default();
-        return match (remove.is_empty(), observed.pods.is_empty()) {
+        if remove.is_empty() {
             // The revision may be the fix for a cluster that is down.
-            (true, _) => Ok(Step::Done),
-            (false, true) => Err(omitted_nodes_error(&remove)),
-            (false, false) => Ok(Step::Wait(format!("no node responds, so {} cannot be removed", remove.join(", ")))),
-        };
+            return Ok(Step::Done);
+        }
+        if observed.pods.is_empty() {
+            return Err(omitted_nodes_error(&remove));
+        }
+        return Ok(Step::Wait(format!("no node responds, so {} cannot be removed", remove.join(", "))));
     };
 
     if let Some(step) = record_step(observed, ring) {
@@ -144,8 +146,10 @@ pub(super) fn next_rollout_step<'a>(
     let mut add = difference(&release.nodes, &members);
     add.extend(ring.change.iter().flat_map(|change| change.leaving.clone()));
     if !add.is_empty() || ring.change.is_some() {
-        let silent = add.iter().find_map(|name| responding_pod(observed, name).err());
-        return Ok(silent.map_or(Step::ChangeRing { add, remove: Vec::new() }, Step::Wait));
+        if let Some(reason) = add.iter().find_map(|name| responding_pod(observed, name).err()) {
+            return Ok(Step::Wait(reason));
+        }
+        return Ok(Step::ChangeRing { add, remove: Vec::new() });
     }
 
     Ok(eviction_step(release, observed))
@@ -189,7 +193,8 @@ fn serves_no_replica(pod: &ObservedPod, observed: &ObservedRelease) -> bool {
         Some((_, ring)) => ring.nodes.iter().any(|node| node.name == pod.name),
         None => observed.record.ring.is_some(),
     };
-    !(pod.is_ready || (pod.is_running && may_be_member))
+    let may_serve = pod.is_ready || (pod.is_running && may_be_member);
+    !may_serve
 }
 
 /// Returns a pod whose node responds, or the reason that it does not.
@@ -211,10 +216,11 @@ fn bootstrap_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Resul
     let Some(recorded) = &observed.record.ring else {
         return Ok(pods.first().copied().map_or(Step::Done, Step::Bootstrap));
     };
-    let is_empty = pods.iter().flat_map(|pod| &pod.ring).all(|ring| ring.epoch == 0);
+
+    let all_volumes_empty = pods.iter().flat_map(|pod| &pod.ring).all(|ring| ring.epoch == 0);
     match &recorded.cluster {
-        Some(id) if is_empty && *id == release.start_empty => Ok(Step::ForgetRing),
-        Some(id) if is_empty => Err(lost_data_error(release, id)),
+        Some(id) if all_volumes_empty && *id == release.start_empty => Ok(Step::ForgetRing),
+        Some(id) if all_volumes_empty => Err(lost_data_error(release, id)),
         _ => {
             Err(refusal("this release had a cluster, but its volumes are empty or outdated".to_owned()).hint(format!(
                 "attach the right volumes; to continue without their data, delete the ConfigMap {} and upgrade again",
@@ -241,15 +247,21 @@ fn lost_data_error(release: &Release, cluster: &str) -> CommandError {
 
 fn record_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
     let current = RecordedRing::from(ring);
-    let is_behind = |recorded: &RecordedRing| recorded.nodes != current.nodes;
-    observed.record.ring.as_ref().is_none_or(is_behind).then_some(Step::Record(current))
+    match &observed.record.ring {
+        Some(recorded) if recorded.nodes == current.nodes => None,
+        _ => Some(Step::Record(current)),
+    }
 }
 
+/// Returns the wait for a running rebalance or rebuild, if there is one.
 fn transfer_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
     let change = ring.change.as_ref().filter(|change| !change.held || !change.rebuilding.is_empty())?;
     let stall = find_condition(observed, |condition| condition.kind == ConditionKind::Stalled);
     let advice = if change.moving.is_empty() { "" } else { "; before a rollback, run: kvctl ring abort" };
-    Some(stall.filter(|_| !observed.is_copying).map_or(Step::AwaitTransfer, |stall| Step::Wait(stall + advice)))
+    match stall {
+        Some(stall) if !observed.is_copying => Some(Step::Wait(stall + advice)),
+        _ => Some(Step::AwaitTransfer),
+    }
 }
 
 /// Describes the first matching health condition. Unknown health counts as one.
@@ -260,22 +272,29 @@ fn find_condition(observed: &ObservedRelease, matches: impl Fn(&Condition) -> bo
 
 /// Chooses an outdated pod whose peers are all healthy. If one node is not, that can only be its own pod.
 fn eviction_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Step<'a> {
-    let safe = outdated_pods(release, observed).find(|pod| find_unhealthy(release, observed, &pod.name).is_none());
-    safe.map_or_else(|| find_unhealthy(release, observed, "").map_or(Step::Done, Step::Wait), Step::Evict)
+    let has_healthy_peers = |pod: &&ObservedPod| find_unhealthy(release, observed, &pod.name).is_none();
+    if let Some(pod) = outdated_pods(release, observed).find(has_healthy_peers) {
+        return Step::Evict(pod);
+    }
+
+    let no_exception = "";
+    find_unhealthy(release, observed, no_exception).map_or(Step::Done, Step::Wait)
 }
 
 /// Describes a node other than `except` whose replicas are out of service. Readiness alone is not enough: a pod stays
 /// ready for most of a minute after its machine has failed, and while its volume is full.
 fn find_unhealthy(release: &Release, observed: &ObservedRelease, except: &str) -> Option<String> {
     use ConditionKind::{DataLost, DiskFull, NodeDown, NodeUnreachable, Rebuilding, StoreFailing};
-    let unready = |name: &String| match responding_pod(observed, name) {
-        Ok(pod) => (!pod.is_ready).then(|| format!("{name} is not ready")),
-        Err(reason) => Some(reason),
-    };
-    release.nodes.iter().filter(|name| *name != except).find_map(unready).or_else(|| {
-        find_condition(observed, |condition| {
-            matches!(condition.kind, NodeDown | NodeUnreachable | DataLost | Rebuilding | StoreFailing | DiskFull)
-                && condition.node.as_deref().is_some_and(|node| node != except)
-        })
+    for name in release.nodes.iter().filter(|name| *name != except) {
+        match responding_pod(observed, name) {
+            Ok(pod) if pod.is_ready => {}
+            Ok(_) => return Some(format!("{name} is not ready")),
+            Err(reason) => return Some(reason),
+        }
+    }
+
+    find_condition(observed, |condition| {
+        matches!(condition.kind, NodeDown | NodeUnreachable | DataLost | Rebuilding | StoreFailing | DiskFull)
+            && condition.node.as_deref().is_some_and(|node| node != except)
     })
 }

@@ -45,8 +45,10 @@ impl TokenSecrets {
                 spec.source.secret
             )));
         }
+
         let hash = TokenHash::of(token.as_bytes());
-        if let Some(other) = self.hashes.iter().find_map(|(other, it)| (*it == hash).then(|| other.clone())) {
+        let duplicate = self.hashes.iter().find(|(_, known)| **known == hash).map(|(other, _)| other.clone());
+        if let Some(other) = duplicate {
             // Either Secret may be the wrong one.
             self.hashes.remove(&other);
             let message = format!("tokens.{name} and tokens.{other} are the same token");
@@ -80,6 +82,7 @@ impl TokenFileWriter {
         {
             return Ok(());
         }
+
         let file = if release.has_reconciler { api.find_secret(&release.token_file_secret).await? } else { None };
         let stored = file.and_then(|file| Tokens::parse(file.text("tokens").ok()?).ok()).unwrap_or_default();
         let entries = next_entries(&release.tokens, secrets, stored.entries(), now)?;
@@ -107,16 +110,19 @@ pub(super) fn next_entries(
             Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
         };
 
-        let own = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
-        let mut earlier = own.filter(|old| !is_in_a_secret(old)).peekable();
-        let last_known = || earlier.next_if(|old| old.owner() == name).map(|old| old.hash);
-        let current = secrets.hashes.get(name).copied().or_else(last_known);
-        entries.extend(current.map(|hash| entry(name, hash, expiry)));
+        let generations = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
+        let mut replaced = generations.filter(|old| !is_in_a_secret(old)).peekable();
+        if let Some(hash) = secrets.hashes.get(name) {
+            entries.push(entry(name, *hash, expiry));
+        } else if let Some(last_known) = replaced.next_if(|old| old.owner() == name) {
+            // The Secret is unusable, so the token keeps its last hash.
+            entries.push(entry(name, last_known.hash, expiry));
+        }
 
         // An old token keeps its stored end if that is earlier, so a rewrite never extends its grace period.
         let grace_end = now.saturating_add(spec.grace_seconds);
         let mut owner = name.clone();
-        for old in earlier {
+        for old in replaced {
             let end = [expiry, old.terms().expires_at].into_iter().flatten().fold(grace_end, u64::min);
             if end > now && owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME {
                 owner.push_str(PREVIOUS_SUFFIX);

@@ -39,6 +39,11 @@ impl UpDeadline {
     pub(crate) fn wait<'a>(&self, started: &'a mut [StartedNode], task: &'a ProgressTask) -> BootstrapWait<'a> {
         BootstrapWait { started, deadline: self.at.get(), limit: self.limit, task }
     }
+
+    /// Like [`Self::wait`], for nodes on other machines, whose processes kvctl cannot watch.
+    pub(crate) fn wait_remote<'a>(&self, task: &'a ProgressTask) -> BootstrapWait<'a> {
+        self.wait(&mut [], task)
+    }
 }
 
 #[cfg(test)]

@@ -24,18 +24,31 @@ pub(crate) fn warn_if_too_few(session: &Session, partitions: u32, replicas: u8, 
 
 fn shortage_warning(partitions: u32, replicas: u32, zone_sizes: &[u32]) -> Option<String> {
     let nodes: u32 = zone_sizes.iter().sum();
-    let largest_zone = *zone_sizes.iter().max().filter(|_| nodes > replicas)?;
+    if nodes <= replicas {
+        return None;
+    }
+
+    let largest_zone = *zone_sizes.iter().max()?;
     // The ring spreads a partition's replicas over the zones as evenly as their sizes allow.
-    let fit = |per_zone: &u32| zone_sizes.iter().map(|size| size.min(per_zone)).sum::<u32>() >= replicas;
-    let most_per_zone = (1..=replicas).find(fit)?;
-    let per_node = |partitions: u32| (partitions * replicas / nodes).min(partitions * most_per_zone / largest_zone);
-    let held = Some(per_node(partitions)).filter(|held| *held < MIN_PARTITIONS_PER_NODE)?;
-    let mut choices = (0..MAX_PARTITIONS.ilog2()).map(|exponent| 1_u32 << exponent);
-    let enough = choices.find(|count| per_node(*count) >= MIN_PARTITIONS_PER_NODE).unwrap_or(MAX_PARTITIONS);
+    let fits_all_replicas = |per_zone: &u32| zone_sizes.iter().map(|size| size.min(per_zone)).sum::<u32>() >= replicas;
+    let replicas_per_zone = (1..=replicas).find(fits_all_replicas)?;
+    let fewest_per_node = |partitions: u32| {
+        let cluster_average = partitions * replicas / nodes;
+        let limit_in_largest_zone = partitions * replicas_per_zone / largest_zone;
+        cluster_average.min(limit_in_largest_zone)
+    };
+    let held = fewest_per_node(partitions);
+    if held >= MIN_PARTITIONS_PER_NODE {
+        return None;
+    }
+
+    let mut powers_of_two = (0..MAX_PARTITIONS.ilog2()).map(|exponent| 1_u32 << exponent);
+    let suggested =
+        powers_of_two.find(|count| fewest_per_node(*count) >= MIN_PARTITIONS_PER_NODE).unwrap_or(MAX_PARTITIONS);
     Some(format!(
         "warning: {partitions} partitions are too few for {nodes} nodes: some nodes hold {held}, and an even load \
          needs {MIN_PARTITIONS_PER_NODE} on each\n         \
-         give a new cluster `partitions: {enough}` or more; an existing one cannot change it, so prefer larger nodes"
+         give a new cluster `partitions: {suggested}` or more; an existing one cannot change it, so prefer larger nodes"
     ))
 }
 

@@ -43,8 +43,8 @@ pub(crate) fn save(session: &Session, name: &str, context: ClusterContext) -> Re
     if after != before {
         after.save(&session.settings.state_dir)?;
     }
-    if let Some(other) = before.current.filter(|other| after.current.as_ref() != Some(other)) {
-        session.ui.note(format!("the current context is now {name}; to switch back: kvctl context use {other}"));
+    if let Some(previous) = before.current.filter(|previous| after.current.as_ref() != Some(previous)) {
+        session.ui.note(format!("the current context is now {name}; to switch back: kvctl context use {previous}"));
     }
     Ok(())
 }

@@ -37,13 +37,16 @@ impl ClusterStartup<'_> {
         let task = self.progress.task("members");
         self.deadline.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         task.done("each node sees all others");
+
         if !formed {
             self.form_ring(started).await?;
             on_formed()?;
         }
+
         let task = self.progress.task("ready");
         self.await_ready(started, &task).await.inspect_err(|_| task.failed(""))?;
         task.done("every node");
+
         let task = self.progress.task("probe");
         self.deadline.wait(started, &task).probe(clients).await.inspect_err(|_| task.failed(""))?;
         task.done("a quorum write and read through each node");

@@ -56,9 +56,14 @@ fn state_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
         return vec![DoctorCheck::new("state", CheckGrade::Fail, "cluster.json describes an invalid cluster")];
     };
 
+    vec![check_certificates(dir, &topology), check_binaries(dir, &topology)]
+}
+
+/// Checks the certificate that expires first, or one that cannot be read.
+fn check_certificates(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
     let rows = certificates::read_expiries(dir, topology.nodes().iter().map(|node| &node.name));
-    let first = rows.iter().min_by_key(|row| row.days_left.unwrap_or(i64::MIN));
-    let certificates = match first.map(|row| (row, row.days_left)) {
+    let most_urgent = rows.iter().min_by_key(|row| row.days_left.unwrap_or(i64::MIN));
+    let check = match most_urgent.map(|row| (row, row.days_left)) {
         Some((row, Some(days))) => {
             let grade = match days {
                 ..0 => CheckGrade::Fail,
@@ -81,7 +86,7 @@ fn state_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
     // `read_expiries` lists the CA first.
     let is_ca_expiring = rows.first().and_then(|ca| ca.days_left).is_some_and(|days| days < certificates::WARN_DAYS);
     let fix = if is_ca_expiring { "kvctl certs rotate-ca" } else { "kvctl certs renew" };
-    vec![certificates.with_fix(fix), check_binaries(dir, &topology)]
+    check.with_fix(fix)
 }
 
 /// Checks that all nodes run the same binary, and that its file was not replaced, which would change the next start.
@@ -90,6 +95,7 @@ fn check_binaries(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
     let running =
         topology.nodes().iter().filter_map(|node| Some((&node.name, process::find_for_node(dir, &node.name)?)));
     let running: Vec<_> = running.collect();
+
     let executable = |record: &ProcessRecord| PathBuf::from(format!("/proc/{}/exe", record.pid));
     let replaced = running.iter().filter(|(_, record)| !artifacts::same_file(&executable(record), &record.program));
     let replaced: Vec<String> = replaced.map(|(name, _)| name.to_string()).collect();
@@ -98,6 +104,7 @@ fn check_binaries(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
         return DoctorCheck::new(title, CheckGrade::Warning, found)
             .with_fix("to run the new binary: kvctl rolling-restart");
     }
+
     let mut binaries: Vec<&Path> = running.iter().map(|(_, record)| record.program.as_path()).collect();
     binaries.sort();
     binaries.dedup();

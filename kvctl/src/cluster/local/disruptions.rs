@@ -36,6 +36,6 @@ pub(crate) async fn drill(
     let plan = DrillPlan::new(options, &topology)?;
     let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
     let clients = plan.clients(&dir, &topology)?;
-    let machines = LocalRollDriver::new(dir, saved, topology, RollChange::default(), binary)?;
-    drill::run(session, &machines, &plan, clients).await
+    let driver = LocalRollDriver::new(dir, saved, topology, RollChange::default(), binary)?;
+    drill::run(session, &driver, &plan, clients).await
 }

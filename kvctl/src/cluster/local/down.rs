@@ -31,12 +31,16 @@ pub(super) enum StopOutcome {
     Killed,
 }
 
-pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &DownOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &DownOptions,
+) -> Result<Exit, CommandError> {
     let (dir, _, topology) = target::load_existing(session, request)?;
-    if down.dry_run {
-        return dry_run(session, &dir, &running_nodes(&dir, &topology), down.delete_data);
+    if options.dry_run {
+        return dry_run(session, &dir, &running_nodes(&dir, &topology), options.delete_data);
     }
-    if down.delete_data {
+    if options.delete_data {
         let what = format!("This deletes all data of {}", dir.cluster());
         session.ui.confirm(&what, dir.cluster().as_str())?;
     }
@@ -47,19 +51,19 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &Down
     let running = running_nodes(&dir, &topology);
 
     let progress = session.ui.progress();
-    let stops = running.iter().map(|(node, record)| stop(&dir, node, record, down.grace, &progress));
-    let mut document = DownReport {
+    let stops = running.iter().map(|(node, record)| stop(&dir, node, record, options.grace, &progress));
+    let mut report = DownReport {
         cluster: dir.cluster().to_string(),
         stopped: Vec::new(),
         killed: Vec::new(),
-        data_deleted: down.delete_data,
+        data_deleted: options.delete_data,
     };
     let mut failure = None;
     for ((node, _), outcome) in running.iter().zip(join_all(stops).await) {
         match outcome {
             Ok(StopOutcome::WasNotRunning) => {}
-            Ok(StopOutcome::Stopped) => document.stopped.push(node.name.to_string()),
-            Ok(StopOutcome::Killed) => document.killed.push(node.name.to_string()),
+            Ok(StopOutcome::Stopped) => report.stopped.push(node.name.to_string()),
+            Ok(StopOutcome::Killed) => report.killed.push(node.name.to_string()),
             Err(error) => failure = Some(error),
         }
     }
@@ -69,7 +73,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &Down
     }
 
     delete_process_records(&dir, &topology);
-    if down.delete_data {
+    if options.delete_data {
         dir.remove(&lock)?;
         let mut contexts = Contexts::load(&session.settings.state_dir)?;
         contexts.remove(dir.cluster().as_str());
@@ -77,7 +81,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &Down
     }
     drop(lock);
 
-    print_report(session, &document)
+    print_report(session, &report)
 }
 
 fn running_nodes<'a>(dir: &ClusterDir, topology: &'a Topology) -> Vec<(&'a TopologyNode, ProcessRecord)> {
@@ -137,9 +141,9 @@ fn dry_run(
     if delete_data {
         session.ui.line(format!("would delete {}", dir.root().display()))?;
     }
-    let nothing = running.is_empty() && !delete_data;
-    if nothing {
+    let has_nothing_to_do = running.is_empty() && !delete_data;
+    if has_nothing_to_do {
         session.ui.line("nothing to do: no node is running")?;
     }
-    Ok(if nothing { Exit::Ok } else { Exit::Findings })
+    Ok(if has_nothing_to_do { Exit::Ok } else { Exit::Findings })
 }

@@ -80,46 +80,45 @@ impl LogTail {
     /// Starts `window` bytes before the end of a log, in the rotated file (see `log_file`) if the current one is
     /// shorter.
     fn new(node: &NodeName, path: PathBuf, window: u64) -> Self {
-        let of = |path: &Path| std::fs::metadata(path).map(|file| (file.ino(), file.len())).unwrap_or_default();
-        let (now, length) = of(&path);
-        let (older, older_length) = of(&log_file::rotated_path(&path));
+        let inode_and_length =
+            |path: &Path| std::fs::metadata(path).map(|file| (file.ino(), file.len())).unwrap_or_default();
+        let (current_inode, length) = inode_and_length(&path);
+        let (rotated_inode, rotated_length) = inode_and_length(&log_file::rotated_path(&path));
+
         let missing = window.saturating_sub(length);
-        let (file, position) = match older_length {
-            0 => (now, length.saturating_sub(window)),
-            _ if missing == 0 => (now, length - window),
-            _ => (older, older_length.saturating_sub(missing)),
+        let (inode, position) = if missing > 0 && rotated_length > 0 {
+            (rotated_inode, rotated_length.saturating_sub(missing))
+        } else {
+            (current_inode, length.saturating_sub(window))
         };
-        Self {
-            node: node.clone(),
-            path,
-            inode: file,
-            position,
-            window,
-            buffer: Vec::new(),
-            last_timestamp: String::new(),
-        }
+        Self { node: node.clone(), path, inode, position, window, buffer: Vec::new(), last_timestamp: String::new() }
     }
 
     /// Returns the complete lines written since the last call. A missing or unreadable file yields none.
     fn read(&mut self) -> Vec<LogLine> {
         let Ok(file) = File::open(&self.path) else { return Vec::new() };
-        let (now, length) = file.metadata().map(|file| (file.ino(), file.len())).unwrap_or_default();
-        if now != self.inode {
-            let older = File::open(log_file::rotated_path(&self.path));
-            let same = |older: &File| older.metadata().is_ok_and(|metadata| metadata.ino() == self.inode);
-            if let Some(older) = older.ok().filter(same) {
-                self.fill_buffer(older);
+        let (current_inode, length) = file.metadata().map(|file| (file.ino(), file.len())).unwrap_or_default();
+        if current_inode != self.inode {
+            // The log was rotated, so the rest of the previous file comes first.
+            let rotated = File::open(log_file::rotated_path(&self.path));
+            let is_previous_file =
+                |rotated: &File| rotated.metadata().is_ok_and(|metadata| metadata.ino() == self.inode);
+            if let Some(rotated) = rotated.ok().filter(is_previous_file) {
+                self.fill_buffer(rotated);
             }
-            (self.inode, self.position) = (now, 0);
+            self.inode = current_inode;
+            self.position = 0;
         }
         if length < self.position {
             // The file was truncated, so start again.
-            (self.position, self.buffer) = (0, Vec::new());
+            self.position = 0;
+            self.buffer = Vec::new();
         }
+
         self.fill_buffer(file);
         let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') else { return Vec::new() };
-        let whole: Vec<u8> = self.buffer.drain(..=end).collect();
-        let text = String::from_utf8_lossy(&whole);
+        let complete_lines: Vec<u8> = self.buffer.drain(..=end).collect();
+        let text = String::from_utf8_lossy(&complete_lines);
         text.lines().map(|line| parse_line(self.node.as_str(), &mut self.last_timestamp, line)).collect()
     }
 

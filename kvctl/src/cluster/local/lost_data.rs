@@ -23,7 +23,8 @@ pub(super) async fn find(
     saved: Option<&LocalClusterState>,
     topology: &Topology,
 ) -> Result<Option<LostData>, CommandError> {
-    let mut stores = topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|it| dir.data_dir(&node.name).join(it)));
+    let mut stores =
+        topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|engine| dir.data_dir(&node.name).join(engine)));
     // A directory that cannot be read may hold a store.
     if !saved.is_some_and(|saved| saved.formed) || stores.any(|store| store.try_exists().unwrap_or(true)) {
         return Ok(None);
@@ -36,12 +37,8 @@ pub(super) async fn find(
     };
 
     // The memory engine keeps no store on disk, so none is missing.
-    if health
-        .nodes
-        .iter()
-        .filter_map(|node| node.report.as_ref())
-        .any(|report| report.engine.as_deref() == Some("memory"))
-    {
+    let mut reports = health.nodes.iter().filter_map(|node| node.report.as_ref());
+    if reports.any(|report| report.engine.as_deref() == Some("memory")) {
         return Ok(None);
     }
 

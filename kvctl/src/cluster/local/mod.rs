@@ -31,7 +31,8 @@ pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Resul
     let (dir, saved, topology) = load_existing(session, request)?;
     let assessment = checks::assess(&dir, &saved, &topology).await?;
     if session.is_machine_readable() {
-        assessment.print_json(session, saved.formed, &[] as &[()])?;
+        let no_hosts: &[()] = &[];
+        assessment.print_json(session, saved.formed, no_hosts)?;
     } else {
         assessment.draw(session)?;
     }

@@ -82,11 +82,11 @@ fn show(
     session: &Session,
     target: &LocalTarget,
     process_plan: &Decided,
-    reshape: &ResizePlan,
+    resize_plan: &ResizePlan,
 ) -> Result<Exit, CommandError> {
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(&target.topology));
-    let unchanged = process_plan.is_empty() && reshape.is_empty();
-    let taken: Vec<String> = port_conflicts(target, process_plan).iter().map(ToString::to_string).collect();
+    let unchanged = process_plan.is_empty() && resize_plan.is_empty();
+    let ports_taken: Vec<String> = port_conflicts(target, process_plan).iter().map(ToString::to_string).collect();
 
     if session.is_machine_readable() {
         session.ui.json(&LocalPlanReport {
@@ -95,26 +95,31 @@ fn show(
             forms_ring: process_plan.forms_ring,
             blockers: process_plan.blockers.iter().map(ToString::to_string).collect(),
             steps: process_plan.steps.iter().map(step_document).collect(),
-            ports_taken: taken,
-            ring: (!reshape.is_empty()).then_some(reshape),
+            ports_taken,
+            ring: if resize_plan.is_empty() { None } else { Some(resize_plan) },
         })?;
     } else {
         let text = process_plan.to_string();
-        let (verdict, rest) = text.split_once("  ").unwrap_or((&text, ""));
-        let removal = format!("{} of {} nodes to remove", reshape.stop.len(), process_plan.steps.len());
-        let (verdict, rest) = match (process_plan.is_empty() && !unchanged, reshape.stop.is_empty()) {
-            (true, true) => ("CHANGES", "the ring will be changed"),
-            (true, false) => ("CHANGES", removal.as_str()),
-            (false, _) => (verdict, rest),
+        let removal = format!("{} of {} nodes to remove", resize_plan.stop.len(), process_plan.steps.len());
+        let only_ring_changes = process_plan.is_empty() && !resize_plan.is_empty();
+        let (verdict, details) = if !only_ring_changes {
+            // The plan's text begins with its verdict and two spaces.
+            text.split_once("  ").unwrap_or((&text, ""))
+        } else if resize_plan.stop.is_empty() {
+            ("CHANGES", "the ring will be changed")
+        } else {
+            ("CHANGES", removal.as_str())
         };
 
-        let tone = match (unchanged, process_plan.blockers.is_empty()) {
-            (true, _) => Tone::Good,
-            (false, true) => Tone::Warning,
-            (false, false) => Tone::Bad,
+        let tone = if unchanged {
+            Tone::Good
+        } else if process_plan.blockers.is_empty() {
+            Tone::Warning
+        } else {
+            Tone::Bad
         };
-        session.ui.line(format!("{}  {}: {rest}", session.ui.paint(tone, verdict), target.dir.cluster()))?;
-        for line in taken.iter().map(String::as_str).chain(reshape.to_string().lines()) {
+        session.ui.line(format!("{}  {}: {details}", session.ui.paint(tone, verdict), target.dir.cluster()))?;
+        for line in ports_taken.iter().map(String::as_str).chain(resize_plan.to_string().lines()) {
             session.ui.line(format!("  {line}"))?;
         }
     }
@@ -134,22 +139,24 @@ fn step_document(step: &infra::processes::ProcessStep) -> LocalPlanStep<'_> {
 
 /// Returns the port conflicts of nodes to be started or restarted, ignoring ports that a node already holds itself.
 pub(super) fn port_conflicts(target: &LocalTarget, process_plan: &Decided) -> Vec<ports::PortConflict> {
-    let mut desired = Vec::new();
+    let mut needed = Vec::new();
     for step in &process_plan.steps {
         let Some(node) = target.topology.node(&step.node) else { continue };
         match step.action {
-            ProcessAction::Start => desired.extend(ports::node_addresses(node)),
+            ProcessAction::Start => needed.extend(ports::node_addresses(node)),
             ProcessAction::Restart { .. } => {
                 let record = ProcessRecord::load(&target.dir.process_file(&node.name)).ok().flatten();
-                let held = record.map(|record| record.arguments).unwrap_or_default();
-                desired.extend(
-                    ports::node_addresses(node).into_iter().filter(|one| !held.contains(&one.address.to_string())),
+                let running_arguments = record.map(|record| record.arguments).unwrap_or_default();
+                needed.extend(
+                    ports::node_addresses(node)
+                        .into_iter()
+                        .filter(|socket| !running_arguments.contains(&socket.address.to_string())),
                 );
             }
             ProcessAction::Keep | ProcessAction::Await | ProcessAction::Adopt { .. } => {}
         }
     }
-    ports::find_conflicts(desired)
+    ports::find_conflicts(needed)
 }
 
 /// Finds the kvnode binary: the given one, else the cluster's saved one, else the default.

@@ -32,8 +32,8 @@ pub(super) fn print_up_report(
         let nodes = target.topology.nodes().iter().map(|node| UpNodeReport::new(node, node_pid(target, node)));
         session.ui.json(&UpReport::new(context, changed, began, nodes.collect()))?;
     } else {
-        let first = target.topology.nodes().first().map(|node| (node.name.to_string(), node_pid(target, node)));
-        session.ui.outcome(render_report(target, &context, first, changed))?;
+        let first_node = target.topology.nodes().first().map(|node| (node.name.to_string(), node_pid(target, node)));
+        session.ui.outcome(render_report(target, &context, first_node, changed))?;
     }
     Ok(Exit::Ok)
 }
@@ -41,7 +41,7 @@ pub(super) fn print_up_report(
 fn render_report(
     target: &LocalTarget,
     context: &ClusterContext,
-    first: Option<(String, Option<u32>)>,
+    first_node: Option<(String, Option<u32>)>,
     changed: bool,
 ) -> String {
     let topology = &target.topology;
@@ -64,7 +64,7 @@ fn render_report(
         quote_path(&context.token_file),
     ));
     text.push_str("  see it    kvctl cluster status        kvctl dashboard     (in the browser)\n");
-    if let Some((name, Some(pid))) = first {
+    if let Some((name, Some(pid))) = first_node {
         text.push_str(&format!("  break it  kill -9 {pid}              kvctl cluster up    (brings {name} back)\n"));
     }
     text.push_str("  stop it   kvctl cluster down          (data stays; --delete-data removes it)");

@@ -68,19 +68,12 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     let is_renewed = renew_certificates(session, &target).await?;
     let process_plan = plan::make_plan(&target).await;
     refuse_blocked(&process_plan)?;
-    let reshape = target.preview_resize().await;
+    let resize_plan = target.preview_resize().await;
     let name = target.dir.cluster().to_string();
-    reshape.show_and_confirm(session, &name)?;
+    resize_plan.show_and_confirm(session, &name)?;
 
-    if process_plan.is_empty() && reshape.is_empty() {
-        // A different storage engine or certificate lifetime affects no running node.
-        let desired = (target.desired.draft().engine, target.desired.draft().certificate_days);
-        if let Some(mut saved) =
-            target.saved.clone().filter(|saved| (saved.draft.engine, saved.draft.certificate_days) != desired)
-        {
-            saved.reshape(target.topology.draft(), target.desired.draft());
-            target.dir.save(&saved)?;
-        }
+    if process_plan.is_empty() && resize_plan.is_empty() {
+        save_settings_without_restart(&target)?;
         save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
         return report::print_up_report(session, &target, is_renewed, began);
     }
@@ -97,7 +90,19 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
 
     target.topology = target.desired.clone();
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
-    report::print_up_report(session, &target, true, began)
+    let changed = true;
+    report::print_up_report(session, &target, changed, began)
+}
+
+/// Saves a different storage engine or certificate lifetime. Neither affects a running node.
+fn save_settings_without_restart(target: &LocalTarget) -> Result<(), CommandError> {
+    let Some(mut saved) = target.saved.clone() else { return Ok(()) };
+    let desired = target.desired.draft();
+    if saved.draft.engine != desired.engine || saved.draft.certificate_days != desired.certificate_days {
+        saved.reshape(target.topology.draft(), desired);
+        target.dir.save(&saved)?;
+    }
+    Ok(())
 }
 
 /// Renews the certificates that are due before the nodes are observed, since one with an expired certificate looks hung.
@@ -112,7 +117,7 @@ async fn renew_certificates(
     let clients = NodeClients::new(dir, topology)?;
     let expected = ExpectedCredentials { dir, files: &[CERTIFICATE], running: &running, is_rotation: false };
     // The plan handles a node that still does not respond.
-    expected.wait(async || Ok(fetch_metrics(clients.all()).await)).await.map(|_| true)
+    expected.wait(async || Ok(fetch_metrics(clients.all()).await)).await.map(|_unconfirmed| true)
 }
 
 fn refuse_blocked(process_plan: &Decided) -> Result<(), CommandError> {
@@ -138,9 +143,13 @@ fn find_binary(
 }
 
 /// Rebuilds the `cluster up` command line for a hint, optionally with other ports.
-fn retry_command(request: &ClusterRequest, other: Option<&[(&'static str, u16)]>, kvnode: Option<&Path>) -> String {
+fn retry_command(
+    request: &ClusterRequest,
+    other_ports: Option<&[(&'static str, u16)]>,
+    kvnode: Option<&Path>,
+) -> String {
     let kvnode = kvnode.map(|path| format!("--kvnode {}", crate::advice::quote_path(path)));
-    let args = request.to_args(other.unwrap_or_default()).into_iter().chain(kvnode);
+    let args = request.to_args(other_ports.unwrap_or_default()).into_iter().chain(kvnode);
     std::iter::once("kvctl cluster up".to_owned()).chain(args).collect::<Vec<_>>().join(" ")
 }
 
@@ -156,8 +165,8 @@ fn refuse_taken_ports(
     let lines: Vec<String> = conflicts.iter().map(ToString::to_string).collect();
     let error = CommandError::failed(lines.join("\n")).hint("nothing was changed");
     Err(match ports::suggest_ports(target.topology.nodes(), conflicts) {
-        Some(other) => {
-            error.hint(format!("other ports: {}", retry_command(request, Some(&other), up.kvnode.as_deref())))
+        Some(other_ports) => {
+            error.hint(format!("other ports: {}", retry_command(request, Some(&other_ports), up.kvnode.as_deref())))
         }
         None => error,
     })
@@ -186,8 +195,9 @@ impl LocalUpRun<'_> {
         _lock: &ClusterLock,
     ) -> Result<(), CommandError> {
         let LocalTarget { dir, topology, saved, .. } = self.target;
-        let remembered = saved.as_ref();
-        let mut saved = remembered.cloned().unwrap_or_else(|| LocalClusterState::new(topology.draft().clone(), None));
+        let previous_state = saved.as_ref();
+        let mut saved =
+            previous_state.cloned().unwrap_or_else(|| LocalClusterState::new(topology.draft().clone(), None));
         saved.reshape(topology.draft(), self.target.desired.draft());
         if given_binary.is_some() {
             saved.set_program(binary.to_owned());
@@ -196,21 +206,21 @@ impl LocalUpRun<'_> {
         // Save first, so that a non-empty cluster directory always has a cluster.json.
         dir.save(&saved)?;
         secrets::ensure(dir, topology, saved.formed)?;
-        if remembered.is_none() {
+        if previous_state.is_none() {
             self.progress.task("certificates, keys, tokens").done(&dir.root().display().to_string());
         }
 
         let mut clients = NodeClients::new(dir, topology)?;
-        let work: Vec<_> = process_plan.steps.iter().map(|step| (&step.action, self.node_of(step))).collect();
+        let steps: Vec<_> = process_plan.steps.iter().map(|step| (&step.action, self.node_of(step))).collect();
         // Prepare all nodes before starting any, so that a bad directory does not leave half a cluster running.
-        for (_, node) in work.iter().filter(|(action, _)| starts_process(action)) {
+        for (_, node) in steps.iter().filter(|(action, _)| starts_process(action)) {
             launch::prepare_node_files(node, dir)?;
         }
 
         // The other nodes start first, because a serving node restarts only while all others serve.
         let settings = LaunchSettings { binary, saved: &saved };
         let (restarts, others): (Vec<_>, Vec<_>) =
-            work.into_iter().partition(|(action, _)| matches!(action, ProcessAction::Restart { .. }));
+            steps.into_iter().partition(|(action, _)| matches!(action, ProcessAction::Restart { .. }));
         let others = others.into_iter().map(|(action, node)| self.apply_step(action, node, &settings, &clients));
         let mut started: Vec<StartedNode> = try_join_all(others).await?.into_iter().flatten().collect();
         let restarts = restarts.into_iter().map(|(_, node)| node).collect();
@@ -238,9 +248,9 @@ impl LocalUpRun<'_> {
         self.startup(&staying).replace_lost_ring(self.session, dir, clients).await?;
 
         let leaving = self.target.leaving();
-        let shapes = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
-        let reshaping = RingResizer { desired_ring: shapes, progress: &self.progress, deadline: self.deadline.fixed() };
-        reshaping.converge().await?;
+        let desired_ring = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
+        let resizer = RingResizer { desired_ring, progress: &self.progress, deadline: self.deadline.fixed() };
+        resizer.converge().await?;
 
         // The time that was spent on copying data does not count against the default timeout.
         self.deadline.renew(clock::monotonic_now());
@@ -249,7 +259,7 @@ impl LocalUpRun<'_> {
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, dir.cluster().as_str(), save_context::local_context(dir, desired))?;
         for node in &leaving {
-            reshaping.await_safe_to_stop(&node.name).await?;
+            resizer.await_safe_to_stop(&node.name).await?;
             self.remove_node(node, saved).await?;
         }
 
@@ -323,6 +333,7 @@ impl LocalUpRun<'_> {
             }
         }
 
+        // An awaited node gets here only if it has exited.
         if starts_process(action) || awaited.is_some() {
             started.push(self.start(node, settings)?);
         }
@@ -363,11 +374,11 @@ impl LocalUpRun<'_> {
         started: &mut [StartedNode],
     ) -> Result<(), CommandError> {
         let formed = saved.formed;
-        let remember = || -> Result<(), CommandError> {
+        let record_formed = || -> Result<(), CommandError> {
             saved.formed = true;
             Ok(self.target.dir.save(saved)?)
         };
-        self.startup(clients).run(started, formed, remember).await?;
+        self.startup(clients).run(started, formed, record_formed).await?;
         self.session.ui.note("");
         Ok(())
     }

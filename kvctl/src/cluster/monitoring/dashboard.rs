@@ -57,23 +57,23 @@ const CHARTS: [(&str, &str, &str, &str); 12] = [
 
 /// Returns the dashboard JSON for Grafana to import.
 pub(super) fn grafana_json() -> Value {
-    let stats = STAT_PANELS.iter().enumerate().map(|(at, (title, colour, query))| {
+    let stats = STAT_PANELS.iter().enumerate().map(|(index, (title, colour, query))| {
         let width = GRID_COLUMNS / STAT_PANELS.len();
         let steps = json!([{ "color": "green", "value": null }, { "color": colour, "value": 1 }]);
         json!({
             "type": "stat",
             "title": title,
-            "gridPos": { "x": at * width, "y": 0, "w": width, "h": STAT_HEIGHT },
+            "gridPos": { "x": index * width, "y": 0, "w": width, "h": STAT_HEIGHT },
             "targets": [{ "refId": "A", "expr": query, "instant": true }],
             "fieldConfig": { "defaults": { "thresholds": { "mode": "absolute", "steps": steps } } },
             "options": { "colorMode": "background", "graphMode": "none" },
         })
     });
 
-    let charts = CHARTS.iter().enumerate().map(|(at, (title, unit, label, query))| {
+    let charts = CHARTS.iter().enumerate().map(|(index, (title, unit, label, query))| {
         let width = GRID_COLUMNS / CHARTS_IN_A_ROW;
-        let row = at / CHARTS_IN_A_ROW;
-        let x = at % CHARTS_IN_A_ROW * width;
+        let row = index / CHARTS_IN_A_ROW;
+        let x = index % CHARTS_IN_A_ROW * width;
         let y = STAT_HEIGHT + row * CHART_HEIGHT;
         json!({
             "type": "timeseries",
@@ -84,7 +84,7 @@ pub(super) fn grafana_json() -> Value {
         })
     });
 
-    let finished = |(mut panel, id): (Value, u32)| {
+    let with_id_and_source = |(mut panel, id): (Value, u32)| {
         panel["id"] = json!(id);
         panel["datasource"] = json!({ "type": "prometheus", "uid": "${source}" });
         panel
@@ -96,6 +96,6 @@ pub(super) fn grafana_json() -> Value {
         "refresh": "30s",
         "time": { "from": "now-1h", "to": "now" },
         "templating": { "list": [{ "name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus" }] },
-        "panels": stats.chain(charts).zip(1..).map(finished).collect::<Vec<_>>(),
+        "panels": stats.chain(charts).zip(1..).map(with_id_and_source).collect::<Vec<_>>(),
     })
 }

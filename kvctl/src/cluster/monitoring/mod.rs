@@ -38,13 +38,14 @@ pub(crate) struct MonitoringFiles {
 /// This machine does not manage the cluster, or the directory cannot be written.
 pub(crate) fn write(session: &Session, target: &Target, directory: &Path) -> Result<MonitoringFiles, CommandError> {
     let cluster = ClusterHandle::find(session, target)?;
-    let failed = |action, path: PathBuf| move |source| Error::Io { action, path, source };
+    let io_error = |action, path: PathBuf| move |source| Error::Io { action, path, source };
     let ca_file = secrets::ca_file(cluster.dir());
-    let ca = text_file::read(&ca_file, MAX_CA_BYTES).map_err(failed("read", ca_file.clone()))?;
+    let ca = text_file::read(&ca_file, MAX_CA_BYTES).map_err(io_error("read", ca_file.clone()))?;
     // The nodes of a local cluster share one machine, and nothing there installs an exporter.
     let configuration = render_prometheus_config(&cluster.nodes(), cluster.has_machines());
     let dashboard = format!("{:#}\n", dashboard::grafana_json());
-    std::fs::create_dir_all(directory).map_err(failed("make", directory.to_owned()))?;
+
+    std::fs::create_dir_all(directory).map_err(io_error("make", directory.to_owned()))?;
     let mut written = MonitoringFiles { files: Vec::new(), token_file: directory.join(TOKEN_FILE) };
     // Write the configuration last, so that Prometheus finds every file that it refers to.
     for (name, text) in
@@ -58,17 +59,18 @@ pub(crate) fn write(session: &Session, target: &Target, directory: &Path) -> Res
 }
 
 /// Renders the Prometheus configuration. Jobs and labels match the alert rules, and paths are relative to the file.
-fn render_prometheus_config(targets: &[ClusterNode], exporters: bool) -> String {
-    let listed = |address: fn(&ClusterNode) -> SocketAddr| -> String {
+fn render_prometheus_config(targets: &[ClusterNode], has_exporters: bool) -> String {
+    let render_targets = |address: fn(&ClusterNode) -> SocketAddr| -> String {
         // Use `node_zone`, because the node's own metrics use `zone` for the zone of the members that they count.
-        let one = |target: &ClusterNode| {
+        let render_target = |target: &ClusterNode| {
             let address = address(target);
             let node = target.name.as_str();
             let zone = target.zone.as_str();
             format!("      - targets: [\"{address}\"]\n        labels: {{node: {node:?}, node_zone: {zone:?}}}\n")
         };
-        targets.iter().map(one).collect()
+        targets.iter().map(render_target).collect()
     };
+
     let mut text = format!(
         "# Written by kvctl. When nodes come or go, write it again: kvctl monitoring DIR
 global:
@@ -87,11 +89,11 @@ scrape_configs:
       ca_file: {CA_FILE}
     static_configs:
 {}",
-        listed(|target| target.api)
+        render_targets(|target| target.api)
     );
-    if exporters {
+    if has_exporters {
         text.push_str("\n  - job_name: host\n    static_configs:\n");
-        text.push_str(&listed(|target| SocketAddr::new(target.api.ip(), NODE_EXPORTER_PORT)));
+        text.push_str(&render_targets(|target| SocketAddr::new(target.api.ip(), NODE_EXPORTER_PORT)));
     }
     text
 }

@@ -62,7 +62,7 @@ impl RingChangeMonitor<'_> {
     /// The deadline passed, the rebalance was aborted or has long been stalled, or a receiving node is down.
     pub(crate) async fn await_stable(&self, begun: Option<&RingChangeResponse>) -> Result<RingDocument, CommandError> {
         let task = self.progress.task("moving");
-        let mut gone_since: Option<Instant> = None;
+        let mut receiver_down_since: Option<Instant> = None;
         let mut transfers = TransferWatch::new(clock::monotonic_now());
         loop {
             let now = clock::monotonic_now();
@@ -79,13 +79,14 @@ impl RingChangeMonitor<'_> {
                         return Err(aborted_error());
                     }
                     Some(_) => {
-                        let gone = down_receiver(&ring);
-                        gone_since = gone.as_ref().and(gone_since.or(Some(now)));
-                        if let (Some(node), true) =
-                            (gone, gone_since.is_some_and(|since| now >= since + RECEIVER_DOWN_TIMEOUT))
-                        {
-                            task.failed(&format!("{node} is gone"));
-                            return Err(receiver_down_error(&node));
+                        if let Some(node) = down_receiver(&ring) {
+                            let down_since = *receiver_down_since.get_or_insert(now);
+                            if now >= down_since + RECEIVER_DOWN_TIMEOUT {
+                                task.failed(&format!("{node} is gone"));
+                                return Err(receiver_down_error(&node));
+                            }
+                        } else {
+                            receiver_down_since = None;
                         }
                         transfers.refresh(self.client, now).await;
                         describe_progress(&ring, begun) + &transfers.text
@@ -124,7 +125,8 @@ impl TransferWatch {
         if now < self.asked_at + PROGRESS_POLL_INTERVAL {
             return;
         }
-        let (conditions, transfers) = client.health().await.map(|it| (it.conditions, it.transfers)).unwrap_or_default();
+        let (conditions, transfers) =
+            client.health().await.map(|health| (health.conditions, health.transfers)).unwrap_or_default();
         let stall = conditions.into_iter().find(|condition| condition.kind == ConditionKind::Stalled);
         self.record(stall.map(|condition| condition.summary), &transfers, clock::monotonic_now());
     }
@@ -156,13 +158,14 @@ fn describe_progress(ring: &RingDocument, begun: Option<&RingChangeResponse>) ->
     let Some(begun) = begun.filter(|begun| begun.moves > 0) else {
         return format!("{moving} replicas are moving");
     };
+
     // Count the replicas that each node has yet to receive.
     let lacking = |(name, share): (&String, &kvnode_api::types::ShareDocument)| {
         let held = ring.nodes.iter().find(|node| node.name == *name).map_or(0, |node| node.partitions);
         share.then.saturating_sub(held)
     };
-    let left: usize = begun.nodes.iter().map(lacking).sum();
-    format!("{} of {} replicas have moved", begun.moves.saturating_sub(left), begun.moves)
+    let remaining: usize = begun.nodes.iter().map(lacking).sum();
+    format!("{} of {} replicas have moved", begun.moves.saturating_sub(remaining), begun.moves)
 }
 
 /// Returns a node that should receive partitions but is dead or has left.
@@ -210,6 +213,7 @@ pub(crate) async fn refusal_error_with_ring(client: &Client, error: kvclient::Er
         error.problem().is_some_and(|problem| matches!(problem_kind(problem), "ring-moved-on" | "ring-conflict"));
     let ring = if is_conflict { client.ring().await.ok() } else { None };
     let Some(ring) = ring else { return refusal_error(error) };
+
     let held: Vec<String> = ring.nodes.iter().map(|node| format!("{} {}", node.name, node.partitions)).collect();
     let refusal = refusal_error(error).hint(format!("partitions in epoch {}: {}", ring.epoch, held.join(", ")));
     ring.change.iter().flat_map(render::change_lines).fold(refusal, CommandError::hint)
@@ -241,9 +245,10 @@ pub(crate) fn describe_change(change: &RingChangeResponse, obstacles: &[Receiver
     let mut text = format!("{} replicas move", change.moves);
     let shares = change.nodes.iter().filter(|(_, share)| share.now != share.then);
     for (position, (name, share)) in shares.enumerate() {
-        let comma = if position == 0 { ":" } else { "," };
-        let _infallible = write!(text, "{comma} {name} {} → {}", share.now, share.then);
+        let separator = if position == 0 { ":" } else { "," };
+        let _infallible = write!(text, "{separator} {name} {} → {}", share.now, share.then);
     }
+
     match &change.loses {
         Some(zone) => {
             let _infallible =
@@ -261,13 +266,13 @@ pub(crate) fn describe_change(change: &RingChangeResponse, obstacles: &[Receiver
 /// Stops the moves in progress, if there are any. Returns the ring afterwards, and the command that undoes the change.
 pub(crate) async fn abort(client: &Client) -> Result<(RingDocument, String), CommandError> {
     let before = client.ring().await?;
-    let moves = |ring: &RingDocument| ring.change.as_ref().is_some_and(|change| !change.moving.is_empty());
-    let was_moving = moves(&before);
+    let is_moving = |ring: &RingDocument| ring.change.as_ref().is_some_and(|change| !change.moving.is_empty());
+    let was_moving = is_moving(&before);
     if was_moving {
         let request = RingChangeRequest { abort: true, ..RingChangeRequest::default() };
         if let Err(error) = client.change_ring(&request).await {
             // The rebalance may have finished in the meantime.
-            if client.ring().await.as_ref().map_or(true, moves) {
+            if client.ring().await.as_ref().map_or(true, is_moving) {
                 return Err(refusal_error(error));
             }
         }
@@ -278,13 +283,15 @@ pub(crate) async fn abort(client: &Client) -> Result<(RingDocument, String), Com
 /// Returns the command that undoes the change. A replacement by a dead node needs the opposite replacement, because
 /// neither half is possible alone.
 fn undo_command(ring: &RingDocument) -> String {
-    let replacement = ring.change.as_ref().and_then(|change| {
-        let ([leaving], [first, ..]) = (&change.leaving[..], &change.moving[..]) else { return None };
-        let to_one = change.moving.iter().all(|one| one.to == first.to);
-        let is_down = down_receiver(ring).is_some();
-        (to_one && is_down).then(|| format!("kvctl node replace {} --by {leaving}", first.to))
-    });
-    replacement.unwrap_or_else(|| "kvctl node undrain NODE, or kvctl cluster up as before".to_owned())
+    if let Some(change) = &ring.change
+        && let [leaving] = &change.leaving[..]
+        && let Some(first) = change.moving.first()
+        && change.moving.iter().all(|moved| moved.to == first.to)
+        && down_receiver(ring).is_some()
+    {
+        return format!("kvctl node replace {} --by {leaving}", first.to);
+    }
+    "kvctl node undrain NODE, or kvctl cluster up as before".to_owned()
 }
 
 #[cfg(test)]

@@ -61,30 +61,30 @@ pub(crate) async fn run(
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
 
     // GC needs every node to store the writes that it missed, so a node with a full disk reclaims space first.
-    let mut early = vec![None; clients.len()];
-    let mut failures = Vec::new();
-    for (node, store) in clients.iter().zip(&mut early).filter(|_| reclaims) {
-        if is_full(&node.1.cluster().await?.this_node) {
-            // A store full of tombstones may fit after GC.
-            *store = reclaim::run(session, &clients, node, deadline).await?.inspect_err(|it| session.ui.note(it)).ok();
-        }
-    }
+    let reclaimed_before_gc =
+        if reclaims { reclaim_full_nodes(session, &clients, deadline).await? } else { vec![None; clients.len()] };
 
-    let up_to = first.compact().await?.up_to_micros;
-    let after = await_gc(&clients, up_to, deadline, &session.ui.progress().task("tombstone GC")).await?;
+    let up_to_micros = first.compact().await?.up_to_micros;
+    let after = await_gc(&clients, up_to_micros, deadline, &session.ui.progress().task("tombstone GC")).await?;
 
     let mut nodes = Vec::new();
+    let mut failures = Vec::new();
     for (index, node) in clients.iter().enumerate() {
-        let mut store = early[index];
+        let mut reclaimed = reclaimed_before_gc[index];
         if reclaims {
             match reclaim::run(session, &clients, node, deadline).await? {
-                Ok(last) => store = Some(ReclaimedSpace { bytes: last.bytes, ..store.unwrap_or(last) }),
-                Err(reason) => failures.extend(store.is_none().then_some(reason)),
+                Ok(last) => {
+                    let bytes_before = reclaimed.unwrap_or(last).bytes_before;
+                    reclaimed = Some(ReclaimedSpace { bytes_before, bytes: last.bytes });
+                }
+                Err(reason) if reclaimed.is_none() => failures.push(reason),
+                // The node has already reclaimed space before GC.
+                Err(_) => {}
             }
         }
         let tombstones_before = before[index].tombstones;
         let tombstones = after[index].tombstones;
-        nodes.push(NodeCompaction { name: node.0.clone(), tombstones_before, tombstones, store });
+        nodes.push(NodeCompaction { name: node.0.clone(), tombstones_before, tombstones, store: reclaimed });
     }
 
     if failures.is_empty() {
@@ -92,6 +92,27 @@ pub(crate) async fn run(
     } else {
         Err(CommandError::failed(failures.join("; ")).hint(reclaim::RESUME_HINT))
     }
+}
+
+/// Reclaims space on the nodes whose disks are full. Returns what each of `clients` has reclaimed.
+async fn reclaim_full_nodes(
+    session: &Session,
+    clients: &[(String, Client)],
+    deadline: Option<Instant>,
+) -> Result<Vec<Option<ReclaimedSpace>>, CommandError> {
+    let mut reclaimed = vec![None; clients.len()];
+    for (index, node) in clients.iter().enumerate() {
+        let (_, client) = node;
+        if !is_full(&client.cluster().await?.this_node) {
+            continue;
+        }
+        match reclaim::run(session, clients, node, deadline).await? {
+            Ok(space) => reclaimed[index] = Some(space),
+            // A store full of tombstones may fit after GC.
+            Err(reason) => session.ui.note(reason),
+        }
+    }
+    Ok(reclaimed)
 }
 
 fn is_full(node: &ThisNode) -> bool {
@@ -109,29 +130,34 @@ async fn fetch_tombstone_status(client: &Client) -> Result<DeletesDocument, Comm
 /// Waits until every node has dropped its tombstones. A node that restarts meanwhile does so afterwards.
 async fn await_gc(
     clients: &[(String, Client)],
-    up_to: u64,
+    up_to_micros: u64,
     deadline: Option<Instant>,
     task: &ProgressTask,
 ) -> Result<Vec<DeletesDocument>, CommandError> {
     let began = clock::monotonic_now();
-    let mut known = vec![None::<DeletesDocument>; clients.len()];
-    let mut active_at = began;
+    let mut statuses = vec![None::<DeletesDocument>; clients.len()];
+    let mut progressed_at = began;
     loop {
         let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
         let mut blocking = Vec::new();
-        for (((name, _), report), known) in clients.iter().zip(reports).zip(&mut known) {
+        for (((name, _), report), status) in clients.iter().zip(reports).zip(&mut statuses) {
             let Ok(node) = report.map(|report| report.this_node) else { continue };
-            let (is_repairing, unread) = node.repair.as_ref().map_or((false, 0), |it| (it.running, it.unread));
-            if std::mem::replace(known, node.deletes) != node.deletes || is_repairing {
-                active_at = clock::monotonic_now();
+            let is_repairing = node.repair.as_ref().is_some_and(|repair| repair.running);
+            if *status != node.deletes || is_repairing {
+                progressed_at = clock::monotonic_now();
             }
-            if is_full(&node) && is_stuck(unread, began.elapsed(), active_at.elapsed()) {
+            *status = node.deletes;
+
+            let unrepaired = node.repair.as_ref().map_or(0, |repair| repair.unread);
+            if is_full(&node) && is_stuck(unrepaired, began.elapsed(), progressed_at.elapsed()) {
                 blocking.push(name.clone());
             }
         }
 
-        let Some(late) = known.iter().position(|it| it.is_none_or(|it| it.forgotten_up_to_micros < up_to)) else {
-            return Ok(known.into_iter().flatten().collect());
+        let is_unfinished =
+            |status: &Option<DeletesDocument>| status.is_none_or(|status| status.forgotten_up_to_micros < up_to_micros);
+        let Some(first_unfinished) = statuses.iter().position(is_unfinished) else {
+            return Ok(statuses.into_iter().flatten().collect());
         };
 
         if !blocking.is_empty() {
@@ -139,7 +165,7 @@ async fn await_gc(
             let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
             return Err(CommandError::new(Exit::Findings, reason).hint(hint));
         }
-        let name = &clients[late].0;
+        let name = &clients[first_unfinished].0;
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
             let reason = format!("{name} is still removing tombstones and continues in the background");
             return Err(CommandError::new(Exit::TimedOut, reason).hint("to keep waiting: kvctl compact"));

@@ -35,10 +35,11 @@ pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str
     if client.ring().await?.epoch > 0 {
         return Ok(client);
     }
-    let each = session.client_of_nodes(REPORT_TIMEOUT, what)?.each_endpoint();
-    let rings = join_all(each.iter().map(Client::ring)).await.into_iter().enumerate();
-    let latest = rings.filter_map(|(number, ring)| Some((ring.ok()?.epoch, number))).max();
-    Ok(client.preferring(latest.map_or(0, |(_, number)| number)))
+
+    let endpoint_clients = session.client_of_nodes(REPORT_TIMEOUT, what)?.each_endpoint();
+    let rings = join_all(endpoint_clients.iter().map(Client::ring)).await.into_iter().enumerate();
+    let latest = rings.filter_map(|(index, ring)| Some((ring.ok()?.epoch, index))).max();
+    Ok(client.preferring(latest.map_or(0, |(_, index)| index)))
 }
 
 /// Returns the ring's nodes, for an operation that each must run itself. `what` names it in errors.
@@ -48,13 +49,13 @@ pub(super) async fn ring_members(
     timeout: Duration,
 ) -> Result<RingMembers, CommandError> {
     let members = ring_client(session, timeout, what).await?.nodes().await?;
-    let entry = relaying_client(session, &members, timeout)?;
+    let relay_client = relaying_client(session, &members, timeout)?;
     let (running, down): (Vec<_>, Vec<_>) = members
         .into_iter()
         .filter(|node| node.in_ring)
         .partition(|node| matches!(node.state, NodeState::Alive | NodeState::Draining | NodeState::Suspect));
-    let queried = running.iter().map(|node| match &entry {
-        Some(entry) => Ok((node.name.clone(), entry.relayed_to(&node.name))),
+    let queried = running.iter().map(|node| match &relay_client {
+        Some(relay_client) => Ok((node.name.clone(), relay_client.relayed_to(&node.name))),
         None => Ok((node.name.clone(), member_client(session, node, timeout)?)),
     });
     let clients = queried.collect::<Result<_, CommandError>>()?;
@@ -68,9 +69,10 @@ fn relaying_client(
     timeout: Duration,
 ) -> Result<Option<Client>, CommandError> {
     let (_, context) = session.context()?;
-    (context.provider == REMOTE && relay::is_supported(members))
-        .then(|| session.client_of(&context, timeout))
-        .transpose()
+    if context.provider != REMOTE || !relay::is_supported(members) {
+        return Ok(None);
+    }
+    session.client_of(&context, timeout).map(Some)
 }
 
 /// A client that reaches only this member.
@@ -80,8 +82,8 @@ fn member_client(session: &Session, member: &NodeDocument, timeout: Duration) ->
         return Ok(client);
     }
     // In AWS a client has all tunnels as its endpoints, and each host name starts with the name of its node.
-    let start = format!("https://{}.", member.name);
-    let is_its_tunnel = |client: &Client| client.endpoints().iter().all(|endpoint| endpoint.starts_with(&start));
+    let url_prefix = format!("https://{}.", member.name);
+    let is_its_tunnel = |client: &Client| client.endpoints().iter().all(|endpoint| endpoint.starts_with(&url_prefix));
     client.each_endpoint().into_iter().find(is_its_tunnel).ok_or_else(|| {
         CommandError::failed(format!("{} is running, but no tunnel to it could be opened", member.name))
             .hint(format!("nothing was changed; to check its SSM agent: kvctl node shell {}", member.name))
@@ -107,8 +109,9 @@ pub(crate) async fn stop_draining(session: &Session, client: &Client, name: &str
     let Some(member) = members.iter().find(|node| node.name == name && node.state == NodeState::Draining) else {
         return Ok(());
     };
+
     let candidates = match relaying_client(session, &members, REPORT_TIMEOUT)? {
-        Some(entry) => vec![entry.relayed_to(name)],
+        Some(relay_client) => vec![relay_client.relayed_to(name)],
         None => client_for_address(session, &member.api, REPORT_TIMEOUT)?.each_endpoint(),
     };
     for candidate in candidates {

@@ -67,16 +67,16 @@ pub(crate) async fn run(
 
     let progress = session.ui.progress();
     let deadline = options.timeout.map(|timeout| clock::monotonic_now() + timeout);
-    let watch = RingChangeMonitor { client, progress: &progress, deadline };
+    let monitor = RingChangeMonitor { client, progress: &progress, deadline };
     // The preview holds only for its epoch. If the same change is already in progress, nothing new starts.
-    let epoch = (!is_moving).then_some(preview.epoch);
-    let begun = watch.begin(&RingChangeRequest { epoch, ..request }).await?;
+    let epoch = if is_moving { None } else { Some(preview.epoch) };
+    let begun = monitor.begin(&RingChangeRequest { epoch, ..request }).await?;
 
     if options.no_wait {
         let done = begun.moves == 0 && !is_moving;
         return Ok((begun, RebalanceStage::Started { done }));
     }
-    let ring = watch.await_stable(Some(&begun)).await?;
+    let ring = monitor.await_stable(Some(&begun)).await?;
     Ok((RingChangeResponse { epoch: ring.epoch, ..begun }, RebalanceStage::Finished))
 }
 
@@ -96,8 +96,8 @@ async fn fetch_receiver_obstacles(
 }
 
 fn obstacles_error(obstacles: &[ReceiverObstacle], ring: &RingDocument) -> CommandError {
-    let remedy = |obstacle: &ReceiverObstacle| match (obstacle, ring.change.as_ref().map(|change| &change.leaving[..]))
-    {
+    let leaving_nodes = ring.change.as_ref().map(|change| &change.leaving[..]);
+    let remedy = |obstacle: &ReceiverObstacle| match (obstacle, leaving_nodes) {
         (ReceiverObstacle::Down { node, .. }, Some([leaving])) => {
             format!("start {node}, or give its place back: kvctl node replace {node} --by {leaving}")
         }
@@ -111,11 +111,12 @@ fn obstacles_error(obstacles: &[ReceiverObstacle], ring: &RingDocument) -> Comma
 pub(crate) async fn find_spare_node(client: &Client, leaving: &str) -> Result<String, CommandError> {
     let nodes = client.nodes().await?;
     let ring = client.ring().await?;
-    let holds = |name: &str| ring.nodes.iter().any(|node| node.name == name && node.partitions > 0);
-    let is_spare = |node: &&NodeDocument| node.state == NodeState::Alive && node.name != leaving && !holds(&node.name);
+    let holds_data = |name: &str| ring.nodes.iter().any(|node| node.name == name && node.partitions > 0);
+    let is_spare =
+        |node: &&NodeDocument| node.state == NodeState::Alive && node.name != leaving && !holds_data(&node.name);
     let spare: Vec<&str> = nodes.iter().filter(is_spare).map(|node| node.name.as_str()).collect();
     match spare.as_slice() {
-        [one] => Ok((*one).to_owned()),
+        [only] => Ok((*only).to_owned()),
         [] => Err(CommandError::new(Exit::Refused, format!("no running node is free to take the place of {leaving}"))
             .hint(format!(
                 "nothing was changed; start one more, or give the data to the others: kvctl node decommission {leaving}"

@@ -64,7 +64,11 @@ struct NodeSpace {
 
 /// Returns each node that gains replicas, with the number that it gains.
 fn replica_gains(change: &RingChangeResponse) -> impl Iterator<Item = (&String, usize)> {
-    change.nodes.iter().map(|(name, share)| (name, share.then.saturating_sub(share.now))).filter(|(_, more)| *more > 0)
+    change
+        .nodes
+        .iter()
+        .map(|(name, share)| (name, share.then.saturating_sub(share.now)))
+        .filter(|(_, gained)| *gained > 0)
 }
 
 /// Finds the receiving nodes that are down or lack room for the data.
@@ -92,17 +96,35 @@ fn undersized_receivers(change: &RingChangeResponse, health: &HealthDocument) ->
 }
 
 fn disk_space_obstacles(change: &RingChangeResponse, spaces: &BTreeMap<String, NodeSpace>) -> Vec<ReceiverObstacle> {
-    let held = spaces.iter().filter_map(|(name, space)| Some((change.nodes.get(name)?.now as u64, space.store)));
-    let (replicas, size) = held
-        .filter(|(replicas, _)| *replicas > 0)
-        .fold((0_u64, 0_u64), |sum, one| (sum.0 + one.0, sum.1.saturating_add(one.1)));
-    let each = size.checked_div(replicas).unwrap_or(0);
-    let short = |(name, more): (&String, usize)| {
-        let needs = each.saturating_mul(more as u64);
-        let room = spaces.get(name)?.room?;
-        (needs > room).then(|| ReceiverObstacle::TooSmall { node: name.clone(), needs, room })
-    };
-    replica_gains(change).filter_map(short).collect()
+    let store_sizes = spaces.iter().map(|(name, space)| (name.as_str(), space.store));
+    let replica_bytes = average_replica_bytes(change, store_sizes).unwrap_or(0);
+
+    let mut obstacles = Vec::new();
+    for (name, gained) in replica_gains(change) {
+        let Some(room) = spaces.get(name).and_then(|space| space.room) else { continue };
+        let needs = replica_bytes.saturating_mul(gained as u64);
+        if needs > room {
+            obstacles.push(ReceiverObstacle::TooSmall { node: name.clone(), needs, room });
+        }
+    }
+    obstacles
+}
+
+/// Returns the average size of a replica on the nodes of `store_sizes`, or `None` if none of them holds one.
+pub(super) fn average_replica_bytes<'a>(
+    change: &RingChangeResponse,
+    store_sizes: impl Iterator<Item = (&'a str, u64)>,
+) -> Option<u64> {
+    let mut total_replicas = 0_u64;
+    let mut total_bytes = 0_u64;
+    for (node, bytes) in store_sizes {
+        let replicas = change.nodes.get(node).map_or(0, |share| share.now);
+        if replicas > 0 {
+            total_replicas += replicas as u64;
+            total_bytes = total_bytes.saturating_add(bytes);
+        }
+    }
+    total_bytes.checked_div(total_replicas)
 }
 
 /// Formats the obstacles to a ring change, one per line.

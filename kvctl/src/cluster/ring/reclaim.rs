@@ -57,6 +57,7 @@ pub(super) async fn run(
             await_reclaim(name, client, deadline, &task).await?;
         }
     }
+
     client.reclaim().await?;
     let ReclaimDocument { bytes_before, bytes_after, error, .. } = await_reclaim(name, client, deadline, &task).await?;
     Ok(bytes_after.map(|bytes| ReclaimedSpace { bytes_before, bytes }).ok_or_else(|| {

@@ -51,6 +51,7 @@ pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<
         // If no endpoint responds any more, nothing shows that the nodes are down.
         ring_client(session, REQUEST_TIMEOUT, "a repair").await?;
     }
+
     let silent = clients.iter().zip(&results).filter(|(_, result)| result.is_none()).map(|((name, _), _)| name.clone());
     let away: Vec<String> = away.into_iter().chain(silent).collect();
     let nodes: Vec<NodeRepair> = results.into_iter().flatten().collect();
@@ -67,7 +68,7 @@ async fn repair_node(
     task: &ProgressTask,
 ) -> Result<Option<NodeRepair>, CommandError> {
     let start = async { Ok::<_, kvclient::Error>((client.cluster().await?.this_node, client.repair().await?.number)) };
-    let (before, requested) = match start.await {
+    let (before, requested_number) = match start.await {
         Err(error) if is_unreachable(&error) => {
             session.ui.note(format!("cannot reach {name}: {error}"));
             return Ok(None);
@@ -93,19 +94,19 @@ async fn repair_node(
         }
 
         // A lower number belongs to a repair that began before this request.
-        let now = cluster.this_node.repair.unwrap_or_default();
-        if now.number >= requested && !now.running {
-            return Ok(Some(NodeRepair { name: name.to_owned(), repair: now }));
+        let progress = cluster.this_node.repair.unwrap_or_default();
+        if progress.number >= requested_number && !progress.running {
+            return Ok(Some(NodeRepair { name: name.to_owned(), repair: progress }));
         }
 
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
-            let done = format!(
+            let message = format!(
                 "{name} has compared {} of {} partitions and continues in the background",
-                now.compared, now.partitions
+                progress.compared, progress.partitions
             );
-            return Err(CommandError::new(Exit::TimedOut, done).hint("to keep waiting: kvctl repair"));
+            return Err(CommandError::new(Exit::TimedOut, message).hint("to keep waiting: kvctl repair"));
         }
-        task.waiting(&format!("{name} has compared {} of {} partitions", now.compared, now.partitions));
+        task.waiting(&format!("{name} has compared {} of {} partitions", progress.compared, progress.partitions));
         clock::sleep(POLL_INTERVAL).await;
     }
 }

@@ -137,15 +137,12 @@ struct TransferEstimate {
 impl TransferEstimate {
     /// Extrapolates from the store `sizes` of some nodes. Keys are hashed, so all partitions are about equally large.
     fn from_store_sizes(change: &RingChangeResponse, sizes: &[(&str, u64)]) -> Option<Self> {
-        let held = sizes.iter().filter_map(|(node, size)| Some((change.nodes.get(*node)?.now as u64, *size)));
-        let held = held.filter(|(replicas, _)| *replicas > 0);
-        let (replicas, size) = held.fold((0_u64, 0_u64), |sum, one| (sum.0 + one.0, sum.1.saturating_add(one.1)));
-        let each = size.checked_div(replicas)?;
+        let replica_bytes = receivers::average_replica_bytes(change, sizes.iter().copied())?;
         // Nodes receive in parallel, so the one that receives most determines the duration.
-        let most = change.nodes.values().map(|share| share.then.saturating_sub(share.now)).max()?;
+        let largest_gain = change.nodes.values().map(|share| share.then.saturating_sub(share.now)).max()?;
         Some(Self {
-            bytes: each.saturating_mul(change.moves as u64),
-            seconds: each.saturating_mul(most as u64).div_ceil(ASSUMED_TRANSFER_RATE),
+            bytes: replica_bytes.saturating_mul(change.moves as u64),
+            seconds: replica_bytes.saturating_mul(largest_gain as u64).div_ceil(ASSUMED_TRANSFER_RATE),
         })
     }
 }
@@ -166,7 +163,8 @@ impl ResizePlan {
         if let Some(change) = &plan.change
             && let Some(health) = fetch_health(&clients).await
         {
-            let sizes = health.nodes.iter().filter_map(|it| Some((it.name.as_str(), it.report.as_ref()?.store_bytes)));
+            let sizes =
+                health.nodes.iter().filter_map(|node| Some((node.name.as_str(), node.report.as_ref()?.store_bytes)));
             plan.estimate = TransferEstimate::from_store_sizes(change, &sizes.collect::<Vec<_>>());
             plan.obstacles = predicted_obstacles(change, &health, &desired_ring.desired);
         }
@@ -190,13 +188,14 @@ impl ResizePlan {
         };
 
         let under_way = ring.change.as_ref().is_some_and(|change| change.held || !change.moving.is_empty());
-        let foreseen = (options != ForecastOptions::default())
-            .then(|| predict_ring_change(ring, partitions, &options))
-            .transpose();
-        let (change, impossible) = match foreseen {
-            Ok(change) => (change, None),
-            Err(reason) => (None, Some(reason)),
-        };
+        let mut change = None;
+        let mut impossible = None;
+        if options != ForecastOptions::default() {
+            match predict_ring_change(ring, partitions, &options) {
+                Ok(predicted) => change = Some(predicted),
+                Err(reason) => impossible = Some(reason),
+            }
+        }
 
         Self {
             add: options.add.into_iter().map(|(name, _)| name).collect(),
@@ -246,22 +245,37 @@ impl ResizePlan {
 impl fmt::Display for ResizePlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut lines = Vec::new();
-        let named = |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")));
-        lines.extend(named("into the ring", &self.add));
-        lines.extend(named("out of the ring", &self.remove));
-        lines.extend(self.under_way.then(|| "the unfinished rebalance resumes first".to_owned()));
-        lines.extend(self.change.iter().map(|change| describe_change(change, &self.obstacles)));
-        lines.extend((!self.obstacles.is_empty()).then(|| "this move needs --accept-risk".to_owned()));
-        lines.extend(self.estimate.map(|it| {
-            format!(
+        if !self.add.is_empty() {
+            lines.push(format!("into the ring: {}", self.add.join(", ")));
+        }
+        if !self.remove.is_empty() {
+            lines.push(format!("out of the ring: {}", self.remove.join(", ")));
+        }
+        if self.under_way {
+            lines.push("the unfinished rebalance resumes first".to_owned());
+        }
+
+        if let Some(change) = &self.change {
+            lines.push(describe_change(change, &self.obstacles));
+        }
+        if !self.obstacles.is_empty() {
+            lines.push("this move needs --accept-risk".to_owned());
+        }
+        if let Some(estimate) = self.estimate {
+            lines.push(format!(
                 "up to {} move; {} if each node receives {} per second",
-                format_bytes(it.bytes),
-                format_age(it.seconds),
+                format_bytes(estimate.bytes),
+                format_age(estimate.seconds),
                 format_bytes(ASSUMED_TRANSFER_RATE)
-            )
-        }));
-        lines.extend(self.impossible.iter().map(|reason| format!("invalid ring change: {reason}")));
-        lines.extend(named("to stop and remove once they have left the ring", &self.stop));
+            ));
+        }
+        if let Some(reason) = &self.impossible {
+            lines.push(format!("invalid ring change: {reason}"));
+        }
+
+        if !self.stop.is_empty() {
+            lines.push(format!("to stop and remove once they have left the ring: {}", self.stop.join(", ")));
+        }
         f.write_str(&lines.join("\n"))
     }
 }
@@ -276,8 +290,11 @@ fn predicted_obstacles(
     health: &HealthDocument,
     desired: &[(NodeName, ZoneName)],
 ) -> Vec<ReceiverObstacle> {
-    let is_started = |it: &ReceiverObstacle| matches!(it, ReceiverObstacle::Down { node, .. } if desired.iter().any(|(name, _)| name.as_str() == node));
-    receivers::find_obstacles(change, health).into_iter().filter(|it| !is_started(it)).collect()
+    let will_be_started = |obstacle: &ReceiverObstacle| match obstacle {
+        ReceiverObstacle::Down { node, .. } => desired.iter().any(|(name, _)| name.as_str() == node),
+        ReceiverObstacle::TooSmall { .. } => false,
+    };
+    receivers::find_obstacles(change, health).into_iter().filter(|obstacle| !will_be_started(obstacle)).collect()
 }
 
 /// New nodes report their free space only once they run, so the receivers are checked again just before the ring
@@ -290,9 +307,10 @@ async fn refuse_unfit_receivers(change: &RingChangeResponse, clients: &NodeClien
         if obstacles.is_empty() {
             return Ok(());
         }
-        if obstacles.iter().any(|it| matches!(it, ReceiverObstacle::TooSmall { .. }))
-            || clock::monotonic_now() >= deadline
-        {
+
+        // A node that looks down may still be connecting, but a small disk stays small.
+        let lacks_space = obstacles.iter().any(|obstacle| matches!(obstacle, ReceiverObstacle::TooSmall { .. }));
+        if lacks_space || clock::monotonic_now() >= deadline {
             return Err(obstacles_error(&obstacles));
         }
         clock::sleep(POLL_INTERVAL).await;
@@ -333,11 +351,11 @@ impl RingResizer<'_> {
                     .hint("see: kvctl cluster status; to resume: kvctl cluster up"));
             };
             let client = self.live_member_client(&clients, &ring)?;
-            let watch = RingChangeMonitor { client, progress: self.progress, deadline: self.deadline };
+            let monitor = RingChangeMonitor { client, progress: self.progress, deadline: self.deadline };
 
             // First wait for a running rebuild, or for a change that another command started.
             if ring.change.as_ref().is_some_and(|change| !change.held) {
-                watch.await_stable(None).await?;
+                monitor.await_stable(None).await?;
                 continue;
             }
 
@@ -348,15 +366,15 @@ impl RingResizer<'_> {
                 return Ok(());
             }
 
-            if let Some(change) = change.as_ref().filter(|_| !accept_risk) {
+            if !accept_risk && let Some(change) = &change {
                 refuse_unfit_receivers(change, &clients).await?;
             }
 
             // To the nodes, `accept_risk` means a ring that cannot survive the loss of a zone.
             let accept_risk = accept_risk || accept_zone_outage;
             let request = RingChangeRequest { add, remove, accept_risk, ..RingChangeRequest::default() };
-            let begun = watch.begin(&request).await?;
-            watch.await_stable(Some(&begun)).await?;
+            let begun = monitor.begin(&request).await?;
+            monitor.await_stable(Some(&begun)).await?;
         }
     }
 
@@ -369,7 +387,8 @@ impl RingResizer<'_> {
         use kvnode_api::types::NodeState::{Alive, Draining};
         let alive = ring.nodes.iter().filter(|node| matches!(node.state, Alive | Draining));
         let mut alive: Vec<NodeName> = alive.filter_map(|node| node.name.parse().ok()).collect();
-        alive.sort_by_key(|name| self.desired_ring.desired.iter().all(|(desired, _)| desired != name));
+        let stays = |name: &NodeName| self.desired_ring.desired.iter().any(|(desired, _)| desired == name);
+        alive.sort_by_key(|name| !stays(name));
         alive
             .iter()
             .find_map(|name| clients.of(name))
@@ -401,13 +420,13 @@ impl RingResizer<'_> {
                 }
                 Ok(_) => None,
             });
-            let Some(why) = blocker else { return Ok(()) };
+            let Some(reason) = blocker else { return Ok(()) };
             if clock::monotonic_now() >= deadline {
-                task.failed(&why);
-                return Err(CommandError::new(Exit::Partial, format!("{leaving} was not stopped: {why}"))
+                task.failed(&reason);
+                return Err(CommandError::new(Exit::Partial, format!("{leaving} was not stopped: {reason}"))
                     .hint("to resume: kvctl cluster up"));
             }
-            task.waiting(&why);
+            task.waiting(&reason);
             clock::sleep(POLL_INTERVAL).await;
         }
     }

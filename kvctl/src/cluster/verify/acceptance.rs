@@ -3,6 +3,8 @@
 //! Accepted findings are still reported, but affect neither verdict nor exit code. Waivers and baseline entries that
 //! match nothing are reported so that they can be deleted.
 
+use std::path::Path;
+
 use infra::network::{Day, Waiver};
 use infra::verify::baseline::{self, Baseline};
 use infra::verify::finding::{Finding, FindingStatus, VerifyReport, VerifyVerdict};
@@ -42,16 +44,8 @@ impl AcceptanceRules {
     /// # Errors
     /// The baseline cannot be read.
     pub(super) fn read(verify: &VerifyOptions) -> Result<Self, CommandError> {
-        let baseline = verify.baseline.as_deref().map(|path| {
-            let wrong = |error: &dyn std::error::Error| {
-                CommandError::usage(format!("{} cannot be used", path.display()))
-                    .because(error)
-                    .hint("to create it: kvctl verify --write-baseline FILE")
-            };
-            let text = files::read(path, baseline::MAX_BYTES)?;
-            Baseline::parse(&text).map_err(|error| wrong(&error))
-        });
-        Ok(Self { baseline: baseline.transpose()?, threshold: verify.fail_on, only_changes: verify.changes })
+        let baseline = verify.baseline.as_deref().map(read_baseline).transpose()?;
+        Ok(Self { baseline, threshold: verify.fail_on, only_changes: verify.changes })
     }
 
     /// Runs the checks on an observation and marks the accepted findings.
@@ -61,16 +55,21 @@ impl AcceptanceRules {
     pub(super) fn evaluate(
         &self,
         subject: &VerifySubject,
-        seen: &VerifyObservation,
+        observation: &VerifyObservation,
     ) -> Result<EvaluatedReport, CommandError> {
-        let mut notes = seen.notes.clone();
-        let report = self.accept(subject.run_checks(seen), subject, &mut notes)?;
-        let mut document =
-            VerifyDocument::new(report, subject.name(seen), subject.origin(), seen.taken.clone(), seen.calls);
+        let mut notes = observation.notes.clone();
+        let report = self.accept(subject.run_checks(observation), subject, &mut notes)?;
+        let mut document = VerifyDocument::new(
+            report,
+            subject.name(observation),
+            subject.origin(),
+            observation.taken.clone(),
+            observation.calls,
+        );
         if let Some(path) = &subject.specification {
             document.specification = path.display().to_string();
         }
-        document.changes = subject.changes(seen);
+        document.changes = subject.changes(observation);
         document.notes = [subject.warnings(), &notes].concat();
         document.exit_code = findings_exit_code(&document, self.threshold) as u8;
         Ok(EvaluatedReport { document, notes })
@@ -98,9 +97,9 @@ impl AcceptanceRules {
                 CommandError::usage(error.to_string())
                     .hint("list all checks: kvctl explain; then correct the waivers in cluster.yaml")
             })?;
-            let unused = waived.unused.iter().map(|one| match &one.resource {
-                Some(resource) => format!("{} for {resource}", one.check),
-                None => one.check.clone(),
+            let unused = waived.unused.iter().map(|waiver| match &waiver.resource {
+                Some(resource) => format!("{} for {resource}", waiver.check),
+                None => waiver.check.clone(),
             });
             let what = if subject.is_stack() {
                 "waivers, unless they are for other stacks"
@@ -121,6 +120,15 @@ impl AcceptanceRules {
     }
 }
 
+fn read_baseline(path: &Path) -> Result<Baseline, CommandError> {
+    let text = files::read(path, baseline::MAX_BYTES)?;
+    Baseline::parse(&text).map_err(|error| {
+        CommandError::usage(format!("{} cannot be used", path.display()))
+            .because(&error)
+            .hint("to create it: kvctl verify --write-baseline FILE")
+    })
+}
+
 fn note_unused(notes: &mut Vec<String>, what: &str, mut unused: Vec<String>) {
     if unused.is_empty() {
         return;
@@ -134,17 +142,21 @@ fn note_unused(notes: &mut Vec<String>, what: &str, mut unused: Vec<String>) {
 
 /// Returns the exit code, ignoring accepted findings and those below `threshold`.
 pub(super) fn findings_exit_code(document: &VerifyDocument, threshold: FailureThreshold) -> Exit {
-    let open = || document.findings.iter().filter(|one| one.accepted.is_none());
-    let unknown: Vec<&Finding> = open().filter(|one| one.status == FindingStatus::Unknown).collect();
-    let is_harmless =
-        |one: &&Finding| threshold.is_explicit && one.traffic.is_some() && one.severity < threshold.severity;
-    if open().any(|one| one.status == FindingStatus::Fail && one.severity >= threshold.severity) {
-        Exit::Findings
-    } else if (document.verdict == VerifyVerdict::Unknown && unknown.is_empty()) || !unknown.iter().all(is_harmless) {
-        Exit::Undetermined
-    } else {
-        Exit::Ok
+    let unaccepted = || document.findings.iter().filter(|finding| finding.accepted.is_none());
+    if unaccepted().any(|finding| finding.status == FindingStatus::Fail && finding.severity >= threshold.severity) {
+        return Exit::Findings;
     }
+
+    let unknown: Vec<&Finding> = unaccepted().filter(|finding| finding.status == FindingStatus::Unknown).collect();
+    if document.verdict == VerifyVerdict::Unknown && unknown.is_empty() {
+        return Exit::Undetermined;
+    }
+
+    // An explicit threshold also excuses an unknown rule whose worst case is below it.
+    let is_harmless = |finding: &&Finding| {
+        threshold.is_explicit && finding.traffic.is_some() && finding.severity < threshold.severity
+    };
+    if unknown.iter().all(is_harmless) { Exit::Ok } else { Exit::Undetermined }
 }
 
 /// Saves the current findings if `--write-baseline` was given.

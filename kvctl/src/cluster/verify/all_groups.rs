@@ -45,8 +45,8 @@ pub(super) struct GroupsObservation {
 }
 
 impl AllGroupsScope {
-    /// Checks the options and reads the policy.
-    pub(super) fn from_options(verify: &VerifyOptions, from: &Input) -> Result<Self, CommandError> {
+    /// Refuses options that conflict with each other or with the input.
+    fn check_options(verify: &VerifyOptions, from: &Input) -> Result<(), CommandError> {
         if verify.topic != Some(Topic::SgRules) {
             return Err(CommandError::usage("--all-groups and --changes check only security groups")
                 .hint("run: kvctl verify sg-rules --all-groups"));
@@ -66,7 +66,14 @@ impl AllGroupsScope {
                 .hint("use --from live, --from terraform-plan FILE or --from terraform-state FILE"));
         }
 
-        let mut account = Self {
+        Ok(())
+    }
+
+    /// Checks the options and reads the policy.
+    pub(super) fn from_options(verify: &VerifyOptions, from: &Input) -> Result<Self, CommandError> {
+        Self::check_options(verify, from)?;
+
+        let mut scope = Self {
             policy: GroupPolicy::default(),
             warnings: Vec::new(),
             only_changes: verify.changes,
@@ -81,41 +88,42 @@ impl AllGroupsScope {
             let parsed = spec::parse_policy(&text);
             let (policy, network) =
                 parsed.map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))?;
-            account.policy = policy;
+            scope.policy = policy;
             for warning in spec::policy_warnings(&text) {
-                account.warnings.push(format!("{}: {warning}", input::name(path)));
+                scope.warnings.push(format!("{}: {warning}", input::name(path)));
             }
             if let Some(network) = network {
-                account.region.get_or_insert_with(|| network.region().to_owned());
-                account.profile.clone_from(&network.draft().profile);
+                scope.region.get_or_insert_with(|| network.region().to_owned());
+                scope.profile.clone_from(&network.draft().profile);
             }
         }
 
-        Ok(account)
+        Ok(scope)
     }
 
     /// Reads all security groups once.
     pub(super) async fn observe(&self, session: &Session, from: &Input) -> Result<GroupsObservation, CommandError> {
-        let mut seen = match from {
+        let mut observation = match from {
             Input::TerraformPlan(path) => self.read_terraform(session, path, &SnapshotSource::TerraformPlan).await?,
             Input::TerraformState(path) => self.read_terraform(session, path, &SnapshotSource::TerraformState).await?,
             Input::DescribedGroups(path) => read_listing(path)?,
             Input::Live | Input::Snapshot(_) | Input::Local | Input::Specification => {
                 let taken = now_rfc3339();
                 let read = aws::all_groups(session, self.region.as_deref(), self.profile.as_deref()).await?;
-                let (inventory, refused, scope, calls) = read;
-                let note = |one: &snapshot::UnseenQuery| {
-                    format!("{} was denied, so the results are incomplete: {}", one.action, one.reason)
+                let (inventory, denied, scope, calls) = read;
+                let note = |query: &snapshot::UnseenQuery| {
+                    format!("{} was denied, so the results are incomplete: {}", query.action, query.reason)
                 };
-                GroupsObservation { inventory, scope, taken, calls, notes: refused.iter().map(note).collect() }
+                GroupsObservation { inventory, scope, taken, calls, notes: denied.iter().map(note).collect() }
             }
         };
-        seen.notes.extend(unseen_group_notes(&seen.inventory, &self.policy.denied, self.only_changes));
+        observation.notes.extend(unseen_group_notes(&observation.inventory, &self.policy.denied, self.only_changes));
 
-        let count = seen.inventory.groups.iter().filter(|group| !group.is_unidentified).count();
-        let strays = if count < seen.inventory.groups.len() { " and rules of unidentified groups" } else { "" };
-        seen.scope = format!("{}{strays}{}", pluralize(count, "security group"), seen.scope);
-        Ok(seen)
+        let count = observation.inventory.groups.iter().filter(|group| !group.is_unidentified).count();
+        let unidentified_suffix =
+            if count < observation.inventory.groups.len() { " and rules of unidentified groups" } else { "" };
+        observation.scope = format!("{}{unidentified_suffix}{}", pluralize(count, "security group"), observation.scope);
+        Ok(observation)
     }
 
     async fn read_terraform(
@@ -151,28 +159,16 @@ impl AllGroupsScope {
         notes.splice(..0, input_notes);
         inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
 
-        if let Some(place) = unparsed.first()
-            && self.source_dir.is_some()
-            && !has_any_source
-        {
-            return Err(CommandError::usage(format!("{place}: cannot be parsed as HCL"))
-                .hint("check the file with `terraform validate`; omit --source-dir to continue without it"));
-        }
-        notes.extend(unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")));
         if let Some(dir) = &self.source_dir
             && !has_any_source
         {
-            return Err(CommandError::usage(format!(
-                "the .tf files in {} define no resource of {}",
-                dir.display(),
-                input::name(path)
-            ))
-            .hint("give --source-dir the directory in which Terraform ran"));
+            return Err(unusable_source_dir_error(dir, path, &unparsed));
         }
+        notes.extend(unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")));
 
         if !has_source_files
             && unparsed.is_empty()
-            && inventory.groups.iter().any(|one| one.is_unidentified || !one.possible_rules.is_empty())
+            && inventory.groups.iter().any(|group| group.is_unidentified || !group.possible_rules.is_empty())
         {
             notes.push("the .tf files were not found; with --source-dir DIR, more rules can be resolved".to_owned());
         }
@@ -182,6 +178,16 @@ impl AllGroupsScope {
 
         Ok(GroupsObservation { inventory, scope: String::new(), taken, calls: 0, notes })
     }
+}
+
+/// Explains why `--source-dir` supplied no source for the plan or state at `path`.
+fn unusable_source_dir_error(dir: &Path, path: &Path, unparsed: &[String]) -> CommandError {
+    if let Some(place) = unparsed.first() {
+        return CommandError::usage(format!("{place}: cannot be parsed as HCL"))
+            .hint("check the file with `terraform validate`; omit --source-dir to continue without it");
+    }
+    CommandError::usage(format!("the .tf files in {} define no resource of {}", dir.display(), input::name(path)))
+        .hint("give --source-dir the directory in which Terraform ran")
 }
 
 fn read_listing(path: &Path) -> Result<GroupsObservation, CommandError> {

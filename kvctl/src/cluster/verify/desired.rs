@@ -20,11 +20,11 @@ pub(super) fn resources_for_snapshot(
     pinned: Option<&str>,
     snapshot: &Snapshot,
 ) -> Vec<DesiredResource> {
-    let known = || network.draft().account.clone().or_else(|| pinned.map(str::to_owned));
-    let account = snapshot.account().or_else(known);
+    let configured_account = || network.draft().account.clone().or_else(|| pinned.map(str::to_owned));
+    let account = snapshot.account().or_else(configured_account);
     let account = account.unwrap_or_else(|| NO_ACCOUNT.to_owned());
     let binary = snapshot.artifact_sha256();
-    let is_reported = account != NO_ACCOUNT;
+    let has_account = account != NO_ACCOUNT;
     let has_binary = binary.is_some();
     let inputs = DesiredInputs { account, artifact_sha256: binary.unwrap_or_default() };
 
@@ -42,7 +42,7 @@ pub(super) fn resources_for_snapshot(
         Spec::Object(_) => has_binary,
         _ => true,
     });
-    if !is_reported || !has_binary || !has_script {
+    if !has_account || !has_binary || !has_script {
         ignore_user_data(&mut desired, &snapshot.observed);
     }
 

@@ -81,11 +81,11 @@ async fn fix_findings(
 ) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, .. } = command;
     let mut run = FixRun { session, target, subject, rules, repairer: DriftRepairer::begin(command).await? };
-    let first = run.evaluate().await?;
-    show(session, &first);
+    let initial = run.evaluate().await?;
+    show(session, &initial);
 
-    refuse_foreign(&first.repair.plan)?;
-    if first.other_ports {
+    refuse_foreign(&initial.repair.plan)?;
+    if initial.other_ports {
         let message = "the nodes run with different ports than cluster.yaml specifies; security groups and network ACLs for the \
              new ports would cut them off";
         return Err(CommandError::new(Exit::Refused, message).hint(
@@ -94,18 +94,18 @@ async fn fix_findings(
         ));
     }
 
-    if verify.dry_run || first.repair.plan.steps.is_empty() {
-        output::print_report(session, &first.document)?;
-        return Ok(acceptance::findings_exit_code(&first.document, verify.fail_on));
+    if verify.dry_run || initial.repair.plan.steps.is_empty() {
+        output::print_report(session, &initial.document)?;
+        return Ok(acceptance::findings_exit_code(&initial.document, verify.fail_on));
     }
 
     target.confirm_change(session)?;
-    let file = verify.undo_file.clone().unwrap_or_else(|| default_undo_file(target, &first.snapshot.taken));
-    let last = run.repair(first, &file).await?;
+    let undo_file = verify.undo_file.clone().unwrap_or_else(|| default_undo_file(target, &initial.snapshot.taken));
+    let latest = run.repair(initial, &undo_file).await?;
 
-    session.ui.note(format!("to undo: kvctl verify --undo {}", file.display()));
-    output::print_report(session, &last.document)?;
-    Ok(acceptance::findings_exit_code(&last.document, verify.fail_on))
+    session.ui.note(format!("to undo: kvctl verify --undo {}", undo_file.display()));
+    output::print_report(session, &latest.document)?;
+    Ok(acceptance::findings_exit_code(&latest.document, verify.fail_on))
 }
 
 /// Reverts a repair.
@@ -126,6 +126,7 @@ async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<E
         let message = format!("{} belongs to cluster {} in account {}", path.display(), undo.cluster, undo.account);
         return Err(CommandError::usage(message).hint("nothing was changed"));
     }
+
     let snapshot = repairer.observe(now_rfc3339()).await?;
     let drift = infra::verify::plan_drift_repair(
         &desired::resources_for_snapshot(&target.network, recorded_account(target), &snapshot),
@@ -137,6 +138,7 @@ async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<E
         session.ui.line("nothing is left to undo")?;
         return Ok(Exit::Ok);
     }
+
     session.ui.note(plan.listing());
     target.confirm_change(session)?;
     repairer.apply(&plan).await?;
@@ -170,8 +172,8 @@ fn show(session: &Session, evaluation: &FixEvaluation) {
 
 /// Fails if another engine manages the cluster, or a foreign resource has one of its names.
 fn refuse_foreign(plan: &Plan) -> Result<(), CommandError> {
-    let writes = |one: &&Blocker| matches!(one, Blocker::OtherManager { .. } | Blocker::Foreign { .. });
-    match plan.blockers.iter().find(writes) {
+    let is_foreign = |candidate: &&Blocker| matches!(candidate, Blocker::OtherManager { .. } | Blocker::Foreign { .. });
+    match plan.blockers.iter().find(is_foreign) {
         Some(blocker) => Err(CommandError::new(Exit::Refused, blocker.to_string()).hint("nothing was changed")),
         None => Ok(()),
     }
@@ -184,8 +186,8 @@ fn default_undo_file(target: &aws_target::AwsTarget, taken: &str) -> PathBuf {
 }
 
 fn read_undo(path: &Path) -> Result<UndoLog, CommandError> {
-    let most = u64::try_from(MAX_BYTES).unwrap_or(u64::MAX);
-    let bytes = read_bounded(path, most)?;
+    let max_bytes = u64::try_from(MAX_BYTES).unwrap_or(u64::MAX);
+    let bytes = read_bounded(path, max_bytes)?;
     let bytes = bytes.ok_or_else(|| CommandError::usage(format!("there is no {}", path.display())))?;
     UndoLog::from_json(&String::from_utf8_lossy(&bytes))
         .map_err(|error| CommandError::usage(format!("{} cannot be used", path.display())).because(&error))
@@ -193,10 +195,10 @@ fn read_undo(path: &Path) -> Result<UndoLog, CommandError> {
 
 /// Describes the flows that a step has blocked and the paths that it has opened.
 fn regressions(before: &FixEvaluation, after: &FixEvaluation) -> Vec<String> {
-    let cut = before.flows.difference(&after.flows).map(|flow| format!("{flow} is blocked"));
-    let known = open_paths(&before.document.findings);
-    let now = open_paths(&after.document.findings);
-    cut.chain(now.difference(&known).map(|one| format!("{one} is open"))).collect()
+    let blocked = before.flows.difference(&after.flows).map(|flow| format!("{flow} is blocked"));
+    let open_before = open_paths(&before.document.findings);
+    let open_after = open_paths(&after.document.findings);
+    blocked.chain(open_after.difference(&open_before).map(|path| format!("{path} is open"))).collect()
 }
 
 impl FixRun<'_> {
@@ -204,13 +206,15 @@ impl FixRun<'_> {
         let snapshot = self.repairer.observe(now_rfc3339()).await?;
         let desired = desired::resources_for_snapshot(&self.target.network, recorded_account(self.target), &snapshot);
         let drift = infra::verify::plan_drift_repair(&desired, &snapshot);
+
         let rows = infra::verify::reachability_matrix(&self.target.network, &snapshot, &desired).into_iter();
         let passing = rows.filter(|row| row.must_pass && row.stop.is_none());
         let flows = passing.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
+
         let document =
             self.rules.evaluate(self.subject, &VerifyObservation::from_snapshot(snapshot.clone(), desired))?.document;
-        let open = document.findings.iter().filter(|one| one.accepted.is_none());
-        let repair = plan_repair(&drift, open, Risk::Disruptive);
+        let unaccepted = document.findings.iter().filter(|finding| finding.accepted.is_none());
+        let repair = plan_repair(&drift, unaccepted, Risk::Disruptive);
         let outage = drift.outage(self.target.network.replicas());
         let other_ports = outage.is_some_and(|outage| outage.other_ports);
         let openings = repair.plan.openings(&drift);
@@ -218,15 +222,15 @@ impl FixRun<'_> {
     }
 
     /// Applies the steps that were shown, one at a time. A denied step stops only the steps that depend on it.
-    async fn repair(&mut self, first: FixEvaluation, file: &Path) -> Result<FixEvaluation, CommandError> {
-        let shown: BTreeSet<String> = first.repair.plan.steps.iter().map(step_identity).collect();
-        let mut undo = UndoLog::new(first.document.cluster.clone(), self.repairer.account().to_owned());
-        let mut last = first;
+    async fn repair(&mut self, initial: FixEvaluation, undo_file: &Path) -> Result<FixEvaluation, CommandError> {
+        let shown: BTreeSet<String> = initial.repair.plan.steps.iter().map(step_identity).collect();
+        let mut undo = UndoLog::new(initial.document.cluster.clone(), self.repairer.account().to_owned());
+        let mut latest = initial;
         let mut denied: BTreeMap<String, CommandError> = BTreeMap::new();
 
         for _ in 0..shown.len() + SPARE_STEPS {
             // Each step is followed by a new plan, which may contain steps that the operator has not confirmed.
-            let next = last
+            let next = latest
                 .repair
                 .plan
                 .without(|step| denied.contains_key(&step_identity(step)))
@@ -234,40 +238,45 @@ impl FixRun<'_> {
                 .filter(|plan| plan.steps.iter().all(|step| shown.contains(&step_identity(step))));
             let Some(next) = next else { break };
             if self.session.interruption.is_requested() {
-                return Err(stopped_error("interrupted; the step in progress was finished", file));
+                return Err(stopped_error("interrupted; the step in progress was finished", undo_file));
             }
 
-            undo.records.extend(next.steps.iter().filter_map(|step| UndoRecord::of(step, &last.snapshot.observed)));
+            undo.records.extend(next.steps.iter().filter_map(|step| UndoRecord::of(step, &latest.snapshot.observed)));
             // Make the undo record durable before the step changes anything.
-            files::write(file, &undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?)?;
+            let json = undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?;
+            files::write(undo_file, &json)?;
             match self.repairer.apply(&next).await {
                 Err(error) if error.exit() == Exit::Credentials => {
                     denied.insert(step_identity(&next.steps[0]), error);
                 }
                 applied => applied?,
             }
-            last = self.evaluate_after_step(&last, file).await?;
+            latest = self.evaluate_after_step(&latest, undo_file).await?;
         }
 
         if !denied.is_empty() {
             let reasons: Vec<&str> = denied.values().map(CommandError::message).collect();
-            let left = last.repair.plan.listing();
+            let left = latest.repair.plan.listing();
             return Err(CommandError::new(
                 Exit::Credentials,
                 format!("{}\nthese steps are left:\n{}", reasons.join("\n"), left.trim_end()),
             )
             .hint("the other steps are complete; allow the denied actions, then continue: kvctl verify --fix")
-            .hint(format!("to undo: kvctl verify --undo {}", file.display())));
+            .hint(format!("to undo: kvctl verify --undo {}", undo_file.display())));
         }
 
-        if last.repair.plan.steps.is_empty() {
-            return Ok(last);
+        if latest.repair.plan.steps.is_empty() {
+            return Ok(latest);
         }
-        Err(stopped_error("more steps are needed than were shown", file))
+        Err(stopped_error("more steps are needed than were shown", undo_file))
     }
 
     /// Verifies the cluster after a step, and fails if a regression persists.
-    async fn evaluate_after_step(&self, before: &FixEvaluation, file: &Path) -> Result<FixEvaluation, CommandError> {
+    async fn evaluate_after_step(
+        &self,
+        before: &FixEvaluation,
+        undo_file: &Path,
+    ) -> Result<FixEvaluation, CommandError> {
         let mut wait = FIRST_OBSERVATION_DELAY;
         for observation in 1..=MAX_OBSERVATIONS {
             let evaluation = self.evaluate().await?;
@@ -276,7 +285,7 @@ impl FixRun<'_> {
                 return Ok(evaluation);
             }
             if observation == MAX_OBSERVATIONS {
-                return Err(stopped_error(&format!("a step made something worse: {}", worse.join(", ")), file));
+                return Err(stopped_error(&format!("a step made something worse: {}", worse.join(", ")), undo_file));
             }
             clock::sleep(wait).await;
             wait *= 2;
@@ -294,10 +303,10 @@ fn step_identity(step: &infra::plan::PlanStep) -> String {
     }
 }
 
-fn stopped_error(why: &str, file: &Path) -> CommandError {
+fn stopped_error(why: &str, undo_file: &Path) -> CommandError {
     CommandError::new(Exit::Partial, why)
         .hint("to continue: kvctl verify --fix")
-        .hint(format!("to undo: kvctl verify --undo {}", file.display()))
+        .hint(format!("to undo: kvctl verify --undo {}", undo_file.display()))
 }
 
 /// Returns the account in which the cluster was created, if recorded.

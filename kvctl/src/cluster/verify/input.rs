@@ -31,10 +31,17 @@ pub(super) fn unusable(path: &Path) -> CommandError {
 }
 
 /// The directories that may hold the configuration of a plan or state, in the order in which they are tried.
-pub(super) fn configuration_dirs(path: &Path, named: Option<&Path>) -> Vec<PathBuf> {
-    let beside = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dirs = named.map_or_else(|| beside.into_iter().chain([Path::new(".")]).collect(), |dir| vec![dir]);
-    dirs.into_iter().flat_map(with_working_dirs).collect()
+pub(super) fn configuration_dirs(path: &Path, source_dir: Option<&Path>) -> Vec<PathBuf> {
+    if let Some(dir) = source_dir {
+        return with_working_dirs(dir);
+    }
+
+    let mut dirs = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => with_working_dirs(parent),
+        _ => Vec::new(),
+    };
+    dirs.extend(with_working_dirs(Path::new(".")));
+    dirs
 }
 
 fn with_working_dirs(dir: &Path) -> Vec<PathBuf> {
@@ -60,20 +67,8 @@ pub(super) async fn read_units(
     notes: &mut Vec<String>,
 ) -> Result<Vec<UnitInput>, CommandError> {
     let root = source_dir.unwrap_or(Path::new("."));
-    let mut units = Vec::new();
     if !is_stdin(path) && path.is_dir() {
-        for plan in terragrunt::plans(path, notes) {
-            let unit = plan.parent().and_then(|dir| dir.strip_prefix(path).ok()).unwrap_or(Path::new(""));
-            let dirs = with_working_dirs(&root.join(unit));
-            let text = read_terraform(session, &plan, &dirs).await?;
-            units.push(UnitInput { name: unit.display().to_string(), path: plan.clone(), text, dirs });
-        }
-        if units.is_empty() {
-            return Err(CommandError::usage(format!("{} is a directory without plans", path.display()))
-                .hint("to fill it: terragrunt run --all --json-out-dir DIR -- plan")
-                .hint(TERRAFORM_HINT));
-        }
-        return Ok(units);
+        return read_plan_dir(session, path, root, notes).await;
     }
 
     let cached = if is_stdin(path) || path.exists() { None } else { terragrunt::cached_plan(path) };
@@ -89,6 +84,7 @@ pub(super) async fn read_units(
     // `run --all -- show -json` does not say which unit each document is from.
     let dirs: Vec<PathBuf> =
         terragrunt::units(root).iter().flat_map(|unit| with_working_dirs(unit)).chain(dirs).collect();
+    let mut units = Vec::new();
     for (text, number) in documents.into_iter().zip(1..) {
         units.push(UnitInput {
             name: format!("unit{number}"),
@@ -96,6 +92,29 @@ pub(super) async fn read_units(
             text: text.to_owned(),
             dirs: dirs.clone(),
         });
+    }
+    Ok(units)
+}
+
+/// Reads the plans that Terragrunt wrote into the directory `path`. Their units have the same layout below `root`.
+async fn read_plan_dir(
+    session: &Session,
+    path: &Path,
+    root: &Path,
+    notes: &mut Vec<String>,
+) -> Result<Vec<UnitInput>, CommandError> {
+    let mut units = Vec::new();
+    for plan in terragrunt::plans(path, notes) {
+        let unit = plan.parent().and_then(|dir| dir.strip_prefix(path).ok()).unwrap_or(Path::new(""));
+        let dirs = with_working_dirs(&root.join(unit));
+        let text = read_terraform(session, &plan, &dirs).await?;
+        units.push(UnitInput { name: unit.display().to_string(), path: plan.clone(), text, dirs });
+    }
+
+    if units.is_empty() {
+        return Err(CommandError::usage(format!("{} is a directory without plans", path.display()))
+            .hint("to fill it: terragrunt run --all --json-out-dir DIR -- plan")
+            .hint(TERRAFORM_HINT));
     }
     Ok(units)
 }
@@ -174,11 +193,11 @@ pub(super) fn check_source(path: &Path, found: &SnapshotSource, expected: &Snaps
     if found == expected {
         return Ok(());
     }
-    let (is, other) = match found {
+    let (description, source_option) = match found {
         SnapshotSource::TerraformPlan => ("a plan", "terraform-plan"),
         SnapshotSource::TerraformState | SnapshotSource::Live { .. } => ("a state", "terraform-state"),
     };
-    Err(CommandError::usage(format!("{} is {is} from Terraform", name(path)))
-        .hint(format!("use --from {other} {}", path.display()))
+    Err(CommandError::usage(format!("{} is {description} from Terraform", name(path)))
+        .hint(format!("use --from {source_option} {}", path.display()))
         .hint("terraform show -json PLANFILE prints a plan, and without PLANFILE the state"))
 }

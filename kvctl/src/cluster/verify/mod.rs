@@ -65,13 +65,15 @@ pub(super) async fn run(
     if verify.watch {
         return watch::run(session, verify, &subject, &rules).await;
     }
-    let seen = subject.observe(session).await?;
-    source::save_snapshot(session, verify, &seen)?;
-    let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(&subject, &seen)?;
+
+    let observation = subject.observe(session).await?;
+    source::save_snapshot(session, verify, &observation)?;
+    let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(&subject, &observation)?;
     acceptance::write_baseline(session, verify, &document)?;
-    document.redact(&seen.sensitive);
-    notes.iter().for_each(|note| session.ui.note(infra::verify::render::redact_text(note, &seen.sensitive)));
-    match subject.observed_network(&seen) {
+
+    document.redact(&observation.sensitive);
+    notes.iter().for_each(|note| session.ui.note(infra::verify::render::redact_text(note, &observation.sensitive)));
+    match subject.observed_network(&observation) {
         Some(network) => network_view::print_report(session, verify, network, &mut document)?,
         None => output::print_report(session, &document)?,
     }

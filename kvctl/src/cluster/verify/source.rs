@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use infra::network::{Network, Waiver};
+use infra::network::Waiver;
 use infra::resource::DesiredResource;
 use infra::topology::Topology;
 use infra::verify::check::Topic;
@@ -66,7 +66,6 @@ pub(super) struct VerifyObservation {
 
 impl VerifyObservation {
     /// Wraps a snapshot of AWS.
-    #[cfg(feature = "aws")]
     pub(super) fn from_snapshot(snapshot: Snapshot, desired: Vec<DesiredResource>) -> Self {
         let taken = snapshot.taken.clone();
         let calls = snapshot.calls;
@@ -113,27 +112,36 @@ pub(super) fn resolve(
             CommandError::usage("a list of security groups does not describe a cluster").hint("add --all-groups")
         );
     }
-    let local = from == Input::Local;
-    if verify.probe && !local {
+    let is_local = from == Input::Local;
+    if verify.probe && !is_local {
         return Err(CommandError::usage("--probe works only on a local cluster")
             .hint("a cluster in AWS is checked through the AWS API; omit --probe"));
     }
-    if verify.save_snapshot.is_some() && local {
+    if verify.save_snapshot.is_some() && is_local {
         return Err(CommandError::usage("--save-snapshot is for clusters in AWS"));
     }
-    let known: BTreeSet<Topic> = if local { local::topics() } else { Topic::ALL.into_iter().collect() };
-    let topics = match verify.topic {
-        None => known,
-        Some(topic) if known.contains(&topic) => BTreeSet::from([topic]),
-        Some(topic) => {
-            let names: Vec<&str> = known.iter().map(|one| one.name()).collect();
-            return Err(CommandError::usage(format!("a local cluster has no {topic}"))
-                .hint(format!("it has {}; for a cluster in AWS, add --provider aws", names.join(", "))));
-        }
+
+    let available = if is_local { local::topics() } else { Topic::ALL.into_iter().collect() };
+    let topics = select_topics(available, verify.topic)?;
+    let cluster = if is_local {
+        resolve_local_target(session, request, verify)?
+    } else {
+        resolve_network_target(session, request)?
     };
-    let cluster =
-        if local { resolve_local_target(session, request, verify)? } else { resolve_network_target(session, request)? };
     Ok(VerifySubject { from, topics, cluster, specification: verify.file.clone() })
+}
+
+/// Returns the requested topic, or by default all that are available. Only a local cluster lacks some.
+fn select_topics(available: BTreeSet<Topic>, requested: Option<Topic>) -> Result<BTreeSet<Topic>, CommandError> {
+    match requested {
+        None => Ok(available),
+        Some(topic) if available.contains(&topic) => Ok(BTreeSet::from([topic])),
+        Some(topic) => {
+            let names: Vec<&str> = available.iter().map(|known| known.name()).collect();
+            Err(CommandError::usage(format!("a local cluster has no {topic}"))
+                .hint(format!("it has {}; for a cluster in AWS, add --provider aws", names.join(", "))))
+        }
+    }
 }
 
 fn resolve_local_target(
@@ -164,8 +172,8 @@ fn resolve_network_target(session: &Session, request: &ClusterRequest) -> Result
 
 impl VerifySubject {
     /// The cluster's name, or a description of the groups that were checked.
-    pub(super) fn name(&self, seen: &VerifyObservation) -> String {
-        match (&self.cluster, &seen.data) {
+    pub(super) fn name(&self, observation: &VerifyObservation) -> String {
+        match (&self.cluster, &observation.data) {
             (VerifyTarget::Network(target), _) => target.name.to_string(),
             (VerifyTarget::Local { folder: dir, .. }, _) => dir.cluster().to_string(),
             (VerifyTarget::Account(_), ObservedData::Groups { scope, .. }) => scope.clone(),
@@ -250,59 +258,50 @@ impl VerifySubject {
                     data: ObservedData::Groups { inventory: Box::new(inventory), scope },
                 })
             }
-            VerifyTarget::Network(target) => {
-                let (snapshot, notes, sensitive) = match &self.from {
-                    Input::Live | Input::Local => {
-                        (aws::snapshot(session, target, now_rfc3339()).await?, Vec::new(), Vec::new())
-                    }
-                    Input::DescribedGroups(_) | Input::Specification => {
-                        unreachable!("invariant: a cluster is never observed through this input")
-                    }
-                    Input::Snapshot(path) => (load_snapshot(path)?, Vec::new(), Vec::new()),
-                    Input::TerraformPlan(path) => {
-                        load_terraform_file(session, path, &target.network, &SnapshotSource::TerraformPlan).await?
-                    }
-                    Input::TerraformState(path) => {
-                        load_terraform_file(session, path, &target.network, &SnapshotSource::TerraformState).await?
-                    }
-                };
+            VerifyTarget::Network(target) => self.observe_network(session, target).await,
+        }
+    }
 
-                let pinned = target.pinned.as_ref().map(|place| place.account.as_str());
-                let desired = desired::resources_for_snapshot(&target.network, pinned, &snapshot);
-                let taken = snapshot.taken.clone();
-                let calls = snapshot.calls;
-                Ok(VerifyObservation {
-                    taken,
-                    calls,
-                    notes,
-                    sensitive,
-                    data: ObservedData::Snapshot { snapshot: Box::new(snapshot), desired },
-                })
+    /// Observes a cluster in AWS, live or through a file.
+    async fn observe_network(
+        &self,
+        session: &Session,
+        target: &aws_target::AwsTarget,
+    ) -> Result<VerifyObservation, CommandError> {
+        match &self.from {
+            Input::Live | Input::Local => {
+                Ok(observe_snapshot(target, aws::snapshot(session, target, now_rfc3339()).await?))
+            }
+            Input::Snapshot(path) => Ok(observe_snapshot(target, load_snapshot(path)?)),
+            Input::TerraformPlan(path) => {
+                observe_terraform_file(session, path, target, &SnapshotSource::TerraformPlan).await
+            }
+            Input::TerraformState(path) => {
+                observe_terraform_file(session, path, target, &SnapshotSource::TerraformState).await
+            }
+            Input::DescribedGroups(_) | Input::Specification => {
+                unreachable!("invariant: a cluster is never observed through this input")
             }
         }
     }
 
     /// Returns the network of a cluster in AWS, as it was observed.
-    pub(super) fn observed_network<'a>(&'a self, seen: &'a VerifyObservation) -> Option<ObservedNetwork<'a>> {
-        let (ObservedData::Snapshot { snapshot, desired }, VerifyTarget::Network(target)) = (&seen.data, &self.cluster)
-        else {
-            return None;
-        };
-        Some(ObservedNetwork { network: &target.network, desired, snapshot, sensitive: &seen.sensitive })
+    pub(super) fn observed_network<'a>(&'a self, observation: &'a VerifyObservation) -> Option<ObservedNetwork<'a>> {
+        let ObservedData::Snapshot { snapshot, desired } = &observation.data else { return None };
+        let VerifyTarget::Network(target) = &self.cluster else { return None };
+        Some(ObservedNetwork { network: &target.network, desired, snapshot, sensitive: &observation.sensitive })
     }
 
     /// Lists what a plan opens and closes, if that was requested.
-    pub(super) fn changes(&self, seen: &VerifyObservation) -> Option<Vec<GroupChange>> {
-        let (ObservedData::Groups { inventory, .. }, VerifyTarget::Account(account)) = (&seen.data, &self.cluster)
-        else {
-            return None;
-        };
+    pub(super) fn changes(&self, observation: &VerifyObservation) -> Option<Vec<GroupChange>> {
+        let ObservedData::Groups { inventory, .. } = &observation.data else { return None };
+        let VerifyTarget::Account(account) = &self.cluster else { return None };
         account.only_changes.then(|| exposure::list_changes(inventory))
     }
 
     /// Runs the checks on an observation.
-    pub(super) fn run_checks(&self, seen: &VerifyObservation) -> VerifyReport {
-        match (&seen.data, &self.cluster) {
+    pub(super) fn run_checks(&self, observation: &VerifyObservation) -> VerifyReport {
+        match (&observation.data, &self.cluster) {
             (ObservedData::Snapshot { snapshot, desired }, VerifyTarget::Network(target)) => {
                 infra::verify::verify(&target.network, desired, snapshot, &self.topics)
             }
@@ -327,18 +326,26 @@ fn load_snapshot(path: &Path) -> Result<Snapshot, CommandError> {
     })
 }
 
-/// Returns the snapshot, the notes and the sensitive values.
-async fn load_terraform_file(
+/// Pairs a snapshot with the resources that the target should have.
+fn observe_snapshot(target: &aws_target::AwsTarget, snapshot: Snapshot) -> VerifyObservation {
+    let account = target.pinned.as_ref().map(|location| location.account.as_str());
+    let desired = desired::resources_for_snapshot(&target.network, account, &snapshot);
+    VerifyObservation::from_snapshot(snapshot, desired)
+}
+
+async fn observe_terraform_file(
     session: &Session,
     path: &Path,
-    network: &Network,
+    target: &aws_target::AwsTarget,
     expected: &SnapshotSource,
-) -> Result<(Snapshot, Vec<String>, Vec<String>), CommandError> {
+) -> Result<VerifyObservation, CommandError> {
     let text = input::read_terraform(session, path, &input::configuration_dirs(path, None)).await?;
     let TerraformReading { snapshot, notes, .. } =
-        terraform::read(&text, network).map_err(|error| terraform_read_error(path, &error))?;
+        terraform::read(&text, &target.network).map_err(|error| terraform_read_error(path, &error))?;
     check_source(path, &snapshot.source, expected)?;
-    Ok((snapshot, notes, terraform::sensitive_strings(&text).map_err(|error| terraform_read_error(path, &error))?))
+
+    let sensitive = terraform::sensitive_strings(&text).map_err(|error| terraform_read_error(path, &error))?;
+    Ok(VerifyObservation { notes, sensitive, ..observe_snapshot(target, snapshot) })
 }
 
 /// Saves the snapshot if `--save-snapshot` was given.
@@ -348,11 +355,10 @@ async fn load_terraform_file(
 pub(super) fn save_snapshot(
     session: &Session,
     verify: &VerifyOptions,
-    seen: &VerifyObservation,
+    observation: &VerifyObservation,
 ) -> Result<(), CommandError> {
-    let (Some(path), ObservedData::Snapshot { snapshot, .. }) = (&verify.save_snapshot, &seen.data) else {
-        return Ok(());
-    };
+    let Some(path) = &verify.save_snapshot else { return Ok(()) };
+    let ObservedData::Snapshot { snapshot, .. } = &observation.data else { return Ok(()) };
     write(path, &snapshot.save(AccountVisibility::Hidden))?;
     session.ui.note(format!("saved the snapshot to {0}; to verify it later, use --from snapshot {0}", path.display()));
     Ok(())

@@ -25,23 +25,29 @@ impl SourceDir {
         let base = repository.unwrap_or(Path::new(".")).canonicalize().ok()?;
         Some(Self { root, base })
     }
+
+    /// Returns the path to report and the text, if the entry is a readable source file.
+    fn read_source(&self, entry: &std::fs::DirEntry) -> Option<(String, String)> {
+        let name = entry.file_name().into_string().ok()?;
+        let path = entry.path();
+        let has_extension = [".tf", ".tofu"].iter().any(|end| name.trim_end_matches(".json").ends_with(end));
+        if name.starts_with('.') || !has_extension || !path.is_file() {
+            return None;
+        }
+        let text = text_file::read(&path, MAX_FILE_BYTES).ok()?;
+
+        // A copy in Terragrunt's cache is reported under the path of its original.
+        let has_same_text = |other: &PathBuf| text_file::read(other, MAX_FILE_BYTES).is_ok_and(|found| found == text);
+        let original = terragrunt::originals(&path, &self.base).into_iter().find(has_same_text);
+        let path = original.and_then(|original| original.canonicalize().ok()).unwrap_or(path);
+        Some((path.strip_prefix(&self.base).unwrap_or(&path).display().to_string(), text))
+    }
 }
 
 impl SourceFiles for SourceDir {
     fn read_module(&self, dir: &Path) -> Vec<(String, String)> {
-        let entries = self.root.join(dir).canonicalize().and_then(std::fs::read_dir).into_iter().flatten().flatten();
-        let read = |entry: std::fs::DirEntry| {
-            let name = entry.file_name().into_string().ok()?;
-            let path = entry.path();
-            let has_extension = [".tf", ".tofu"].iter().any(|end| name.trim_end_matches(".json").ends_with(end));
-            let is_source = !name.starts_with('.') && has_extension && path.is_file();
-            let text = is_source.then(|| text_file::read(&path, MAX_FILE_BYTES))?.ok()?;
-            let is_same = |other: &PathBuf| text_file::read(other, MAX_FILE_BYTES).is_ok_and(|found| found == text);
-            let original = terragrunt::originals(&path, &self.base).into_iter().find(is_same);
-            let path = original.and_then(|original| original.canonicalize().ok()).unwrap_or(path);
-            Some((path.strip_prefix(&self.base).unwrap_or(&path).display().to_string(), text))
-        };
-        let mut files: Vec<(String, String)> = entries.filter_map(read).collect();
+        let Ok(entries) = self.root.join(dir).canonicalize().and_then(std::fs::read_dir) else { return Vec::new() };
+        let mut files: Vec<(String, String)> = entries.flatten().filter_map(|entry| self.read_source(&entry)).collect();
         files.sort();
         files
     }

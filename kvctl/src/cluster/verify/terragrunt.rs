@@ -33,7 +33,10 @@ fn dirs_with(dir: &Path, files: &[&str], depth: usize, notes: &mut Vec<String>) 
     };
     paths.sort();
 
-    let mut found = Vec::from_iter(files.iter().any(|name| dir.join(name).is_file()).then(|| dir.to_owned()));
+    let mut found = Vec::new();
+    if files.iter().any(|name| dir.join(name).is_file()) {
+        found.push(dir.to_owned());
+    }
     for path in paths.iter().filter(|path| path.is_dir() && !TOOL_DIRS.iter().any(|name| path.ends_with(name))) {
         if path.is_symlink() {
             notes.push(skipped(path, "it is a symbolic link"));
@@ -74,18 +77,35 @@ pub(super) fn cached_plan(path: &Path) -> Option<PathBuf> {
 /// The files from which Terragrunt may have copied one in its cache: the unit's own, or those of a local `source`.
 pub(super) fn originals(copy: &Path, repository: &Path) -> Vec<PathBuf> {
     let Some(cache) = copy.ancestors().find(|dir| dir.ends_with(CACHE)) else { return Vec::new() };
-    let (Some(unit), Ok(inside)) = (cache.parent(), copy.strip_prefix(cache)) else { return Vec::new() };
+    let Some(unit) = cache.parent() else { return Vec::new() };
+    let Ok(path_in_cache) = copy.strip_prefix(cache) else { return Vec::new() };
     // Two levels of hashes come first.
-    let inside: PathBuf = inside.components().skip(2).collect();
-    let text = text_file::read(&unit.join(UNIT_FILE), MAX_UNIT_FILE_BYTES).unwrap_or_default();
-    let source =
-        text.lines().find_map(|line| line.split_once("source")?.1.trim_start().strip_prefix('=')?.split('"').nth(1));
-    let copied = source.and_then(|source| source.split("//").next()).map(|dir| {
-        let dir =
-            dir.replace("${get_terragrunt_dir()}", ".").replace("${get_repo_root()}", &repository.to_string_lossy());
-        unit.join(dir).join(&inside)
-    });
-    copied.into_iter().chain(copy.file_name().map(|name| unit.join(name))).collect()
+    let path_in_source: PathBuf = path_in_cache.components().skip(2).collect();
+
+    let mut candidates = Vec::new();
+    if let Some(dir) = copied_source_dir(unit, repository) {
+        candidates.push(dir.join(path_in_source));
+    }
+    if let Some(name) = copy.file_name() {
+        candidates.push(unit.join(name));
+    }
+    candidates
+}
+
+/// The directory that Terragrunt copies for a unit: the part of its `source` before any `//`.
+fn copied_source_dir(unit: &Path, repository: &Path) -> Option<PathBuf> {
+    let text = text_file::read(&unit.join(UNIT_FILE), MAX_UNIT_FILE_BYTES).ok()?;
+    let source = text.lines().find_map(source_value)?;
+    let dir = source.split("//").next()?;
+    let dir = dir.replace("${get_terragrunt_dir()}", ".").replace("${get_repo_root()}", &repository.to_string_lossy());
+    Some(unit.join(dir))
+}
+
+/// Returns `VALUE` from a line with `source = "VALUE"`.
+fn source_value(line: &str) -> Option<&str> {
+    let (_, after_name) = line.split_once("source")?;
+    let quoted = after_name.trim_start().strip_prefix('=')?;
+    quoted.split('"').nth(1)
 }
 
 /// Moves a location in a generated directory, which no repository holds, to the file of its stack or unit.

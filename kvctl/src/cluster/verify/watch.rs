@@ -113,10 +113,11 @@ fn print_initial(session: &Session, document: &VerifyDocument) -> Result<(), Com
 
 fn print_changes(session: &Session, last: &VerifyDocument, document: &VerifyDocument) -> Result<(), CommandError> {
     let (new, gone) = diff_findings(&last.findings, &document.findings);
-    let events = gone.into_iter().map(|one| ("gone", one)).chain(new.into_iter().map(|one| ("new", one)));
-    let mut changed = false;
-    for (event, finding) in events {
-        changed = true;
+    let changed = !new.is_empty() || !gone.is_empty();
+    let gone_events = gone.into_iter().map(|finding| ("gone", finding));
+    let new_events = new.into_iter().map(|finding| ("new", finding));
+
+    for (event, finding) in gone_events.chain(new_events) {
         let at = document.taken.as_str();
         if session.settings.form == OutputFormat::Jsonl {
             session.ui.json_line(&FindingChangeEvent { event, at, finding })?;
@@ -143,13 +144,13 @@ fn print_observation_error(session: &Session, error: &CommandError) -> Result<()
 
 /// Returns the new and the resolved findings. Compares fingerprints, because AWS ids can change while a finding stays.
 fn diff_findings<'a>(before: &'a [Finding], after: &'a [Finding]) -> (Vec<&'a Finding>, Vec<&'a Finding>) {
-    let by_name = |findings: &'a [Finding]| -> BTreeMap<&'a str, &'a Finding> {
-        findings.iter().map(|one| (one.fingerprint.as_str(), one)).collect()
+    let by_fingerprint = |findings: &'a [Finding]| -> BTreeMap<&'a str, &'a Finding> {
+        findings.iter().map(|finding| (finding.fingerprint.as_str(), finding)).collect()
     };
-    let old = by_name(before);
-    let now = by_name(after);
-    let new = now.iter().filter(|(name, _)| !old.contains_key(*name)).map(|(_, one)| *one).collect();
-    let gone = old.iter().filter(|(name, _)| !now.contains_key(*name)).map(|(_, one)| *one).collect();
+    let previous = by_fingerprint(before);
+    let current = by_fingerprint(after);
+    let new = current.iter().filter(|(key, _)| !previous.contains_key(*key)).map(|(_, finding)| *finding).collect();
+    let gone = previous.iter().filter(|(key, _)| !current.contains_key(*key)).map(|(_, finding)| *finding).collect();
     (new, gone)
 }
 

@@ -90,15 +90,19 @@ impl DashboardAuth {
         if request.method() != Method::GET {
             return Err(ONLY_GET);
         }
+
         let cookie = format!("kvctl-{}={}", self.port, self.cookie_secret);
-        let knows_cookie = has_cookie(headers, &cookie);
+        let is_signed_in = has_cookie(headers, &cookie);
         if uri.path() == "/" {
             let ticket = uri.query().and_then(|query| query.strip_prefix("once="));
-            let fits = ticket.is_some_and(|ticket| ticket == self.ticket) && age < LINK_LIFETIME;
-            let enters = knows_cookie || (fits && !self.ticket_used.swap(true, Ordering::SeqCst));
-            return if enters { Ok(DashboardRoute::SignIn { cookie }) } else { Err(NO_COOKIE) };
+            let is_valid_ticket = ticket.is_some_and(|ticket| ticket == self.ticket) && age < LINK_LIFETIME;
+            let redeem_ticket = || !self.ticket_used.swap(true, Ordering::SeqCst);
+            if is_signed_in || (is_valid_ticket && redeem_ticket()) {
+                return Ok(DashboardRoute::SignIn { cookie });
+            }
+            return Err(NO_COOKIE);
         }
-        if !knows_cookie {
+        if !is_signed_in {
             return Err(NO_COOKIE);
         }
         route(uri.path(), uri.query()).ok_or(UNKNOWN_PATH)
@@ -111,7 +115,11 @@ fn route(path: &str, query: Option<&str>) -> Option<DashboardRoute> {
         // Without `explain=true` this path returns the value, which the dashboard does not show.
         return (query == Some("explain=true")).then(|| DashboardRoute::Explain(key.into_owned()));
     }
-    let pass = match path {
+    if query.is_some() {
+        return None;
+    }
+
+    let route = match path {
         "/looks.json" => DashboardRoute::Observations,
         "/loads.json" => DashboardRoute::Loads,
         "/v1/cluster" => DashboardRoute::Cluster,
@@ -122,18 +130,21 @@ fn route(path: &str, query: Option<&str>) -> Option<DashboardRoute> {
         _ if kvnode_dashboard::is_dashboard_path(path) => DashboardRoute::File(path.to_owned()),
         _ => return None,
     };
-    query.is_none().then_some(pass)
+    Some(route)
 }
 
 fn has_loopback_host(headers: &HeaderMap) -> bool {
     let mut hosts = headers.get_all(header::HOST).iter();
-    let (Some(Ok(host)), None) = (hosts.next().map(http::HeaderValue::to_str), hosts.next()) else {
+    let Some(Ok(host)) = hosts.next().map(http::HeaderValue::to_str) else { return false };
+    if hosts.next().is_some() {
         return false;
+    }
+
+    let is_port_suffix = |suffix: &str| match suffix.strip_prefix(':') {
+        Some(port) => port.bytes().all(|byte| byte.is_ascii_digit()),
+        None => suffix.is_empty(),
     };
-    LOOPBACK_HOSTS.iter().any(|name| {
-        let port = host.strip_prefix(name).map(|rest| rest.strip_prefix(':').or(rest.is_empty().then_some("")));
-        port.flatten().is_some_and(|port| port.bytes().all(|byte| byte.is_ascii_digit()))
-    })
+    LOOPBACK_HOSTS.iter().any(|name| host.strip_prefix(name).is_some_and(is_port_suffix))
 }
 
 fn has_cookie(headers: &HeaderMap, cookie: &str) -> bool {

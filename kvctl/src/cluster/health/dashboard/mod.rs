@@ -53,9 +53,9 @@ pub(crate) async fn run(
         CommandError::failed(format!("cannot listen on {desired}")).because(&error).hint("choose another --port")
     })?;
 
-    let gate = DashboardAuth::new(address.port());
-    let began = clock::monotonic_now();
-    ready(cluster.name(), &gate.link())?;
+    let auth = DashboardAuth::new(address.port());
+    let link_created_at = clock::monotonic_now();
+    ready(cluster.name(), &auth.link())?;
 
     session.interruption.end_orderly();
     let mut connections = FuturesUnordered::new();
@@ -63,7 +63,7 @@ pub(crate) async fn run(
         tokio::select! {
             () = session.interruption.wait() => return Ok(()),
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((stream, _)) => connections.push(serve(stream, &gate, &cluster, began)),
+                Ok((stream, _)) => connections.push(serve(stream, &auth, &cluster, link_created_at)),
                 // The process may be out of file descriptors. The browser retries.
                 Err(_) => clock::sleep(ACCEPT_RETRY_DELAY).await,
             },
@@ -72,9 +72,9 @@ pub(crate) async fn run(
     }
 }
 
-async fn serve(stream: TcpStream, gate: &DashboardAuth, cluster: &DashboardBackend<'_>, began: Instant) {
+async fn serve(stream: TcpStream, auth: &DashboardAuth, cluster: &DashboardBackend<'_>, link_created_at: Instant) {
     let service = service_fn(|request: Request<Incoming>| async move {
-        Ok::<_, Infallible>(match gate.authorize(&request, began.elapsed()) {
+        Ok::<_, Infallible>(match auth.authorize(&request, link_created_at.elapsed()) {
             Ok(route) => cluster.respond(route).await,
             Err(refused) => refused.into(),
         })

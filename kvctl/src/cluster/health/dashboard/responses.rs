@@ -48,11 +48,11 @@ impl<'a> DashboardBackend<'a> {
 
     pub(super) async fn respond(&self, route: DashboardRoute) -> DashboardResponse {
         // A single endpoint may lead to a node outside the ring, so questions about the ring are relayed to a member.
-        let mut any = self.endpoints.client();
-        if any.endpoints().len() == 1
+        let mut client = self.endpoints.client();
+        if client.endpoints().len() == 1
             && matches!(route, DashboardRoute::Ring | DashboardRoute::RingHistory | DashboardRoute::Partitions)
         {
-            any = relay::prefer_ring_member(any.clone()).await.unwrap_or(any);
+            client = relay::prefer_ring_member(client.clone()).await.unwrap_or(client);
         }
 
         match route {
@@ -67,14 +67,14 @@ impl<'a> DashboardBackend<'a> {
                 let loads: Vec<_> = loads.into_iter().filter_map(Result::ok).collect();
                 json_response(StatusCode::OK, &json!({ "loads": loads }))
             }
-            DashboardRoute::Cluster => forward_result(any.cluster().await),
-            DashboardRoute::Nodes => forward_result(any.nodes().await.map(|nodes| json!({ "nodes": nodes }))),
-            DashboardRoute::Ring => forward_result(any.ring().await),
+            DashboardRoute::Cluster => forward_result(client.cluster().await),
+            DashboardRoute::Nodes => forward_result(client.nodes().await.map(|nodes| json!({ "nodes": nodes }))),
+            DashboardRoute::Ring => forward_result(client.ring().await),
             DashboardRoute::RingHistory => {
-                forward_result(any.ring_history().await.map(|epochs| json!({ "epochs": epochs })))
+                forward_result(client.ring_history().await.map(|epochs| json!({ "epochs": epochs })))
             }
-            DashboardRoute::Partitions => forward_result(any.partitions().await),
-            DashboardRoute::Explain(key) => forward_result(any.explain(&key, Options::default()).await),
+            DashboardRoute::Partitions => forward_result(client.partitions().await),
+            DashboardRoute::Explain(key) => forward_result(client.explain(&key, Options::default()).await),
         }
     }
 

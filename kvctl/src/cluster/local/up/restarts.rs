@@ -106,9 +106,9 @@ impl LocalUpRun<'_> {
     fn update_context(&self) -> Result<(), CommandError> {
         let state_dir = &self.session.settings.state_dir;
         let mut contexts = Contexts::load(state_dir)?;
-        let now = save_context::local_context(&self.target.dir, &self.target.topology);
+        let current = save_context::local_context(&self.target.dir, &self.target.topology);
         match contexts.contexts.get_mut(self.target.dir.cluster().as_str()) {
-            Some(known) if *known != now => *known = now,
+            Some(saved) if *saved != current => *saved = current,
             _ => return Ok(()),
         }
         contexts.save(state_dir)
