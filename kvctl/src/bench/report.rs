@@ -85,26 +85,26 @@ impl BenchRun {
         endpoints: &[String],
         measured: &LoadMeasurements,
         usage: &[ProcessUsage],
-        client: Duration,
+        client_cpu_time: Duration,
     ) -> Self {
         let seconds = plan.duration.as_secs_f64();
-        let whole = seconds + plan.warmup.as_secs_f64();
+        let seconds_with_warmup = seconds + plan.warmup.as_secs_f64();
         // CPU time includes the warm-up and the operation count does not, so the count is scaled up.
-        let per_operation = |time: Duration| {
-            let operations = measured.operations() as f64 * whole / seconds;
+        let micros_per_operation = |time: Duration| {
+            let operations = measured.operations() as f64 * seconds_with_warmup / seconds;
             if operations > 0.0 { time.as_secs_f64() * 1e6 / operations } else { 0.0 }
         };
 
         let nodes: Vec<NodeUsageReport> = usage
             .iter()
-            .map(|one| NodeUsageReport {
-                name: one.node.clone(),
-                cores: one.processor.as_secs_f64() / whole,
-                resident_bytes: one.resident_bytes,
+            .map(|process| NodeUsageReport {
+                name: process.node.clone(),
+                cores: process.processor.as_secs_f64() / seconds_with_warmup,
+                resident_bytes: process.resident_bytes,
             })
             .collect();
         let millis = |gap: Duration| gap.as_secs_f64() * 1e3;
-        let without = endpoints.iter().cloned().zip(measured.gaps_without.iter().copied().map(millis));
+        let gaps_without_endpoint = endpoints.iter().cloned().zip(measured.gaps_without.iter().copied().map(millis));
 
         Self {
             connections: plan.connections,
@@ -119,13 +119,13 @@ impl BenchRun {
             errors_by_kind: measured.failures.iter().map(|(kind, count)| (kind.name(), *count)).collect(),
             longest_gap: LongestGaps {
                 of_one_connection: millis(measured.longest_gap),
-                without_endpoint: without.collect(),
+                without_endpoint: gaps_without_endpoint.collect(),
             },
             server: (!nodes.is_empty()).then(|| ServerUsageReport {
-                micros_per_operation: per_operation(usage.iter().map(|one| one.processor).sum()),
+                micros_per_operation: micros_per_operation(usage.iter().map(|process| process.processor).sum()),
                 nodes,
             }),
-            client_micros_per_operation: per_operation(client),
+            client_micros_per_operation: micros_per_operation(client_cpu_time),
         }
     }
 }
@@ -135,9 +135,16 @@ fn summarize_latencies(histogram: &Histogram<u64>) -> Option<LatencySummary> {
     if histogram.is_empty() {
         return None;
     }
-    let at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
+    let micros_at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;
     let max = histogram.max() as f64 / 1e3;
-    Some(LatencySummary { count: histogram.len(), p50: at(0.5), p90: at(0.9), p99: at(0.99), p999: at(0.999), max })
+    Some(LatencySummary {
+        count: histogram.len(),
+        p50: micros_at(0.5),
+        p90: micros_at(0.9),
+        p99: micros_at(0.99),
+        p999: micros_at(0.999),
+        max,
+    })
 }
 
 /// Renders the runs as a table.

@@ -27,8 +27,10 @@ impl UsageSnapshot {
     #[must_use]
     pub fn take(records: &[(String, ProcessRecord)]) -> Self {
         let observe = |(name, record): &(String, ProcessRecord)| {
-            let runs = matches!(record.presence(), ProcessStatus::Runs { .. });
-            let stat = ProcStat::of(record.pid).filter(|_| runs)?;
+            if !matches!(record.presence(), ProcessStatus::Runs { .. }) {
+                return None;
+            }
+            let stat = ProcStat::of(record.pid)?;
             Some((name.clone(), record.clone(), stat))
         };
         Self { nodes: records.iter().filter_map(observe).collect() }

@@ -26,24 +26,25 @@ impl PauseReport {
 
     /// Returns the verdict and its reasons, most severe first.
     pub(crate) fn evaluate(&self, is_in_sync: bool) -> (DrillVerdict, Vec<String>) {
-        let mut found = Vec::new();
+        let mut findings = Vec::new();
         let CounterCheck { checked, wrong } = self.counters;
         if wrong > 0 {
-            found.push((DrillVerdict::Lost, format!("{wrong} of {checked} counters are wrong or unreadable")));
+            findings.push((DrillVerdict::Lost, format!("{wrong} of {checked} counters are wrong or unreadable")));
         }
         if !is_in_sync {
-            found.push((DrillVerdict::Behind, "the cluster is not back in sync yet".to_owned()));
+            findings.push((DrillVerdict::Behind, "the cluster is not back in sync yet".to_owned()));
         }
         for KindSummary { kind, failed, longest_wait_millis, .. } in &self.kinds {
             if !failed.is_empty() {
                 let counts: Vec<String> = failed.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
-                found.push((DrillVerdict::Noticed, format!("{kind} failed: {}", counts.join(", "))));
+                findings.push((DrillVerdict::Noticed, format!("{kind} failed: {}", counts.join(", "))));
             } else if *longest_wait_millis > self.bound_millis {
-                found.push((DrillVerdict::Noticed, format!("{kind} waited {longest_wait_millis:.0} ms")));
+                findings.push((DrillVerdict::Noticed, format!("{kind} waited {longest_wait_millis:.0} ms")));
             }
         }
-        let verdict = found.first().map_or(DrillVerdict::Survived, |(verdict, _)| *verdict);
-        (verdict, found.into_iter().map(|(_, reason)| reason).collect())
+
+        let verdict = findings.first().map_or(DrillVerdict::Survived, |(verdict, _)| *verdict);
+        (verdict, findings.into_iter().map(|(_, reason)| reason).collect())
     }
 }
 

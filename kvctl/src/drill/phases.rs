@@ -71,24 +71,24 @@ impl DrillPhases {
     #[must_use]
     pub fn of(mut samples: Vec<RequestSample>, timeline: &DrillTimeline) -> Self {
         samples.sort_by_key(|sample| sample.at);
-        let cut = |from: Duration, to: Duration| {
+        let stats_between = |from: Duration, to: Duration| {
             let first = samples.partition_point(|sample| sample.at < from);
             let last = samples.partition_point(|sample| sample.at < to);
             compute_phase_stats(&samples[first..last.max(first)], from, to)
         };
         Self {
-            before: cut(Duration::ZERO, timeline.broken),
-            during: cut(timeline.broken, timeline.repaired),
-            after: cut(timeline.repaired, timeline.ended),
+            before: stats_between(Duration::ZERO, timeline.broken),
+            during: stats_between(timeline.broken, timeline.repaired),
+            after: stats_between(timeline.repaired, timeline.ended),
         }
     }
 }
 
 fn compute_phase_stats(samples: &[RequestSample], from: Duration, to: Duration) -> PhaseStats {
     let mut phase = PhaseStats { requests: samples.len(), ..PhaseStats::default() };
-    let mut took = Vec::new();
-    let mut last = from;
-    let mut silence = Duration::ZERO;
+    let mut latencies = Vec::new();
+    let mut last_success = from;
+    let mut longest_stall = Duration::ZERO;
     for sample in samples {
         match &sample.failure {
             Some(kind) => {
@@ -96,20 +96,20 @@ fn compute_phase_stats(samples: &[RequestSample], from: Duration, to: Duration) 
                 *failed.entry(kind.clone()).or_default() += 1;
             }
             None => {
-                took.push(sample.took);
+                latencies.push(sample.took);
                 if !sample.hit {
-                    silence = silence.max(sample.at.saturating_sub(last));
-                    last = sample.at;
+                    longest_stall = longest_stall.max(sample.at.saturating_sub(last_success));
+                    last_success = sample.at;
                 }
             }
         }
     }
 
-    took.sort();
-    let p99_index = (took.len() * 99).div_ceil(100).saturating_sub(1);
-    phase.p99_millis = millis(took.get(p99_index).copied().unwrap_or_default());
+    latencies.sort();
+    let p99_index = (latencies.len() * 99).div_ceil(100).saturating_sub(1);
+    phase.p99_millis = millis(latencies.get(p99_index).copied().unwrap_or_default());
     // A stall may last until the end of the phase, where no success closes it.
-    phase.silence_millis = millis(silence.max(to.saturating_sub(last)));
+    phase.silence_millis = millis(longest_stall.max(to.saturating_sub(last_success)));
     phase
 }
 

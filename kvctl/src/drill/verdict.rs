@@ -47,35 +47,36 @@ pub fn evaluate(
     lost_writes: usize,
     clients: usize,
 ) -> (DrillVerdict, Vec<String>) {
-    let mut found = Vec::new();
+    let mut findings = Vec::new();
     if lost_writes > 0 {
-        found.push((DrillVerdict::Lost, format!("{lost_writes} keys lost an acknowledged write")));
+        findings.push((DrillVerdict::Lost, format!("{lost_writes} keys lost an acknowledged write")));
     }
     if timeline.in_sync.is_none() {
-        found.push((DrillVerdict::Behind, "the cluster is not back in sync yet".to_owned()));
+        findings.push((DrillVerdict::Behind, "the cluster is not back in sync yet".to_owned()));
     }
 
     // Each client may have had one forwarded write in flight when the fault began. None is excused afterwards.
-    for (when, phase, in_flight) in
+    for (when, phase, excused_writes) in
         [("during the fault", &phases.during, clients), ("after the fault", &phases.after, 0)]
     {
-        let in_flight = |kind: &str, count: usize| kind == UNCONFIRMED_WRITE && count <= in_flight;
-        let noticed = phase.failed_elsewhere.iter().filter(|(kind, count)| !in_flight(kind, **count));
+        let is_excused = |kind: &str, count: usize| kind == UNCONFIRMED_WRITE && count <= excused_writes;
+        let noticed = phase.failed_elsewhere.iter().filter(|(kind, count)| !is_excused(kind, **count));
         let kinds: Vec<String> = noticed.map(|(kind, count)| format!("{count} {kind}")).collect();
         if !kinds.is_empty() {
-            found.push((DrillVerdict::Noticed, format!("requests to other nodes failed {when}: {}", kinds.join(", "))));
+            findings
+                .push((DrillVerdict::Noticed, format!("requests to other nodes failed {when}: {}", kinds.join(", "))));
         }
         if phase.silence_millis > MAX_STALL_MILLIS {
             let seconds = phase.silence_millis / 1e3;
-            found.push((
+            findings.push((
                 DrillVerdict::Noticed,
                 format!("no request to other nodes succeeded for {seconds:.1} s {when}"),
             ));
         }
     }
 
-    let verdict = found.first().map_or(DrillVerdict::Survived, |(verdict, _)| *verdict);
-    (verdict, found.into_iter().map(|(_, reason)| reason).collect())
+    let verdict = findings.first().map_or(DrillVerdict::Survived, |(verdict, _)| *verdict);
+    (verdict, findings.into_iter().map(|(_, reason)| reason).collect())
 }
 
 // Names of release 0.3.0.

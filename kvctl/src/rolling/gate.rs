@@ -76,16 +76,16 @@ pub(super) enum DrainBlocker {
 /// Returns the reason why a batch cannot be stopped yet, if any. Skips nodes that have already restarted, since they
 /// may be back in service.
 pub(super) fn drain_blocker(batch: &RestartBatch, observation: &ClusterObservation) -> Option<DrainBlocker> {
-    let left =
+    let not_restarted =
         batch.nodes.iter().filter(|batch_node| !batch.restarted(batch_node, observation.report(&batch_node.node)));
-    let reports = left.filter_map(|batch_node| observation.report(&batch_node.node));
-    let busy = |report: &RollNodeReport| match (&report.balancer, report.in_flight) {
+    let reports = not_restarted.filter_map(|batch_node| observation.report(&batch_node.node));
+    let blocker_of = |report: &RollNodeReport| match (&report.balancer, report.in_flight) {
         (Some(TargetState::InService), _) => Some(DrainBlocker::StillInService),
         (Some(TargetState::Draining), None) => Some(DrainBlocker::Deregistering),
         (_, Some(requests @ 1..)) => Some(DrainBlocker::Requests(requests)),
         _ => None,
     };
-    reports.filter_map(busy).next()
+    reports.filter_map(blocker_of).next()
 }
 
 /// Returns the unmet condition of a gate, or `None` if the batch passes. Only covers gates that need no action.
@@ -99,9 +99,8 @@ pub fn unmet_condition(
     batch.nodes.iter().find_map(|batch_node| {
         let Some(report) = observation.report(&batch_node.node) else { return Some("no answer yet".to_owned()) };
         match gate {
-            RollGate::Restart => {
-                (!batch.restarted(batch_node, Some(report))).then(|| "it has not restarted yet".to_owned())
-            }
+            RollGate::Restart if batch.restarted(batch_node, Some(report)) => None,
+            RollGate::Restart => Some("it has not restarted yet".to_owned()),
             RollGate::Ready => report.not_ready.clone(),
             RollGate::Seen if limits.is_disabled(SafetyRule::Seen) => None,
             RollGate::Seen => membership_mismatch(batch_node, report, observation),
@@ -119,7 +118,7 @@ fn membership_mismatch(
     report: &RollNodeReport,
     observation: &ClusterObservation,
 ) -> Option<String> {
-    for (other, reported) in observation.reported_about(&batch_node.node) {
+    for (peer, reported) in observation.reported_about(&batch_node.node) {
         let why = match reported {
             None => "does not know it".to_owned(),
             Some(member) if !member.alive => format!("sees it as {}", member.state),
@@ -128,18 +127,15 @@ fn membership_mismatch(
             Some(member) if !member.connected => "has no connection to it".to_owned(),
             Some(_) => continue,
         };
-        return Some(format!("{other} {why}"));
+        return Some(format!("{peer} {why}"));
     }
 
-    for (other, peer_report) in observation.answering().filter(|(other, _)| **other != batch_node.node) {
+    for (peer, peer_report) in observation.answering().filter(|(peer, _)| **peer != batch_node.node) {
         if peer_report.epoch != report.epoch {
-            return Some(format!(
-                "its ring is at epoch {}, that of {other} at {}",
-                report.epoch.0, peer_report.epoch.0
-            ));
+            return Some(format!("its ring is at epoch {}, that of {peer} at {}", report.epoch.0, peer_report.epoch.0));
         }
-        if !report.members.get(other).is_some_and(|member| member.alive && member.connected) {
-            return Some(format!("it cannot reach {other}"));
+        if !report.members.get(peer).is_some_and(|member| member.alive && member.connected) {
+            return Some(format!("it cannot reach {peer}"));
         }
     }
     None
@@ -151,20 +147,20 @@ fn pending_handoff(
     report: &RollNodeReport,
     observation: &ClusterObservation,
 ) -> Option<String> {
-    for (other, peer_report) in observation.answering().filter(|(other, _)| **other != batch_node.node) {
-        let to = peer_report.hints.get(&batch_node.node);
-        let from = report.hints.get(other);
-        if let Some(writes) = to.filter(|writes| **writes > 0) {
-            return Some(format!("{other} has {writes} writes for it"));
+    for (peer, peer_report) in observation.answering().filter(|(peer, _)| **peer != batch_node.node) {
+        let incoming_hints = peer_report.hints.get(&batch_node.node);
+        let outgoing_hints = report.hints.get(peer);
+        if let Some(writes) = incoming_hints.filter(|writes| **writes > 0) {
+            return Some(format!("{peer} has {writes} writes for it"));
         }
         if peer_report.dirty.contains(&batch_node.node) {
-            return Some(format!("{other} pushes partitions to it"));
+            return Some(format!("{peer} pushes partitions to it"));
         }
-        if let Some(writes) = from.filter(|writes| **writes > 0) {
-            return Some(format!("it has {writes} writes for {other}"));
+        if let Some(writes) = outgoing_hints.filter(|writes| **writes > 0) {
+            return Some(format!("it has {writes} writes for {peer}"));
         }
-        if report.dirty.contains(other) {
-            return Some(format!("it pushes partitions to {other}"));
+        if report.dirty.contains(peer) {
+            return Some(format!("it pushes partitions to {peer}"));
         }
     }
     None

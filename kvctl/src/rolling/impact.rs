@@ -44,8 +44,8 @@ pub fn compute_quorum_impact(
     health: &NodeHealthSets,
     consent: SafetyExceptions,
 ) -> QuorumImpact {
-    let mut found = QuorumImpact { nodes: taken.to_vec(), ..QuorumImpact::default() };
-    let Some(ring) = &observation.ring else { return found };
+    let mut impact = QuorumImpact { nodes: taken.to_vec(), ..QuorumImpact::default() };
+    let Some(ring) = &observation.ring else { return impact };
 
     let names: Vec<&NodeName> = ring.partitions.iter().flatten().collect::<BTreeSet<_>>().into_iter().collect();
     let facts = build_health_facts(ring, &names, health);
@@ -54,19 +54,23 @@ pub fn compute_quorum_impact(
 
     // With `--accept-outage`, all replicas but one always suffice.
     let max_needed = if consent.outage { facts.replicas.saturating_sub(1) } else { facts.replicas };
-    let is_endangered = |it: &Remainder| it.is_weakened && it.left.len() < it.quorum.min(max_needed);
-    found.partitions = remainders.len();
-    found.endangered = remainders.iter().filter(|it| is_endangered(it)).count();
+    let is_endangered =
+        |remainder: &Remainder| remainder.is_weakened && remainder.left.len() < remainder.quorum.min(max_needed);
+    impact.partitions = remainders.len();
+    impact.endangered = remainders.iter().filter(|remainder| is_endangered(remainder)).count();
 
     // Prefer an endangered partition as the worst one.
-    if let Some(worst) = remainders.iter().min_by_key(|it| (!is_endangered(it), it.left.len())) {
-        let named = |members: &[usize]| members.iter().map(|member| names[*member].clone()).collect::<Vec<_>>();
-        (found.left, found.missing) = (named(&worst.left), named(&worst.missing));
-        let zones: BTreeSet<&ZoneName> = found.left.iter().filter_map(|node| observation.zone(node)).collect();
-        (found.worst, found.of, found.needed) = (Some(worst.partition), facts.replicas, worst.quorum.min(max_needed));
-        found.zones = zones.len();
+    if let Some(worst) = remainders.iter().min_by_key(|remainder| (!is_endangered(remainder), remainder.left.len())) {
+        let names_of = |members: &[usize]| members.iter().map(|member| names[*member].clone()).collect::<Vec<_>>();
+        impact.left = names_of(&worst.left);
+        impact.missing = names_of(&worst.missing);
+        let zones: BTreeSet<&ZoneName> = impact.left.iter().filter_map(|node| observation.zone(node)).collect();
+        impact.worst = Some(worst.partition);
+        impact.of = facts.replicas;
+        impact.needed = worst.quorum.min(max_needed);
+        impact.zones = zones.len();
     }
-    found
+    impact
 }
 
 /// Builds the health model's input for the sorted replica holders `names`. A node that is unhealthy or lacks hinted

@@ -90,10 +90,7 @@ impl RollJournal {
     /// Creates the journal of a roll that has not begun.
     #[must_use]
     pub fn new(id: String, begun: String, change: RollChange, options: JournalOptions, nodes: Vec<NodeName>) -> Self {
-        let batch = None;
-        let done = Vec::new();
-        let before = None;
-        Self { version: VERSION, id, begun, change, options, left: nodes, batch, done, before }
+        Self { version: VERSION, id, begun, change, options, left: nodes, batch: None, done: Vec::new(), before: None }
     }
 
     /// Reads a journal.
@@ -156,9 +153,9 @@ impl BatchNode {
 
     /// Updates the identity just before the restart. Values that cannot be observed are kept.
     pub(super) fn refresh(&mut self, observation: &ClusterObservation) {
-        let now = Self::of(&self.node, observation);
-        self.process = now.process.or(self.process.take());
-        self.incarnation = self.incarnation.max(now.incarnation);
+        let current = Self::of(&self.node, observation);
+        self.process = current.process.or(self.process.take());
+        self.incarnation = self.incarnation.max(current.incarnation);
     }
 }
 

@@ -67,15 +67,19 @@ impl RequestCounterSnapshot {
         let mut buckets: BTreeMap<u64, u64> = BTreeMap::new();
         let mut failed = 0;
         for (node, (process, latencies)) in &self.0 {
-            let Some((process_before, counted)) = earlier.0.get(node) else { continue };
-            let nothing = LatencyHistogram::default();
-            let before = if process_before == process { counted } else { &nothing };
+            let Some((process_before, latencies_before)) = earlier.0.get(node) else { continue };
+            // A restarted node counts from zero.
+            let empty = LatencyHistogram::default();
+            let before = if process_before == process { latencies_before } else { &empty };
             failed += latencies.failed.saturating_sub(before.failed);
-            let mut below = 0;
-            for (at, (bound, upto)) in latencies.buckets.iter().enumerate() {
-                let upto = upto.saturating_sub(before.buckets.get(at).map_or(0, |(_, upto)| *upto));
-                *buckets.entry(bound.to_bits()).or_default() += upto.saturating_sub(below);
-                below = upto;
+
+            // A node's buckets are cumulative, but each of `buckets` counts only its own range.
+            let mut in_lower_buckets = 0;
+            for (index, (bound, count_now)) in latencies.buckets.iter().enumerate() {
+                let count_before = before.buckets.get(index).map_or(0, |(_, count)| *count);
+                let up_to_bound = count_now.saturating_sub(count_before);
+                *buckets.entry(bound.to_bits()).or_default() += up_to_bound.saturating_sub(in_lower_buckets);
+                in_lower_buckets = up_to_bound;
             }
         }
         TrafficSummary { requests: buckets.values().sum(), failed, p99: quantile(&buckets, 0.99) }
@@ -108,8 +112,8 @@ impl TrafficSummary {
         if self.requests < limits.requests_to_judge || before.requests < limits.requests_to_judge {
             return TrafficComparison::Unjudged;
         }
-        let fraction = |traffic: &Self| traffic.failed as f64 / traffic.requests as f64;
-        if fraction(self) > 2.0 * fraction(before) + limits.failures {
+        let failure_rate = |traffic: &Self| traffic.failed as f64 / traffic.requests as f64;
+        if failure_rate(self) > 2.0 * failure_rate(before) + limits.failures {
             return TrafficComparison::Failing(self.failed);
         }
         let ratio = self.p99 / before.p99.max(f64::MIN_POSITIVE);

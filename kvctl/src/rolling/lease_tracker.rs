@@ -33,7 +33,10 @@ impl LeaseTracker {
 
     /// Whether the lease is due for renewal.
     pub(super) fn is_due(&self, now: Duration, ttl: Duration) -> bool {
-        self.granted_at.is_some_and(|at| now >= at + ttl / 3) && self.requested_at.is_none_or(|at| now >= at + ttl / 10)
+        let renewal_age = ttl / 3;
+        let retry_interval = ttl / 10;
+        self.granted_at.is_some_and(|at| now >= at + renewal_age)
+            && self.requested_at.is_none_or(|at| now >= at + retry_interval)
     }
 
     /// Whether the lease was ever requested.
@@ -50,13 +53,18 @@ impl LeaseTracker {
     pub(super) fn record_response(&mut self, requested_at: Duration, response: Result<(), LeaseRefused>) {
         self.requested_at = Some(requested_at);
         match response {
-            Ok(()) => (self.granted_at, self.fresh, self.refused) = (Some(requested_at), true, None),
-            Err(why) => {
+            Ok(()) => {
+                self.granted_at = Some(requested_at);
+                self.fresh = true;
+                self.refused = None;
+            }
+            Err(refusal) => {
                 let since = self.refused.take().map_or(requested_at, |(since, _)| since);
-                if matches!(why, LeaseRefused::Held { .. }) {
-                    (self.granted_at, self.fresh) = (None, false);
+                if matches!(refusal, LeaseRefused::Held { .. }) {
+                    self.granted_at = None;
+                    self.fresh = false;
                 }
-                self.refused = Some((since, why));
+                self.refused = Some((since, refusal));
             }
         }
     }
@@ -65,13 +73,13 @@ impl LeaseTracker {
     pub(super) fn taken_over(&self) -> Option<String> {
         self.refused
             .as_ref()
-            .filter(|(_, why)| matches!(why, LeaseRefused::Held { .. }))
-            .map(|(_, why)| why.to_string())
+            .filter(|(_, refusal)| matches!(refusal, LeaseRefused::Held { .. }))
+            .map(|(_, refusal)| refusal.to_string())
     }
 
-    /// Returns the reason if the lease has been refused for `timeout`, counted from `needed` at the earliest.
-    pub(super) fn refused(&self, now: Duration, needed: Duration, timeout: Duration) -> Option<String> {
-        let (since, why) = self.refused.as_ref()?;
-        (now >= needed.max(*since) + timeout).then(|| why.to_string())
+    /// Returns the reason if the lease has been refused for `timeout`, counted from `needed_since` at the earliest.
+    pub(super) fn refused(&self, now: Duration, needed_since: Duration, timeout: Duration) -> Option<String> {
+        let (since, refusal) = self.refused.as_ref()?;
+        (now >= needed_since.max(*since) + timeout).then(|| refusal.to_string())
     }
 }

@@ -198,28 +198,28 @@ impl RollMachine {
 
     /// Records the results of the last [`RollDecision::Act`], in the order of its actions.
     pub fn performed(&mut self, now: Duration, results: &[Result<(), ActionError>]) {
-        let Some(why) = results.iter().find_map(|result| result.as_ref().err()) else {
+        let Some(error) = results.iter().find_map(|result| result.as_ref().err()) else {
             return self.succeeded(now);
         };
 
         self.attempts += 1;
         self.paused_until = now + self.limits.interval;
-        let bad = self.journal.batch.as_ref().is_some_and(|batch| batch.bad || batch.fault.is_some());
-        let last = self.attempts >= self.limits.attempts;
+        let is_unhealthy = self.journal.batch.as_ref().is_some_and(|batch| batch.bad || batch.fault.is_some());
+        let was_last_attempt = self.attempts >= self.limits.attempts;
 
         match self.step {
             // An unhealthy node may refuse to drain, and has little traffic anyway.
-            RollStep::Drain if bad => self.enter(RollStep::AwaitDrain, now),
-            RollStep::Undo if last => self.step = RollStep::Finished,
+            RollStep::Drain if is_unhealthy => self.enter(RollStep::AwaitDrain, now),
+            RollStep::Undo if was_last_attempt => self.step = RollStep::Finished,
             RollStep::Undo => {}
             RollStep::Probe => {
                 self.tally.failed_probes += 1;
                 if now >= self.step_started + self.limits.back {
-                    self.gate_timed_out(now, RollGate::Probe, why.reason.clone());
+                    self.gate_timed_out(now, RollGate::Probe, error.reason.clone());
                 }
             }
-            _ if last => {
-                self.outcome = RollOutcome::Failed { what: why.reason.clone() };
+            _ if was_last_attempt => {
+                self.outcome = RollOutcome::Failed { what: error.reason.clone() };
                 self.enter(RollStep::HandleFailure, now);
             }
             // The restart may have happened despite the error, so repeat the checks that precede it.
@@ -247,6 +247,7 @@ impl RollMachine {
         }
     }
 
+    /// Runs the current step. Returns `None` if it has entered another step, which must run next.
     fn advance(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         match self.step {
             RollStep::Choose => self.choose_batch(now, observation),
@@ -304,8 +305,8 @@ impl RollMachine {
     fn record_gate_passed(&mut self, gate: RollGate, now: Duration, what: String) {
         let took = now.saturating_sub(self.step_started);
         self.emit(now, RollEventKind::Passed { gate, what, took_ms: millis(took) });
-        let slowest = self.tally.slowest.as_ref().map(|(_, _, took)| *took);
-        if let Some(batch) = self.journal.batch.as_ref().filter(|_| slowest.is_none_or(|before| took > before)) {
+        let is_slowest = self.tally.slowest.as_ref().is_none_or(|(_, _, longest)| took > *longest);
+        if is_slowest && let Some(batch) = &self.journal.batch {
             self.tally.slowest = Some((batch.names(), gate, took));
         }
     }

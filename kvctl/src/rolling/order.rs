@@ -69,14 +69,17 @@ pub fn next_batch(
     alone: bool,
     limits: &RollLimits,
 ) -> Vec<NodeName> {
-    let unhealthy = |node: &&NodeName| health.unwell.contains(*node) && !limits.is_disabled(SafetyRule::BadFirst);
+    let is_unhealthy = |node: &&NodeName| health.unwell.contains(*node) && !limits.is_disabled(SafetyRule::BadFirst);
     // Restarting a node that serves nothing is free, so it comes before other unhealthy nodes.
-    let first = left.iter().find(|node| unhealthy(node) && !health.serving.contains(*node));
-    let Some(first) = first.or_else(|| left.iter().find(unhealthy)).or_else(|| left.first()) else { return Vec::new() };
-    let alike =
-        |node: &&NodeName| observation.zone(node) == observation.zone(first) && unhealthy(node) == unhealthy(&first);
+    let out_of_service = left.iter().find(|node| is_unhealthy(node) && !health.serving.contains(*node));
+    let first = out_of_service.or_else(|| left.iter().find(is_unhealthy)).or_else(|| left.first());
+    let Some(first) = first else { return Vec::new() };
+
+    let has_same_zone_and_health = |node: &&NodeName| {
+        observation.zone(node) == observation.zone(first) && is_unhealthy(node) == is_unhealthy(&first)
+    };
     let max_nodes = if alone { 1 } else { budget.max_nodes() };
-    let rest = left.iter().filter(|node| *node != first && alike(node));
+    let rest = left.iter().filter(|node| *node != first && has_same_zone_and_health(node));
     std::iter::once(first).chain(rest).take(max_nodes).cloned().collect()
 }
 
@@ -91,16 +94,16 @@ pub fn preview(
     let JournalOptions { budget, accept_outage: outage, start_stopped } = journal.options;
     let consent = SafetyExceptions { outage, start_stopped };
     let mut health = NodeHealthSets::of(observation);
-    let mut left = journal.left.clone();
+    let mut remaining = journal.left.clone();
 
     let mut batches = Vec::new();
     let mut reasons = Vec::new();
-    while !left.is_empty() {
-        let first = batches.is_empty();
-        let batch = next_batch(&left, observation, &health, budget, first && journal.needs_canary(), limits);
+    while !remaining.is_empty() {
+        let is_first = batches.is_empty();
+        let batch = next_batch(&remaining, observation, &health, budget, is_first && journal.needs_canary(), limits);
         let impact = compute_quorum_impact(observation, &batch, &health, consent);
         // The observation describes only the present, so later batches are checked for their quorums alone.
-        if first {
+        if is_first {
             let unhealthy = batch.iter().all(|node| health.unwell.contains(node));
             reasons = safety::blocking_reasons(observation, &batch, unhealthy, consent, limits);
         } else {
@@ -108,7 +111,7 @@ pub fn preview(
         }
 
         batches.push(impact);
-        left.retain(|node| !batch.contains(node));
+        remaining.retain(|node| !batch.contains(node));
         health = health.healed(&batch);
     }
     (batches, reasons)

@@ -39,11 +39,12 @@ impl NodeHealthSets {
         let mut health = Self::default();
         for node in observation.nodes.keys() {
             let views: Vec<bool> =
-                observation.reported_about(node).map(|(_, reported)| reported.is_some_and(|one| one.alive)).collect();
+                observation.reported_about(node).map(|(_, reported)| reported.is_some_and(|peer| peer.alive)).collect();
             let dead_votes = views.iter().filter(|alive| !**alive).count();
             let report = observation.report(node);
 
-            if report.is_none_or(|report| not_ready_reason(report).is_some()) || 2 * dead_votes > views.len() {
+            let is_dead_to_majority = 2 * dead_votes > views.len();
+            if report.is_none_or(|report| not_ready_reason(report).is_some()) || is_dead_to_majority {
                 health.unwell.insert(node.clone());
             }
 
@@ -56,8 +57,8 @@ impl NodeHealthSets {
 
             // Without peer views, a silent node is down if it is the only node. One of several may just be unreachable
             // from here.
-            let unseen = if views.is_empty() { observation.nodes.len() > 1 } else { dead_votes < views.len() };
-            if report.is_some() || unseen {
+            let may_be_alive = if views.is_empty() { observation.nodes.len() > 1 } else { dead_votes < views.len() };
+            if report.is_some() || may_be_alive {
                 health.serving.insert(node.clone());
             }
         }
@@ -80,7 +81,8 @@ impl NodeHealthSets {
 fn not_ready_reason(report: &RollNodeReport) -> Option<String> {
     match &report.not_ready {
         Some(why) => Some(why.clone()),
-        None => report.draining.then(|| "it is draining".to_owned()),
+        None if report.draining => Some("it is draining".to_owned()),
+        None => None,
     }
 }
 
@@ -116,8 +118,9 @@ pub fn blocking_reasons(
 
     // A silent node may hold hints for others, so no serving node is stopped meanwhile, not even an unhealthy one.
     let stops_serving_node = taken.iter().any(|node| health.serving.contains(*node));
-    if !already_unhealthy || !consent.start_stopped || stops_serving_node {
-        let may_start = |node: &NodeName| already_unhealthy && consent.start_stopped && taken.contains(node);
+    let may_start_batch = already_unhealthy && consent.start_stopped;
+    if stops_serving_node || !may_start_batch {
+        let may_start = |node: &NodeName| may_start_batch && taken.contains(node);
         reasons.extend(
             unresponsive_nodes(observation, limits).into_iter().filter(|reason| !reason.node().is_some_and(may_start)),
         );
@@ -152,11 +155,12 @@ pub(super) fn quorum_violation(impact: &QuorumImpact, limits: &RollLimits) -> Op
     if impact.endangered == 0 || limits.is_disabled(SafetyRule::Quorum) {
         return None;
     }
-    let QuorumImpact { nodes, endangered: partitions, left, of, needed, missing, .. } = impact.clone();
-    Some(match missing.is_empty() && of <= 2 {
-        true => UnsafeReason::Copies { nodes, copies: of },
-        false => UnsafeReason::Quorum { nodes, partitions, left: left.len(), of, needed, missing },
-    })
+    let QuorumImpact { nodes, endangered: partitions, left, of: replicas, needed, missing, .. } = impact.clone();
+    // With one or two replicas a quorum needs all of them, even in a healthy cluster.
+    if missing.is_empty() && replicas <= 2 {
+        return Some(UnsafeReason::Copies { nodes, copies: replicas });
+    }
+    Some(UnsafeReason::Quorum { nodes, partitions, left: left.len(), of: replicas, needed, missing })
 }
 
 fn unresponsive_nodes(observation: &ClusterObservation, limits: &RollLimits) -> Vec<UnsafeReason> {
@@ -174,10 +178,10 @@ fn unready_nodes(observation: &ClusterObservation, limits: &RollLimits) -> Vec<U
     if limits.is_disabled(SafetyRule::Ready) {
         return Vec::new();
     }
-    let waits = |(node, report): (&NodeName, &RollNodeReport)| {
+    let unready_reason = |(node, report): (&NodeName, &RollNodeReport)| {
         Some(UnsafeReason::NotReady { node: node.clone(), why: not_ready_reason(report)? })
     };
-    observation.answering().filter_map(waits).collect()
+    observation.answering().filter_map(unready_reason).collect()
 }
 
 /// Reports responding nodes with pending hints or dirty partitions. Silent nodes are reported separately.
@@ -187,17 +191,18 @@ fn lagging_nodes(observation: &ClusterObservation, limits: &RollLimits) -> Vec<U
         let hint_count = |report: &RollNodeReport| report.hints.get(node).copied().unwrap_or(0);
         let writes: u64 = observation.answering().map(|(_, report)| hint_count(report)).sum();
         if writes > 0 && !limits.is_disabled(SafetyRule::Hints) {
-            let at = observation
+            let holders = observation
                 .answering()
                 .filter(|(_, report)| hint_count(report) > 0)
                 .map(|(other, _)| other.clone())
                 .collect();
-            reasons.push(UnsafeReason::Hints { node: node.clone(), writes, at });
+            reasons.push(UnsafeReason::Hints { node: node.clone(), writes, at: holders });
         }
+
         let dirty = observation.answering().filter(|(_, report)| report.dirty.contains(node));
-        let at: Vec<NodeName> = dirty.map(|(other, _)| other.clone()).collect();
-        if !at.is_empty() && !limits.is_disabled(SafetyRule::Dirty) {
-            reasons.push(UnsafeReason::Dirty { node: node.clone(), at });
+        let holders: Vec<NodeName> = dirty.map(|(other, _)| other.clone()).collect();
+        if !holders.is_empty() && !limits.is_disabled(SafetyRule::Dirty) {
+            reasons.push(UnsafeReason::Dirty { node: node.clone(), at: holders });
         }
     }
     reasons
@@ -234,44 +239,46 @@ fn ring_change_reasons(
     if limits.is_disabled(SafetyRule::RingChange) {
         return None;
     }
+
     let moving = observation.ring.as_ref().map_or(0, |ring| ring.moving);
     // The rebalance may be waiting for the unhealthy node, so its restart is allowed.
-    if let (false, partitions @ 1..) = (may_cure, moving) {
-        return Some(UnsafeReason::Moving { partitions });
+    if moving > 0 && !may_cure {
+        return Some(UnsafeReason::Moving { partitions: moving });
     }
-    let mut reported: BTreeMap<&(u64, String), Vec<NodeName>> = BTreeMap::new();
+
+    let mut nodes_by_epoch: BTreeMap<&(u64, String), Vec<NodeName>> = BTreeMap::new();
     for (node, report) in observation.answering().filter(|(node, _)| !excused.contains(node)) {
-        reported.entry(&report.epoch).or_default().push(node.clone());
+        nodes_by_epoch.entry(&report.epoch).or_default().push(node.clone());
     }
-    if reported.len() <= 1 {
+    if nodes_by_epoch.len() <= 1 {
         return None;
     }
-    let epochs = reported.into_iter().map(|((epoch, _), nodes)| (*epoch, nodes)).collect();
+    let epochs = nodes_by_epoch.into_iter().map(|((epoch, _), nodes)| (*epoch, nodes)).collect();
     Some(UnsafeReason::RingChange { epochs })
 }
 
 /// Reports clocks that exceed the allowed offset from the median, even after subtracting the uncertainty.
 fn skewed_clocks(observation: &ClusterObservation, limits: &RollLimits) -> Vec<UnsafeReason> {
+    if limits.is_disabled(SafetyRule::Clocks) {
+        return Vec::new();
+    }
+
     let mut offsets: Vec<_> =
         observation.answering().filter_map(|(node, report)| Some((node, report.clock?))).collect();
     offsets.sort_by_key(|(_, clock)| clock.micros);
     let Some((_, median)) = offsets.get(offsets.len() / 2).copied() else { return Vec::new() };
-    if limits.is_disabled(SafetyRule::Clocks) {
-        return Vec::new();
-    }
-    let apart = offsets.into_iter().filter_map(|(node, clock)| {
+
+    let mut reasons = Vec::new();
+    for (node, clock) in offsets {
         let micros = clock.micros - median.micros;
         let uncertainty = clock.uncertainty + median.uncertainty;
         let min_skew = std::time::Duration::from_micros(micros.unsigned_abs()).saturating_sub(uncertainty);
         let limit = limits.clocks;
-        (min_skew > limit).then(|| UnsafeReason::Clock {
-            node: node.clone(),
-            millis: micros / 1000,
-            uncertainty,
-            limit,
-        })
-    });
-    apart.collect()
+        if min_skew > limit {
+            reasons.push(UnsafeReason::Clock { node: node.clone(), millis: micros / 1000, uncertainty, limit });
+        }
+    }
+    reasons
 }
 
 // Names of release 0.3.0.

@@ -21,57 +21,67 @@ impl RollMachine {
 
     /// Handles an action's final failure. If the canary's old process is still running, no rollback restart is needed.
     pub(super) fn handle_failure(&mut self, now: Duration, observation: &ClusterObservation) {
-        let end = self.outcome.clone();
-        let Some(batch) = &self.journal.batch else { return self.stop(now, end) };
-        let unharmed = batch.nodes.iter().all(|batch_node| {
+        let outcome = self.outcome.clone();
+        let Some(batch) = &self.journal.batch else { return self.stop(now, outcome) };
+        let runs_old_process = batch.nodes.iter().all(|batch_node| {
             observation
                 .report(&batch_node.node)
                 .is_some_and(|report| batch_node.process.as_ref() == Some(&report.process))
         });
-        if unharmed && batch.canary && batch.side == ChangeSide::New && batch.stage != BatchStage::Drain {
+        if runs_old_process && is_changed_canary(batch) {
             let nodes = batch.names();
-            return self.stop(now, RollOutcome::TakenBack { nodes, why: end.to_string() });
+            return self.stop(now, RollOutcome::TakenBack { nodes, why: outcome.to_string() });
         }
-        self.roll_back_or_stop(now, end);
+        self.roll_back_or_stop(now, outcome);
     }
 
     /// Rolls back if the batch is a canary that got the change, and otherwise stops the roll.
-    pub(super) fn roll_back_or_stop(&mut self, now: Duration, end: RollOutcome) {
-        let first = self.journal.batch.as_mut().filter(|batch| batch.canary && batch.side == ChangeSide::New);
-        let Some(batch) = first.filter(|batch| batch.stage != BatchStage::Drain) else { return self.stop(now, end) };
-        let why = end.to_string();
-        (batch.side, batch.stage, batch.fault) = (ChangeSide::Old, BatchStage::Drain, Some(why.clone()));
+    pub(super) fn roll_back_or_stop(&mut self, now: Duration, outcome: RollOutcome) {
+        let batch = match &mut self.journal.batch {
+            Some(batch) if is_changed_canary(batch) => batch,
+            _ => return self.stop(now, outcome),
+        };
+
+        let why = outcome.to_string();
+        batch.side = ChangeSide::Old;
+        batch.stage = BatchStage::Drain;
+        batch.fault = Some(why.clone());
         self.attempts = 0;
         self.emit(now, RollEventKind::TakingBack { why });
         self.enter(RollStep::Drain, now);
     }
 
-    /// Undrains the batch, then finishes with `end`.
-    pub(super) fn stop(&mut self, now: Duration, end: RollOutcome) {
-        self.outcome = end;
+    /// Undrains the batch, then finishes with `outcome`.
+    pub(super) fn stop(&mut self, now: Duration, outcome: RollOutcome) {
+        self.outcome = outcome;
         self.attempts = 0;
         self.enter(RollStep::Undo, now);
     }
 
     pub(super) fn undo(&mut self, now: Duration) -> RollDecision {
-        let end = self.outcome.clone();
+        let outcome = self.outcome.clone();
         if self.journal.batch.is_none() || self.limits.is_disabled(SafetyRule::Undo) {
-            return self.finish_run(end);
+            return self.finish_run(outcome);
         }
         if self.lease.is_held(now, self.limits.lease) {
             return self.undrain();
         }
         // An abandoning run has yet to acquire the lease. A run that lost it must not touch anything.
         match self.lease.refused(now, self.step_started, self.limits.settle) {
-            None if end == RollOutcome::Abandoned => RollDecision::Lease,
-            Some(why) if end == RollOutcome::Abandoned => self.finish_run(RollOutcome::NoLease { why }),
-            _ => self.finish_run(end),
+            None if outcome == RollOutcome::Abandoned => RollDecision::Lease,
+            Some(why) if outcome == RollOutcome::Abandoned => self.finish_run(RollOutcome::NoLease { why }),
+            _ => self.finish_run(outcome),
         }
     }
 
-    pub(super) fn finish_run(&mut self, end: RollOutcome) -> RollDecision {
+    pub(super) fn finish_run(&mut self, outcome: RollOutcome) -> RollDecision {
         self.step = RollStep::Finished;
-        self.outcome = end.clone();
-        RollDecision::End(end)
+        self.outcome = outcome.clone();
+        RollDecision::End(outcome)
     }
+}
+
+/// Whether the batch is a canary that may already have been restarted with the change.
+fn is_changed_canary(batch: &RestartBatch) -> bool {
+    batch.canary && batch.side == ChangeSide::New && batch.stage != BatchStage::Drain
 }

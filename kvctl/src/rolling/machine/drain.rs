@@ -38,10 +38,12 @@ impl RollMachine {
         let budget = self.journal.options.budget;
         let nodes = order::next_batch(&self.journal.left, observation, &health, budget, canary, &self.limits);
         let already_unhealthy = nodes.iter().all(|node| health.unwell.contains(node));
-        let reasons = match untouched {
+        let reasons = if untouched {
             // Refuse now if a later batch would be unsafe.
-            true => order::preview(observation, &self.journal, &self.limits).1,
-            false => safety::blocking_reasons(observation, &nodes, already_unhealthy, self.consent(), &self.limits),
+            let (_, reasons) = order::preview(observation, &self.journal, &self.limits);
+            reasons
+        } else {
+            safety::blocking_reasons(observation, &nodes, already_unhealthy, self.consent(), &self.limits)
         };
         if !reasons.is_empty() {
             return self.wait_or_refuse(now, reasons);
@@ -57,6 +59,11 @@ impl RollMachine {
             return None;
         }
 
+        debug_assert!(self.journal.batch.is_none(), "a batch starts only after the previous one has finished");
+        debug_assert!(
+            nodes.windows(2).all(|pair| observation.zone(&pair[0]) == observation.zone(&pair[1])),
+            "a batch never spans zones"
+        );
         self.journal.batch = Some(RestartBatch::new(&nodes, canary, already_unhealthy, observation));
         self.batch_started = now;
         self.emit(now, RollEventKind::Taken { canary });
@@ -74,18 +81,24 @@ impl RollMachine {
         let (since, observations) =
             self.unsafe_since.map_or((now, 1), |(since, observations)| (since, observations + 1));
         self.unsafe_since = Some((since, observations));
+
         let untouched = self.journal.is_untouched();
-        let is_confirmed = match reasons.iter().all(UnsafeReason::is_transient) {
-            false if untouched => observations >= self.limits.confirmations,
+        let is_transient = reasons.iter().all(UnsafeReason::is_transient);
+        let is_between_batches = !untouched && self.step == RollStep::Choose;
+        let is_confirmed = if untouched && !is_transient {
+            observations >= self.limits.confirmations
+        } else if is_between_batches && is_transient {
             // Waiting longer is harmless between batches, when every node is up. Under load, some write is always in
             // transit.
-            true if !untouched && self.step == RollStep::Choose => now >= since + self.limits.back,
-            _ => now >= since + self.limits.settle,
+            now >= since + self.limits.back
+        } else {
+            now >= since + self.limits.settle
         };
         if !is_confirmed {
             let what = reasons.first().map(ToString::to_string).unwrap_or_default();
             return Some(self.wait(now, what));
         }
+
         if untouched {
             return Some(self.finish_run(RollOutcome::Refused { reasons }));
         }
@@ -119,9 +132,10 @@ impl RollMachine {
             self.emit_waiting(now, "measuring baseline client traffic".to_owned());
             return Some(RollDecision::Wait(end - now));
         }
-        let before = RequestCounterSnapshot::of(observation).since(&window.counters);
-        self.journal.before = Some(before);
-        self.emit(now, RollEventKind::Measured { requests: before.requests, p99: before.p99 });
+
+        let baseline = RequestCounterSnapshot::of(observation).since(&window.counters);
+        self.journal.before = Some(baseline);
+        self.emit(now, RollEventKind::Measured { requests: baseline.requests, p99: baseline.p99 });
         self.enter(RollStep::Choose, now);
         None
     }
@@ -135,10 +149,11 @@ impl RollMachine {
         if let Some(decision) = self.needs_lease(now) {
             return Some(decision);
         }
+
         let batch = self.journal.batch.as_ref()?;
-        let left: Vec<&BatchNode> =
+        let not_restarted: Vec<&BatchNode> =
             batch.nodes.iter().filter(|batch_node| !self.is_restarted(batch, batch_node, observation)).collect();
-        if left.is_empty() {
+        if not_restarted.is_empty() {
             self.enter(RollStep::Gate(RollGate::Restart), now);
             return None;
         }
@@ -146,7 +161,8 @@ impl RollMachine {
         if self.resumed && batch.stage == BatchStage::Return && now < self.step_started + self.limits.settle {
             return Some(self.wait(now, "no answer yet".to_owned()));
         }
-        let answering = left.iter().filter(|batch_node| observation.report(&batch_node.node).is_some());
+
+        let answering = not_restarted.iter().filter(|batch_node| observation.report(&batch_node.node).is_some());
         let drains: Vec<RollAction> =
             answering.map(|batch_node| RollAction::Drain { node: batch_node.node.to_string() }).collect();
         if drains.is_empty() {
@@ -163,8 +179,8 @@ impl RollMachine {
         // A batch in which no node responds has no drain to announce.
         let peers_notified = waited >= self.limits.notice
             || batch.nodes.iter().all(|batch_node| observation.report(&batch_node.node).is_none());
-        let busy = gate::drain_blocker(batch, observation);
-        let (what, timeout) = match &busy {
+        let blocker = gate::drain_blocker(batch, observation);
+        let (what, timeout) = match &blocker {
             None => ("notifying the other nodes".to_owned(), Duration::ZERO),
             Some(DrainBlocker::StillInService) => {
                 ("the load balancer still sends requests".to_owned(), self.limits.deregistration)
@@ -180,7 +196,7 @@ impl RollMachine {
         }
 
         // After the timeout, remaining clients are cut off, but never while the load balancer sends new ones.
-        if busy == Some(DrainBlocker::StillInService) {
+        if blocker == Some(DrainBlocker::StillInService) {
             self.gate_timed_out(now, RollGate::Drain, what);
             return None;
         }
@@ -193,7 +209,7 @@ impl RollMachine {
             return Some(decision);
         }
 
-        let cut_off = if busy.is_some() { ", disconnecting the remaining clients" } else { "" };
+        let cut_off = if blocker.is_some() { ", disconnecting the remaining clients" } else { "" };
         self.record_gate_passed(RollGate::Drain, now, format!("drained{cut_off}"));
         self.enter(RollStep::Restart, now);
         None
@@ -201,11 +217,11 @@ impl RollMachine {
 
     /// Rechecks whether the batch may be restarted. Another node may have failed since it was chosen.
     fn recheck_safety(&self, observation: &ClusterObservation) -> Vec<UnsafeReason> {
-        let Some(batch) =
-            self.journal.batch.as_ref().filter(|_| !self.limits.is_disabled(SafetyRule::SecondObservation))
-        else {
+        if self.limits.is_disabled(SafetyRule::SecondObservation) {
             return Vec::new();
-        };
+        }
+        let Some(batch) = &self.journal.batch else { return Vec::new() };
+
         let nodes = batch.names();
         let already_unhealthy = batch.bad || batch.fault.is_some() || self.resumed;
         let consent = SafetyExceptions { start_stopped: true, ..self.consent() };
@@ -221,15 +237,21 @@ impl RollMachine {
             batch.nodes.iter_mut().for_each(|batch_node| batch_node.refresh(observation));
         }
         batch.stage = BatchStage::Restart;
+
         let batch = self.journal.batch.as_ref()?;
-        let left = batch.nodes.iter().filter(|batch_node| !self.is_restarted(batch, batch_node, observation));
+        let not_restarted = batch.nodes.iter().filter(|batch_node| !self.is_restarted(batch, batch_node, observation));
         let restart =
             |batch_node: &BatchNode| RollAction::Restart { node: batch_node.node.to_string(), side: batch.side };
-        let restarts: Vec<RollAction> = left.map(restart).collect();
+        let restarts: Vec<RollAction> = not_restarted.map(restart).collect();
         if restarts.is_empty() {
             self.succeeded(now);
             return None;
         }
+
+        debug_assert!(
+            self.lease.is_fresh(now, self.limits.lease) || self.limits.is_disabled(SafetyRule::Lease),
+            "a node is restarted only under a fresh lease"
+        );
         Some(RollDecision::Act(restarts))
     }
 }

@@ -28,8 +28,7 @@ impl RollMachine {
         let only_needs_to_run = batch.side == ChangeSide::Old && batch.bad;
         let is_waived = only_needs_to_run && gate == RollGate::Service;
 
-        let awaited = gate::unmet_condition(gate, batch, observation, &self.limits);
-        if let Some(awaited) = awaited.filter(|_| !is_waived) {
+        if !is_waived && let Some(awaited) = gate::unmet_condition(gate, batch, observation, &self.limits) {
             if now >= self.step_started + self.limits.back {
                 self.gate_timed_out(now, gate, awaited);
                 return None;
@@ -46,11 +45,11 @@ impl RollMachine {
         };
         self.record_gate_passed(gate, now, what);
 
-        match (gate.next(), gate) {
-            (_, RollGate::Service) if only_needs_to_run => self.finish_batch(now),
-            (Some(next), _) if !only_needs_to_run => self.enter(RollStep::Gate(next), now),
-            (_, RollGate::Service) => self.enter(RollStep::Probe, now),
-            _ => self.enter(RollStep::Undrain, now),
+        match gate {
+            RollGate::Service if only_needs_to_run => self.finish_batch(now),
+            RollGate::Service => self.enter(RollStep::Probe, now),
+            _ if only_needs_to_run => self.enter(RollStep::Undrain, now),
+            _ => self.enter(gate.next().map_or(RollStep::Undrain, RollStep::Gate), now),
         }
         None
     }
@@ -62,14 +61,18 @@ impl RollMachine {
 
     /// Picks one ready node per zone, preferring those of the current batch.
     pub(super) fn one_of_each_zone(&self, observation: &ClusterObservation) -> Vec<String> {
-        let in_batch =
-            |node: &NodeName| self.journal.batch.iter().flat_map(|batch| &batch.nodes).any(|one| one.node == *node);
+        let in_batch = |node: &NodeName| {
+            self.journal.batch.iter().flat_map(|batch| &batch.nodes).any(|member| member.node == *node)
+        };
         let mut chosen: BTreeMap<&ZoneName, &NodeName> = BTreeMap::new();
-        for (node, report) in observation.answering().filter(|(_, report)| report.not_ready.is_none()) {
-            let Some(zone) = observation.zone(node).filter(|_| !report.draining) else { continue };
-            let known = chosen.entry(zone).or_insert(node);
-            if in_batch(node) && !in_batch(known) {
-                *known = node;
+        for (node, report) in observation.answering() {
+            if report.not_ready.is_some() || report.draining {
+                continue;
+            }
+            let Some(zone) = observation.zone(node) else { continue };
+            let choice = chosen.entry(zone).or_insert(node);
+            if in_batch(node) && !in_batch(choice) {
+                *choice = node;
             }
         }
         chosen.into_values().map(ToString::to_string).collect()
@@ -84,12 +87,12 @@ impl RollMachine {
         let verdict = match fault {
             Some(fault) => Err(fault),
             None => {
-                let begun = || MeasurementWindow {
+                let new_window = || MeasurementWindow {
                     since: now,
                     observations: 0,
                     counters: RequestCounterSnapshot::of(observation),
                 };
-                let window = self.window.get_or_insert_with(begun);
+                let window = self.window.get_or_insert_with(new_window);
                 window.observations += 1;
                 if window.observations < self.limits.observations || now < window.since + self.limits.soak {
                     self.emit_waiting(now, "checking that it stays healthy".to_owned());
@@ -111,8 +114,8 @@ impl RollMachine {
                 Some(self.wait(now, fault))
             }
             // After a rollback, any remaining problem is not caused by the change.
-            verdict => {
-                self.record_gate_passed(RollGate::Soak, now, verdict.unwrap_or_else(|fault| fault));
+            Ok(description) | Err(description) => {
+                self.record_gate_passed(RollGate::Soak, now, description);
                 self.finish_batch(now);
                 None
             }

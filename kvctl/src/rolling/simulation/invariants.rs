@@ -132,7 +132,7 @@ fn the_second_operator_is_stopped_by_the_lease() {
         while ends.iter().any(Option::is_none) {
             let working = (0..2).filter(|at| ends[*at].is_none());
             let next = working.min_by_key(|at| operators[*at].next_turn_at).expect("one works");
-            ends[next] = operators[next].turn(&mut world, None).expect("nobody kills it");
+            ends[next] = operators[next].turn(&mut world, None).into_outcome();
         }
         let [first, second] = ends.map(|end| end.expect("both ended"));
         assert_eq!((violations(&world), first), (Vec::new(), RollOutcome::Done), "seed {seed}");

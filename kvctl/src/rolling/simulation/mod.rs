@@ -61,23 +61,37 @@ enum KillPoint {
     AfterActing,
 }
 
+/// The result of one turn of the operator's loop.
+enum OperatorTurn {
+    Continues,
+    Killed,
+    Ended(RollOutcome),
+}
+
+impl OperatorTurn {
+    /// Returns the outcome if the roll has ended. Panics if the operator was killed.
+    fn into_outcome(self) -> Option<RollOutcome> {
+        match self {
+            Self::Continues => None,
+            Self::Killed => panic!("nobody kills it"),
+            Self::Ended(outcome) => Some(outcome),
+        }
+    }
+}
+
 impl SimOperator {
     fn new(world: &SimRollCluster, journal: RollJournal, limits: RollLimits) -> Self {
         let lease = OperatorLease { id: journal.id.clone(), holder: "somebody".to_owned() };
         let machine = RollMachine::new(journal.clone(), limits);
-        let at = world.now;
-        let began = world.now;
-        let results = None;
-        let decided = None;
         Self {
             machine,
             lease,
             saved: journal,
-            next_turn_at: at,
-            began,
-            results,
+            next_turn_at: world.now,
+            began: world.now,
+            results: None,
             action_delay: 0,
-            decided,
+            decided: None,
             decisions: 0,
         }
     }
@@ -86,27 +100,30 @@ impl SimOperator {
         Duration::from_millis(at - self.began)
     }
 
-    /// Runs one turn of the loop. Returns `None` if the operator was killed, and `Some(None)` if the roll continues.
-    fn turn(&mut self, world: &mut SimRollCluster, kill: Option<KillPoint>) -> Option<Option<RollOutcome>> {
+    /// Runs one turn of the loop.
+    fn turn(&mut self, world: &mut SimRollCluster, kill: Option<KillPoint>) -> OperatorTurn {
         world.now = world.now.max(self.next_turn_at);
         if let Some(actions) = self.decided.take() {
-            return self.act(world, &actions);
+            self.act(world, &actions);
+            return OperatorTurn::Continues;
         }
         if let Some(results) = self.results.take() {
             self.machine.performed(self.since(world.now), &results);
         }
+
         self.decisions += 1;
         let observation = world.observe();
         let decision = self.machine.next(self.since(world.now), &observation);
         if kill == Some(KillPoint::BeforeWriting) {
-            return None;
+            return OperatorTurn::Killed;
         }
         self.saved = self.machine.journal().clone();
         if kill == Some(KillPoint::BeforeActing) {
-            return None;
+            return OperatorTurn::Killed;
         }
+
         match decision {
-            RollDecision::End(end) => return Some(Some(end)),
+            RollDecision::End(end) => return OperatorTurn::Ended(end),
             RollDecision::Wait(time) => {
                 self.next_turn_at = world.now + u64::try_from(time.as_millis()).expect("short").max(1);
             }
@@ -116,30 +133,29 @@ impl SimOperator {
                 self.machine.leased(self.since(world.now), response);
                 self.next_turn_at = world.now + 10;
             }
-            RollDecision::Act(actions) if self.action_delay == 0 => {
-                return self.act(world, &actions).filter(|_| kill.is_none());
-            }
+            RollDecision::Act(actions) if self.action_delay == 0 => self.act(world, &actions),
             RollDecision::Act(actions) => {
                 self.decided = Some(actions);
                 self.next_turn_at = world.now + self.action_delay;
             }
         }
-        if kill == Some(KillPoint::AfterActing) { None } else { Some(None) }
+        if kill == Some(KillPoint::AfterActing) { OperatorTurn::Killed } else { OperatorTurn::Continues }
     }
 
-    fn act(&mut self, world: &mut SimRollCluster, actions: &[RollAction]) -> Option<Option<RollOutcome>> {
+    fn act(&mut self, world: &mut SimRollCluster, actions: &[RollAction]) {
         let (took, results) = world.perform(actions);
         self.results = Some(results);
         self.next_turn_at = world.now + took;
-        Some(None)
     }
 
     /// Runs until the roll finishes, or until the kill at the given turn.
     fn run(&mut self, world: &mut SimRollCluster, kill: Option<(u32, KillPoint)>) -> Option<RollOutcome> {
         while self.decisions < MAX_DECISIONS {
             let kill = kill.filter(|(turn, _)| *turn == self.decisions).map(|(_, kill)| kill);
-            if let Some(end) = self.turn(world, kill)? {
-                return Some(end);
+            match self.turn(world, kill) {
+                OperatorTurn::Continues => {}
+                OperatorTurn::Killed => return None,
+                OperatorTurn::Ended(outcome) => return Some(outcome),
             }
         }
         panic!("it never ends");

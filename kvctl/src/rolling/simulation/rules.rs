@@ -102,7 +102,7 @@ fn lease_prevents_concurrent_rolls_in_two_zones() {
             while over.contains(&false) {
                 let next =
                     (0..2).filter(|at| !over[*at]).min_by_key(|at| operators[*at].next_turn_at).expect("one works");
-                over[next] = operators[next].turn(&mut world, None).expect("nobody kills it").is_some();
+                over[next] = operators[next].turn(&mut world, None).into_outcome().is_some();
             }
             world.violations.len()
         };

@@ -116,11 +116,11 @@ pub(super) struct SimRollCluster {
 }
 
 impl SimRollCluster {
-    /// Creates `zones` zones of `each` nodes. A partition's replicas are in consecutive zones.
-    pub(super) fn new(seed: u64, zones: usize, each: usize, replicas: usize) -> Self {
+    /// Creates `zones` zones of `nodes_per_zone` nodes. A partition's replicas are in consecutive zones.
+    pub(super) fn new(seed: u64, zones: usize, nodes_per_zone: usize, replicas: usize) -> Self {
         let letter = |zone: usize| char::from(b'a' + u8::try_from(zone).expect("few zones"));
-        let node = |zone: usize, at: usize| SimRollNode {
-            name: format!("{}{}", letter(zone), at + 1).parse().expect("a name"),
+        let node = |zone: usize, index: usize| SimRollNode {
+            name: format!("{}{}", letter(zone), index + 1).parse().expect("a name"),
             zone: letter(zone).to_string().parse().expect("a name"),
             process: 1,
             side: ChangeSide::Old,
@@ -139,10 +139,13 @@ impl SimRollCluster {
             stays_behind: false,
             lease: None,
         };
-        let nodes = (0..zones).flat_map(|zone| (0..each).map(move |at| node(zone, at))).collect();
-        let replica = |number: usize, at: usize| ((number + at) % zones) * each + (number / zones + at / zones) % each;
-        let partitions =
-            (0..zones * each).map(|number| (0..replicas).map(|at| replica(number, at)).collect()).collect();
+        let nodes = (0..zones).flat_map(|zone| (0..nodes_per_zone).map(move |index| node(zone, index))).collect();
+        let replica = |number: usize, index: usize| {
+            ((number + index) % zones) * nodes_per_zone + (number / zones + index / zones) % nodes_per_zone
+        };
+        let partitions = (0..zones * nodes_per_zone)
+            .map(|number| (0..replicas).map(|index| replica(number, index)).collect())
+            .collect();
         Self {
             now: 100_000,
             nodes,
@@ -164,38 +167,39 @@ impl SimRollCluster {
         self.nodes.iter().position(|node| node.name.as_str() == name).expect("a node of this world")
     }
 
-    pub(super) fn is_up(&self, at: usize) -> bool {
-        self.nodes[at].up <= self.now
+    pub(super) fn is_up(&self, index: usize) -> bool {
+        self.nodes[index].up <= self.now
     }
 
-    fn is_in_sync(&self, at: usize) -> bool {
-        self.is_up(at) && self.nodes[at].in_sync <= self.now
+    fn is_in_sync(&self, index: usize) -> bool {
+        self.is_up(index) && self.nodes[index].in_sync <= self.now
     }
 
     /// Returns a node's liveness and incarnation as `observer` sees them, which lags by a gossip delay.
-    fn peer_view(&self, observer: usize, at: usize) -> (bool, u64) {
-        let node = &self.nodes[at];
+    fn peer_view(&self, observer: usize, index: usize) -> (bool, u64) {
+        let node = &self.nodes[index];
         if node.cut_off {
             return (false, node.incarnation);
         }
-        let (changed, alive, incarnation) = node.stale_view;
-        let delay = (u64::try_from(observer * 7 + at * 3).expect("few nodes") % 10) * self.faults.gossip / 10;
-        let now = (node.up <= self.now, node.incarnation);
-        let changed = if now.0 { changed.max(node.up) } else { changed };
-        if self.now < changed + delay { (alive, incarnation) } else { now }
+        let (changed_at, was_alive, old_incarnation) = node.stale_view;
+        let delay = (u64::try_from(observer * 7 + index * 3).expect("few nodes") % 10) * self.faults.gossip / 10;
+        let is_up = self.is_up(index);
+        let changed_at = if is_up { changed_at.max(node.up) } else { changed_at };
+        if self.now < changed_at + delay { (was_alive, old_incarnation) } else { (is_up, node.incarnation) }
     }
 
     /// Stops a node's process. It returns after `downtime`, which may be `NEVER`.
-    pub(super) fn stop(&mut self, at: usize, downtime: u64) {
-        let before = (self.now, self.is_up(at), self.nodes[at].incarnation);
+    pub(super) fn stop(&mut self, index: usize, downtime: u64) {
+        let before = (self.now, self.is_up(index), self.nodes[index].incarnation);
         let up = self.now.saturating_add(downtime);
-        let node = &mut self.nodes[at];
+        let node = &mut self.nodes[index];
         node.stale_view = before;
         node.up = up;
         node.ready = up.saturating_add(300);
         // Catching up takes about half of the downtime.
         node.in_sync = up.saturating_add(400 + downtime / 2);
-        (node.draining, node.disrupted_by_roll) = (false, false);
+        node.draining = false;
+        node.disrupted_by_roll = false;
         node.incarnation += 1;
         node.process += 1;
         node.lease = None;
@@ -204,25 +208,25 @@ impl SimRollCluster {
     /// Returns the observation that a driver would make.
     pub(super) fn observe(&mut self) -> ClusterObservation {
         if self.rng.happens(self.faults.crashes) {
-            let at = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes");
+            let index = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes");
             // A cluster is designed to tolerate one crash at a time.
             if (0..self.nodes.len()).all(|other| self.is_in_sync(other)) {
                 let downtime = 5000 + self.rng.below(20_000);
-                self.stop(at, downtime);
-                self.nodes[at].died = true;
+                self.stop(index, downtime);
+                self.nodes[index].died = true;
             }
         }
         let mut nodes = BTreeMap::new();
-        for at in 0..self.nodes.len() {
+        for index in 0..self.nodes.len() {
             let lost = self.rng.happens(self.faults.lost_observations);
-            let seen = match self.is_up(at) && !lost {
-                true => NodeObservation::Answers(Box::new(self.report(at))),
+            let seen = match self.is_up(index) && !lost {
+                true => NodeObservation::Answers(Box::new(self.report(index))),
                 false => NodeObservation::Silent { why: "connection refused".to_owned() },
             };
-            nodes.insert(self.nodes[at].name.clone(), (self.nodes[at].zone.clone(), seen));
+            nodes.insert(self.nodes[index].name.clone(), (self.nodes[index].zone.clone(), seen));
         }
         let any_responds = nodes.values().any(|(_, seen)| matches!(seen, NodeObservation::Answers(_)));
-        let names = |replicas: &Vec<usize>| replicas.iter().map(|at| self.nodes[*at].name.clone()).collect();
+        let names = |replicas: &Vec<usize>| replicas.iter().map(|index| self.nodes[*index].name.clone()).collect();
         let ring = any_responds.then(|| ObservedRing {
             epoch: 7,
             partitions: self.partitions.iter().map(names).collect(),
@@ -231,17 +235,17 @@ impl SimRollCluster {
         ClusterObservation { nodes, ring }
     }
 
-    fn report(&self, at: usize) -> RollNodeReport {
-        let node = &self.nodes[at];
+    fn report(&self, index: usize) -> RollNodeReport {
+        let node = &self.nodes[index];
         let ready = node.ready <= self.now && !node.draining;
-        let others = (0..self.nodes.len()).filter(|other| *other != at);
+        let others = (0..self.nodes.len()).filter(|other| *other != index);
         // The next live node holds a lagging node's hints.
         let behind = others
             .clone()
-            .filter(|other| self.nodes[*other].in_sync > self.now && self.hint_holder(*other) == Some(at));
+            .filter(|other| self.nodes[*other].in_sync > self.now && self.hint_holder(*other) == Some(index));
         let behind: Vec<NodeName> = behind.map(|other| self.nodes[other].name.clone()).collect();
         let members = others.map(|other| {
-            let (alive, incarnation) = self.peer_view(at, other);
+            let (alive, incarnation) = self.peer_view(index, other);
             let state = if alive { "alive" } else { "dead" }.to_owned();
             (self.nodes[other].name.clone(), ObservedPeer { alive, state, incarnation, epoch: 7, connected: alive })
         });
@@ -271,7 +275,7 @@ impl SimRollCluster {
     }
 
     fn hint_holder(&self, behind: usize) -> Option<usize> {
-        (1..self.nodes.len()).map(|step| (behind + step) % self.nodes.len()).find(|at| self.is_up(*at))
+        (1..self.nodes.len()).map(|step| (behind + step) % self.nodes.len()).find(|index| self.is_up(*index))
     }
 
     /// Checks the invariants and executes the actions. Returns their duration and results.
@@ -301,23 +305,24 @@ impl SimRollCluster {
     }
 
     fn set_draining(&mut self, node: &str, draining: bool) -> Result<(), ActionError> {
-        let at = self.find(node);
-        if !self.is_up(at) {
+        let index = self.find(node);
+        if !self.is_up(index) {
             return Err(ActionError { reason: "connection refused".to_owned() });
         }
-        self.nodes[at].draining = draining;
-        self.nodes[at].disrupted_by_roll |= draining;
+        self.nodes[index].draining = draining;
+        self.nodes[index].disrupted_by_roll |= draining;
         Ok(())
     }
 
     fn restart(&mut self, node: &str, side: ChangeSide) -> u64 {
-        let at = self.find(node);
+        let index = self.find(node);
         let start = 500 + self.rng.below(self.faults.start);
         let dies = self.rng.happens(self.faults.failed_starts)
             || (side == ChangeSide::New && self.defect == ChangeDefect::Dies);
-        self.stop(at, if dies { NEVER } else { start });
-        let node = &mut self.nodes[at];
-        (node.side, node.disrupted_by_roll) = (side, true);
+        self.stop(index, if dies { NEVER } else { start });
+        let node = &mut self.nodes[index];
+        node.side = side;
+        node.disrupted_by_roll = true;
         node.restarts += 1;
         if side == ChangeSide::New && self.defect == ChangeDefect::NeverReady {
             node.ready = NEVER;
@@ -340,17 +345,17 @@ impl SimRollCluster {
             }
         }
         for replicas in &self.partitions {
-            let left = replicas.iter().filter(|at| !restarted.contains(at) && self.is_in_sync(**at)).count();
-            let ours = replicas.iter().any(|at| restarted.contains(at) && self.is_up(*at));
-            if ours && left < replicas.len() / 2 + 1 {
+            let left = replicas.iter().filter(|index| !restarted.contains(index) && self.is_in_sync(**index)).count();
+            let stops_live_replica = replicas.iter().any(|index| restarted.contains(index) && self.is_up(*index));
+            if stops_live_replica && left < replicas.len() / 2 + 1 {
                 self.violations.push(format!("{} ms: {left} of {} replicas left", self.now, replicas.len()));
             }
         }
         disturbed.extend(restarted);
-        for at in 0..self.nodes.len() {
-            let node = &self.nodes[at];
-            let open = node.disrupted_by_roll && (!self.is_in_sync(at) || node.draining);
-            if open && disturbed.iter().any(|other| self.nodes[*other].zone != node.zone) {
+        for index in 0..self.nodes.len() {
+            let node = &self.nodes[index];
+            let is_recovering = node.disrupted_by_roll && (!self.is_in_sync(index) || node.draining);
+            if is_recovering && disturbed.iter().any(|other| self.nodes[*other].zone != node.zone) {
                 self.violations.push(format!("{} ms: {} is still open", self.now, node.name));
             }
         }
@@ -361,14 +366,14 @@ impl SimRollCluster {
         let now = self.now;
         let mut granted = 0;
         let mut other = None;
-        for at in 0..self.nodes.len() {
-            if !self.is_up(at) {
+        for index in 0..self.nodes.len() {
+            if !self.is_up(index) {
                 continue;
             }
-            match &self.nodes[at].lease {
+            match &self.nodes[index].lease {
                 Some((id, until)) if *id != lease.id && *until > now => other = Some(id.clone()),
                 _ => {
-                    self.nodes[at].lease = Some((lease.id.clone(), now + ttl));
+                    self.nodes[index].lease = Some((lease.id.clone(), now + ttl));
                     granted += 1;
                 }
             }

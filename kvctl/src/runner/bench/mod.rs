@@ -89,37 +89,27 @@ pub(crate) async fn run(
     let endpoints: Vec<String> = context.endpoints.iter().map(|endpoint| routes::resolve(endpoint)).collect();
     let targets = LoadTarget::all(&endpoints, &ca_pem, &token)?;
     check_reachable(&targets, &context).await?;
-    let records = find_processes(session, &context);
+    let processes = find_processes(session, &context);
     if let Some(watchers) = bench.watchers {
-        return watchers::run(session, bench, &records, usize::from(watchers)).await.map(BenchOutcome::Watchers);
+        return watchers::run(session, bench, &processes, usize::from(watchers)).await.map(BenchOutcome::Watchers);
     }
 
     let mut plan = build_load_plan(bench, seed);
     session.interruption.set_abort_hint("the benchmark's keys remain; run the same command again to remove them");
     if !bench.no_fill {
-        let task = session.ui.progress().task(format!(
-            "{} of {}",
-            pluralize(bench.keys, "key"),
-            pluralize(bench.value_size, "byte")
-        ));
-        let begun = clock::monotonic_now();
-        load::fill(&targets, &plan).await.map_err(|failure| {
-            CommandError::failed(format!("the keys could not be written: {}", failure.name()))
-                .hint("see: kvctl cluster status")
-        })?;
-        task.done(&format!("written in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
+        write_keys(session, bench, &targets, &plan).await?;
     }
 
     let mut runs = Vec::new();
     for connections in &bench.connections {
         plan.connections = *connections;
         let task = session.ui.progress().task(format!("{}, {}", pluralize(connections, "connection"), bench.mix));
-        let before = UsageSnapshot::take(&records);
-        let own = own_cpu_time();
+        let usage_before = UsageSnapshot::take(&processes);
+        let client_cpu_before = own_cpu_time();
         let measured = load::run(&targets, &plan).await;
-        let spent = before.spent();
-        let client = own_cpu_time().saturating_sub(own);
-        let run = BenchRun::new(&plan, &context.endpoints, &measured, &spent, client);
+        let node_usage = usage_before.spent();
+        let client_cpu = own_cpu_time().saturating_sub(client_cpu_before);
+        let run = BenchRun::new(&plan, &context.endpoints, &measured, &node_usage, client_cpu);
         task.done(&format!("{:.0} operations per second", run.operations_per_second));
         if session.settings.output == OutputMode::Jsonl {
             session.ui.json_line(&run)?;
@@ -137,6 +127,24 @@ pub(crate) async fn run(
     Ok(BenchOutcome::Runs { context: Box::new(context), seed, runs })
 }
 
+/// Writes every key of the benchmark once, so that reads find a value.
+async fn write_keys(
+    session: &Session,
+    bench: &BenchOptions,
+    targets: &[LoadTarget],
+    plan: &LoadPlan,
+) -> Result<(), CommandError> {
+    let title = format!("{} of {}", pluralize(bench.keys, "key"), pluralize(bench.value_size, "byte"));
+    let task = session.ui.progress().task(title);
+    let begun = clock::monotonic_now();
+    load::fill(targets, plan).await.map_err(|failure| {
+        CommandError::failed(format!("the keys could not be written: {}", failure.name()))
+            .hint("see: kvctl cluster status")
+    })?;
+    task.done(&format!("written in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
+    Ok(())
+}
+
 fn validate_options(bench: &BenchOptions) -> Result<(), CommandError> {
     if bench.connections.iter().any(|count| !(1..=MAX_CONNECTIONS).contains(count)) {
         return Err(CommandError::usage(format!("--connections must be from 1 to {MAX_CONNECTIONS}")));
@@ -147,8 +155,8 @@ fn validate_options(bench: &BenchOptions) -> Result<(), CommandError> {
     if bench.duration.is_zero() {
         return Err(CommandError::usage("the duration must be greater than zero"));
     }
-    let plain = |one: char| one.is_ascii_alphanumeric() || "-_./~".contains(one);
-    if !bench.prefix.chars().all(plain) {
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-_./~".contains(character);
+    if !bench.prefix.chars().all(is_allowed) {
         return Err(CommandError::usage("the prefix may hold letters, digits and - _ . / ~"));
     }
     Ok(())

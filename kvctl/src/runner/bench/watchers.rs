@@ -66,7 +66,7 @@ struct WatcherStats {
 pub(super) async fn run(
     session: &Session,
     bench: &BenchOptions,
-    records: &[(String, ProcessRecord)],
+    processes: &[(String, ProcessRecord)],
     watchers: usize,
 ) -> Result<WatchBenchReport, CommandError> {
     let client = session.client(REQUEST_TIMEOUT)?;
@@ -78,19 +78,19 @@ pub(super) async fn run(
 
     let watching = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), true));
     let listening = future::try_join_all(watching.map(|watching| record_watch_delays(watching, &stats, begun)));
-    let writing = Box::pin(write_and_measure(session, bench, (&client, &prefix), records, (watchers, begun), &stats));
+    let writing = Box::pin(write_and_measure(session, bench, (&client, &prefix), processes, (watchers, begun), &stats));
     // The watchers never end by themselves, so finishing before the writer is a failure.
-    let document = match future::select(Box::pin(listening), writing).await {
+    let report = match future::select(Box::pin(listening), writing).await {
         Either::Left((ended, _)) => {
             return Err(ended.err().map_or_else(|| CommandError::failed("all watchers have disconnected"), Into::into));
         }
-        Either::Right((document, _)) => document?,
+        Either::Right((report, _)) => report?,
     };
 
     for number in 0..KEY_COUNT {
         client.delete(format!("{prefix}{number}").as_bytes(), Options::default()).await?;
     }
-    Ok(document)
+    Ok(report)
 }
 
 /// Records the delay of each change until the watch fails.
@@ -126,7 +126,7 @@ async fn write_and_measure(
     session: &Session,
     bench: &BenchOptions,
     (client, prefix): (&Client, &str),
-    records: &[(String, ProcessRecord)],
+    processes: &[(String, ProcessRecord)],
     (watchers, begun): (usize, Instant),
     stats: &RefCell<WatcherStats>,
 ) -> Result<WatchBenchReport, CommandError> {
@@ -140,11 +140,11 @@ async fn write_and_measure(
     }
     task.done(&format!("started in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
 
-    let before = UsageSnapshot::take(records);
-    let own = own_cpu_time();
-    let started = clock::monotonic_now();
+    let usage_before = UsageSnapshot::take(processes);
+    let client_cpu_before = own_cpu_time();
+    let writes_began = clock::monotonic_now();
     let mut changes = 0;
-    while clock::monotonic_now().duration_since(started) < bench.duration {
+    while clock::monotonic_now().duration_since(writes_began) < bench.duration {
         let key = format!("{prefix}{}", changes % KEY_COUNT);
         let value = micros_since(begun).to_string();
         client.put(key.as_bytes(), value.into(), &PutOptions::default()).await?;
@@ -152,12 +152,12 @@ async fn write_and_measure(
         clock::sleep(WRITE_INTERVAL).await;
     }
 
-    let seconds = clock::monotonic_now().duration_since(started).as_secs_f64();
-    let client_cores = own_cpu_time().saturating_sub(own).as_secs_f64() / seconds;
-    let nodes = before.spent().into_iter().map(|one| NodeResourceUsage {
-        name: one.node,
-        cores: one.processor.as_secs_f64() / seconds,
-        resident_bytes: one.resident_bytes,
+    let seconds = clock::monotonic_now().duration_since(writes_began).as_secs_f64();
+    let client_cores = own_cpu_time().saturating_sub(client_cpu_before).as_secs_f64() / seconds;
+    let nodes = usage_before.spent().into_iter().map(|usage| NodeResourceUsage {
+        name: usage.node,
+        cores: usage.processor.as_secs_f64() / seconds,
+        resident_bytes: usage.resident_bytes,
     });
     let nodes = nodes.collect();
 

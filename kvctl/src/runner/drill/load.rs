@@ -83,8 +83,8 @@ struct KeyModel {
 
 impl KeyModel {
     fn check_read(&mut self, value: Option<u64>) {
-        let explained = value == self.acknowledged || value.is_some_and(|value| self.unknown.contains(&value));
-        self.wrong |= !explained;
+        let is_legal = value == self.acknowledged || value.is_some_and(|value| self.unknown.contains(&value));
+        self.wrong |= !is_legal;
     }
 }
 
@@ -108,6 +108,7 @@ impl DrillClient<'_> {
                 clock::sleep(FAILURE_BACKOFF).await;
             }
         }
+
         let deadline = clock::monotonic_now() + FINAL_READ_TIMEOUT;
         for key in 0..KEYS_PER_CLIENT {
             self.read_back(key, deadline).await;
@@ -154,9 +155,10 @@ impl DrillClient<'_> {
     async fn exchange(&mut self, method: Method, key: usize, body: Bytes) -> Result<Option<u64>, LoadFailure> {
         let path = format!("/v1/kv/{KEY_PREFIX}/{}/{key}", self.number);
         let begun = self.load.elapsed();
-        let writes = method == Method::PUT;
+        let is_write = method == Method::PUT;
         let response = self.client.exchange(method, &path, body).await;
         let at = self.load.elapsed();
+
         let result = match response {
             Ok((status, body)) if status.is_success() => {
                 Ok(std::str::from_utf8(&body).ok().and_then(|text| text.parse().ok()))
@@ -165,8 +167,9 @@ impl DrillClient<'_> {
             Ok((status, _)) => Err(LoadFailure::Status(status.as_u16())),
             Err(failure) => Err(failure),
         };
+
         let failure = result.as_ref().err().map(|failure| match failure {
-            LoadFailure::Status(504) if writes => UNCONFIRMED_WRITE.to_owned(),
+            LoadFailure::Status(504) if is_write => UNCONFIRMED_WRITE.to_owned(),
             other => other.name(),
         });
         let hit = self.load.hit.get(self.client.through()).copied().unwrap_or(false);

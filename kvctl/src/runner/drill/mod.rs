@@ -94,14 +94,21 @@ pub(crate) struct DrillPlan<'a> {
     nodes: Vec<NodeName>,
 }
 
-/// Runs a drill with any provider. `clients` holds the endpoints and, for each, whether the fault affects it.
+/// The endpoints that a drill's clients use.
+pub(crate) struct DrillEndpoints {
+    targets: Vec<LoadTarget>,
+    /// Whether the fault affects the target with the same index.
+    is_affected: Vec<bool>,
+}
+
+/// Runs a drill with any provider.
 pub(crate) async fn run(
     session: &Session,
-    machines: &impl FaultInjector,
+    injector: &impl FaultInjector,
     plan: &DrillPlan<'_>,
-    clients: (Vec<LoadTarget>, Vec<bool>),
+    clients: DrillEndpoints,
 ) -> Result<DrillOutcome, CommandError> {
-    refuse_unsafe(machines, plan).await?;
+    refuse_unsafe(injector, plan).await?;
     if plan.drill.dry_run {
         return Ok(DrillOutcome::Safe { what: plan.what.clone() });
     }
@@ -109,19 +116,19 @@ pub(crate) async fn run(
     session.interruption.end_orderly();
     let id = format!("drill-{}", clock::wall_micros());
     let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
-    let longest = plan.drill.fault_duration + 2 * plan.drill.margin + plan.drill.timeout;
-    let granted = machines.lease(&lease, longest).await;
+    let lease_duration = plan.drill.fault_duration + 2 * plan.drill.margin + plan.drill.timeout;
+    let granted = injector.lease(&lease, lease_duration).await;
     let lease_basis =
         granted.map_err(|refused| CommandError::new(Exit::Refused, refused.to_string()).hint("nothing was changed"))?;
     if let Some(warning) = lease_basis.warning() {
         session.ui.warn(warning);
     }
 
-    let load = DrillWorkload::new(clients.0, clients.1);
-    let timeline = async {
-        let timeline = run_phases(session, machines, plan, &load).await;
+    let load = DrillWorkload::new(clients.targets, clients.is_affected);
+    let injection = async {
+        let injection = run_phases(session, injector, plan, &load).await;
         load.stop();
-        timeline
+        injection
     };
     let traffic = async {
         match plan.fault {
@@ -129,25 +136,34 @@ pub(crate) async fn run(
             DrillFault::Crash | DrillFault::Cut => (load.run(plan.drill.connections).await, None),
         }
     };
-    let (timeline, (lost, pause)) = tokio::join!(timeline, traffic);
+    let (injection, (lost_writes, pause)) = tokio::join!(injection, traffic);
 
-    machines.release(&lease).await;
-    let (moments, done) = timeline?;
+    injector.release(&lease).await;
+    let (timeline, fault_description) = injection?;
 
-    let phases = DrillPhases::of(load.take_samples(), &moments);
-    let pause = pause.map(|samples| samples.report_since(moments.broken));
+    let phases = DrillPhases::of(load.take_samples(), &timeline);
+    let pause = pause.map(|samples| samples.report_since(timeline.broken));
     let (verdict, reasons) = match &pause {
-        Some(pause) => pause.evaluate(moments.in_sync.is_some()),
-        None => evaluate(&phases, &moments, lost, plan.drill.connections),
+        Some(pause) => pause.evaluate(timeline.in_sync.is_some()),
+        None => evaluate(&phases, &timeline, lost_writes, plan.drill.connections),
     };
     let what = plan.what.clone();
     let nodes = plan.nodes.clone();
-    Ok(DrillOutcome::Done(Box::new(DrillResult { what, nodes, done, phases, moments, verdict, reasons, pause })))
+    Ok(DrillOutcome::Done(Box::new(DrillResult {
+        what,
+        nodes,
+        done: fault_description,
+        phases,
+        moments: timeline,
+        verdict,
+        reasons,
+        pause,
+    })))
 }
 
 impl<'a> DrillPlan<'a> {
     pub(crate) fn new(drill: &'a DrillOptions, topology: &Topology) -> Result<Self, CommandError> {
-        let (fault, how) = match drill.scenario {
+        let (fault, fault_name) = match drill.scenario {
             DrillScenario::ZoneLoss | DrillScenario::NodeLoss => (DrillFault::Crash, "the loss"),
             DrillScenario::Partition => (DrillFault::Cut, "the isolation"),
             DrillScenario::Pause => (DrillFault::Pause, "a pause"),
@@ -160,50 +176,47 @@ impl<'a> DrillPlan<'a> {
         }
 
         let last = topology.nodes().last().expect("invariant: a topology has nodes");
-        let zone: (&str, NodeMatcher) = ("zone", |node, desired| node.zone.as_str() == desired);
-        let node: (&str, NodeMatcher) = ("node", |node, desired| node.name.as_str() == desired);
-        let (default, kinds) = match drill.scenario {
+        let zone: (&str, NodeMatcher) = ("zone", |node, target| node.zone.as_str() == target);
+        let node: (&str, NodeMatcher) = ("node", |node, target| node.name.as_str() == target);
+        let (default, target_kinds) = match drill.scenario {
             DrillScenario::ZoneLoss => (last.zone.as_str(), vec![zone]),
             DrillScenario::NodeLoss | DrillScenario::Pause => (last.name.as_str(), vec![node]),
             DrillScenario::Partition => (last.zone.as_str(), vec![zone, node]),
         };
 
-        let desired = drill.target.as_deref().unwrap_or(default);
-        for (kind, belongs) in &kinds {
-            let nodes = topology.nodes().iter().filter(|node| belongs(node, desired));
+        let target = drill.target.as_deref().unwrap_or(default);
+        for (kind, is_match) in &target_kinds {
+            let nodes = topology.nodes().iter().filter(|node| is_match(node, target));
             let nodes: Vec<NodeName> = nodes.map(|node| node.name.clone()).collect();
             if !nodes.is_empty() {
-                return Ok(Self { drill, fault, what: format!("{how} of {kind} {desired}"), nodes });
+                return Ok(Self { drill, fault, what: format!("{fault_name} of {kind} {target}"), nodes });
             }
         }
 
-        let kinds: Vec<&str> = kinds.iter().map(|(kind, _)| *kind).collect();
-        let message = format!("there is no {} {desired} in cluster {}", kinds.join(" or "), topology.cluster());
+        let target_kinds: Vec<&str> = target_kinds.iter().map(|(kind, _)| *kind).collect();
+        let message = format!("there is no {} {target} in cluster {}", target_kinds.join(" or "), topology.cluster());
         Err(CommandError::usage(message).hint("see: kvctl node list"))
     }
 
     /// Returns each node's endpoint with the cluster's credentials, and whether the fault affects it.
-    pub(crate) fn clients(
-        &self,
-        dir: &ClusterDir,
-        topology: &Topology,
-    ) -> Result<(Vec<LoadTarget>, Vec<bool>), CommandError> {
+    pub(crate) fn clients(&self, dir: &ClusterDir, topology: &Topology) -> Result<DrillEndpoints, CommandError> {
         let (ca_pem, token) = read_credentials(dir)?;
         let endpoints: Vec<String> =
             topology.nodes().iter().map(|node| routes::resolve(&configured_endpoint(node))).collect();
-        let hit = topology.nodes().iter().map(|node| self.nodes.contains(&node.name)).collect();
-        Ok((LoadTarget::all(&endpoints, &ca_pem, &token)?, hit))
+        let is_affected = topology.nodes().iter().map(|node| self.nodes.contains(&node.name)).collect();
+        Ok(DrillEndpoints { targets: LoadTarget::all(&endpoints, &ca_pem, &token)?, is_affected })
     }
 }
 
 /// Refuses a drill if the cluster is unhealthy, or if it would cause an outage that was not accepted.
-async fn refuse_unsafe(machines: &impl FaultInjector, plan: &DrillPlan<'_>) -> Result<(), CommandError> {
+async fn refuse_unsafe(injector: &impl FaultInjector, plan: &DrillPlan<'_>) -> Result<(), CommandError> {
     let limits = RollLimits::default();
     let consent = SafetyExceptions { outage: plan.drill.accept_outage, ..SafetyExceptions::default() };
     let deadline = clock::monotonic_now() + limits.settle;
     loop {
-        let observation = machines.observe().await;
-        let mut reasons = blocking_reasons(&observation, &plan.nodes, false, consent, &limits);
+        let observation = injector.observe().await;
+        let already_unhealthy = false;
+        let mut reasons = blocking_reasons(&observation, &plan.nodes, already_unhealthy, consent, &limits);
         if plan.drill.accept_outage {
             reasons.retain(|reason| !is_outage(reason));
         }
@@ -233,44 +246,47 @@ const fn is_outage(reason: &UnsafeReason) -> bool {
 /// Runs the phases before, during and after the fault. The nodes are repaired on every path.
 async fn run_phases(
     session: &Session,
-    machines: &impl FaultInjector,
+    injector: &impl FaultInjector,
     plan: &DrillPlan<'_>,
     load: &DrillWorkload,
 ) -> Result<(DrillTimeline, String), CommandError> {
     let task = session.ui.progress().task(plan.what.clone());
-    let failed = |failed: ActionError| {
-        CommandError::new(Exit::Partial, failed.reason).hint("restore the affected nodes: kvctl cluster up")
+    let fail = |error: ActionError| {
+        task.failed("");
+        CommandError::new(Exit::Partial, error.reason).hint("restore the affected nodes: kvctl cluster up")
     };
 
-    let mut moments = DrillTimeline::default();
+    let mut timeline = DrillTimeline::default();
     sleep_interruptibly(session, &task, "measuring normal traffic", plan.drill.margin).await;
     if session.interruption.is_requested() {
         return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("no node was touched"));
     }
 
-    moments.broken = load.elapsed();
-    let broken = machines.break_nodes(plan.fault, &plan.nodes, plan.drill.fault_duration).await;
+    timeline.broken = load.elapsed();
+    let broken = injector.break_nodes(plan.fault, &plan.nodes, plan.drill.fault_duration).await;
     if broken.is_ok() {
         sleep_interruptibly(session, &task, "the fault is active", plan.drill.fault_duration).await;
     }
 
     // The repair runs even if the injection failed, because that may have broken some of the nodes.
-    moments.repaired = load.elapsed();
-    let repaired = machines.repair().await;
-    let done = broken.and_then(|done| repaired.map(|()| done)).inspect_err(|_| task.failed("")).map_err(failed)?;
+    timeline.repaired = load.elapsed();
+    let repaired = injector.repair().await;
+    let fault_description = broken.map_err(fail)?;
+    repaired.map_err(fail)?;
     if session.interruption.is_requested() {
         return Err(interrupted_after_repair(&task));
     }
 
-    moments.in_sync = await_recovery(session, machines, &task, plan.drill.timeout).await.then(|| load.elapsed());
-    if moments.in_sync.is_none() && session.interruption.is_requested() {
+    if await_recovery(session, injector, &task, plan.drill.timeout).await {
+        timeline.in_sync = Some(load.elapsed());
+    } else if session.interruption.is_requested() {
         return Err(interrupted_after_repair(&task));
     }
 
     sleep_interruptibly(session, &task, "in sync again", plan.drill.margin).await;
-    moments.ended = load.elapsed();
+    timeline.ended = load.elapsed();
     task.done("repaired");
-    Ok((moments, done))
+    Ok((timeline, fault_description))
 }
 
 fn interrupted_after_repair(task: &ProgressTask) -> CommandError {
@@ -290,14 +306,16 @@ async fn sleep_interruptibly(session: &Session, task: &ProgressTask, what: &str,
 /// Waits until the cluster has fully recovered. Returns false on a timeout or Ctrl-C.
 async fn await_recovery(
     session: &Session,
-    machines: &impl FaultInjector,
+    injector: &impl FaultInjector,
     task: &ProgressTask,
     timeout: Duration,
 ) -> bool {
     let deadline = clock::monotonic_now() + timeout;
     while clock::monotonic_now() < deadline && !session.interruption.is_requested() {
-        let observation = machines.observe().await;
-        match blocking_reasons(&observation, &[], false, SafetyExceptions::default(), &RollLimits::default()).first() {
+        let observation = injector.observe().await;
+        // With no node to take down, the safety rules report only the cluster's own problems.
+        let problems = blocking_reasons(&observation, &[], false, SafetyExceptions::default(), &RollLimits::default());
+        match problems.first() {
             None => return true,
             Some(reason) => task.waiting(&reason.to_string()),
         }

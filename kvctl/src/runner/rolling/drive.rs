@@ -49,9 +49,9 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
     ) -> Self {
         let lease = OperatorLease { id: machine.journal().id.clone(), holder: journal_file::lease_holder() };
         let screen = RollDisplay::new(session, observation);
-        let begun = Some(machine.journal()).filter(|journal| !journal.is_untouched());
         let began = clock::monotonic_now();
-        let written = begun.cloned();
+        // Only a resumed roll already has its journal on disk.
+        let written = if machine.journal().is_untouched() { None } else { Some(machine.journal().clone()) };
         Self {
             session,
             dir,
@@ -72,9 +72,9 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
 
     /// Runs the roll to its end and prints the result.
     pub(crate) async fn run(mut self) -> Result<Exit, CommandError> {
-        let end = self.finish(output::RESUME_HINT).await?;
+        let outcome = self.finish(output::RESUME_HINT).await?;
         let seconds = self.elapsed().as_secs_f64();
-        let exit = output::print_result(self.session, self.dir.cluster(), &self.machine, &end, seconds)?;
+        let exit = output::print_result(self.session, self.dir.cluster(), &self.machine, &outcome, seconds)?;
         self.screen.failure().map_or(Ok(exit), Err)
     }
 
@@ -86,17 +86,17 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
     /// Runs the roll to its end. `resume_hint` is the hint printed if a second Ctrl-C stops it immediately.
     pub(crate) async fn finish(&mut self, resume_hint: &'static str) -> Result<RollOutcome, CommandError> {
         self.session.interruption.end_orderly_or(resume_hint);
-        let end = self.run_loop().await;
-        if end.is_err() {
+        let outcome = self.run_loop().await;
+        if outcome.is_err() {
             self.undrain().await;
         }
         self.driver.release(&self.lease).await;
-        let end = end?;
+        let outcome = outcome?;
         // Delete only this roll's journal, because another operator on this machine may have started one since.
-        if end.is_final() && self.written.is_some() {
+        if outcome.is_final() && self.written.is_some() {
             journal_file::remove(self.dir);
         }
-        Ok(end)
+        Ok(outcome)
     }
 
     async fn run_loop(&mut self) -> Result<RollOutcome, CommandError> {
@@ -112,7 +112,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
             }
 
             match decision {
-                RollDecision::End(end) => return Ok(end),
+                RollDecision::End(outcome) => return Ok(outcome),
                 RollDecision::Wait(time) => self.with_redraws(clock::sleep(time)).await,
                 RollDecision::Lease => {
                     let requested_at = self.elapsed();
@@ -121,6 +121,10 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
                     self.machine.leased(requested_at, response.map(drop));
                 }
                 RollDecision::Act(actions) => {
+                    debug_assert!(
+                        self.written.as_ref().is_some_and(|saved| saved.batch == self.machine.journal().batch),
+                        "the batch is saved before any action on it"
+                    );
                     let results = self.with_redraws(self.perform(&actions)).await;
                     self.machine.performed(self.elapsed(), &results);
                 }

@@ -77,7 +77,8 @@ pub(crate) fn lease_holder() -> String {
 pub(crate) fn process_name() -> String {
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).ok().flatten().map(|user| user.name);
     let host = platform::hostname();
-    let clean = |text: &str| text.trim().chars().filter(|one| !one.is_control()).take(64).collect::<String>();
+    let clean =
+        |text: &str| text.trim().chars().filter(|character| !character.is_control()).take(64).collect::<String>();
     let user = clean(&user.unwrap_or_default());
     let host = clean(&host);
     format!("{user}@{host} (pid {})", std::process::id())

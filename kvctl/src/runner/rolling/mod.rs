@@ -47,12 +47,13 @@ pub(crate) struct RollOptions {
     pub(crate) change: RollChange,
 }
 
-/// Returns the change to roll out: the journal's when resuming, else the requested one with its files copied by `keep`.
+/// Returns the change to roll out: the journal's when resuming, else the requested one with its files copied by
+/// `store_files`.
 pub(crate) fn effective_change(
     dir: &ClusterDir,
     requested: &RollOptions,
     unfinished: Option<&RollJournal>,
-    keep: fn(&ClusterDir, &RollChange) -> Result<RollChange, artifacts::Error>,
+    store_files: fn(&ClusterDir, &RollChange) -> Result<RollChange, artifacts::Error>,
 ) -> Result<RollChange, CommandError> {
     let change = requested.change.clone();
     match unfinished {
@@ -60,7 +61,7 @@ pub(crate) fn effective_change(
         _ if requested.dry_run => return Ok(change),
         _ => {}
     }
-    keep(dir, &change)
+    store_files(dir, &change)
         .map_err(|error| CommandError::usage(error.to_string()).because_of_source(&error).hint("nothing was changed"))
 }
 
@@ -129,9 +130,11 @@ impl<D: RollDriver> Roll<'_, D> {
         if let Some(zone) = zones.iter().find(|zone| !known.iter().any(|node| zone_of(node) == Some(*zone))) {
             return Err(CommandError::usage(format!("there is no zone {zone}")).hint("see: kvctl node list"));
         }
-        let all = nodes.is_empty() && zones.is_empty();
-        let is_selected =
-            |node: &NodeName| all || nodes.contains(node) || zone_of(node).is_some_and(|zone| zones.contains(zone));
+
+        let selects_all = nodes.is_empty() && zones.is_empty();
+        let is_selected = |node: &NodeName| {
+            selects_all || nodes.contains(node) || zone_of(node).is_some_and(|zone| zones.contains(zone))
+        };
         Ok(order::sort_by_zone(observation, known.into_iter().filter(is_selected).collect()))
     }
 
@@ -158,9 +161,9 @@ fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError 
 
 pub(crate) fn unfinished_error(journal: &RollJournal) -> CommandError {
     let done = journal.done.len();
-    let all = journal.done.len() + journal.left.len();
+    let total = journal.done.len() + journal.left.len();
     let message =
-        format!("the rolling restart that began at {} is unfinished: {done} of {all} nodes are done", journal.begun);
+        format!("the rolling restart that began at {} is unfinished: {done} of {total} nodes are done", journal.begun);
     CommandError::new(Exit::Refused, message)
         .hint("to continue it: kvctl rolling-restart --resume")
         .hint("to abandon it: kvctl rolling-restart --abandon")

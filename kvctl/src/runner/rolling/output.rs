@@ -47,8 +47,8 @@ struct RollPreview<'a> {
 }
 
 /// Returns a roll's exit code. `untouched` means that no node was restarted or drained, in this or an earlier run.
-pub(crate) fn roll_exit_code(end: &RollOutcome, untouched: bool) -> Exit {
-    match end {
+pub(crate) fn roll_exit_code(outcome: &RollOutcome, untouched: bool) -> Exit {
+    match outcome {
         RollOutcome::Done | RollOutcome::Abandoned => Exit::Ok,
         RollOutcome::Refused { .. } => Exit::Refused,
         RollOutcome::NoLease { .. } if untouched => Exit::Refused,
@@ -59,8 +59,8 @@ pub(crate) fn roll_exit_code(end: &RollOutcome, untouched: bool) -> Exit {
     }
 }
 
-const fn verdict_label(exit: Exit, end: &RollOutcome) -> (&'static str, Tone) {
-    match (exit, end) {
+const fn verdict_label(exit: Exit, outcome: &RollOutcome) -> (&'static str, Tone) {
+    match (exit, outcome) {
         (_, RollOutcome::Done) => ("DONE", Tone::Good),
         (_, RollOutcome::Abandoned) => ("ABANDONED", Tone::Good),
         (Exit::Refused, _) => ("REFUSED", Tone::Bad),
@@ -75,19 +75,19 @@ pub(crate) fn print_result(
     session: &Session,
     cluster: &ClusterName,
     machine: &RollMachine,
-    end: &RollOutcome,
+    outcome: &RollOutcome,
     seconds: f64,
 ) -> Result<Exit, CommandError> {
     let journal = machine.journal();
     let tally = machine.tally();
-    let exit = roll_exit_code(end, journal.is_untouched());
-    let (verdict, tone) = verdict_label(exit, end);
+    let exit = roll_exit_code(outcome, journal.is_untouched());
+    let (verdict, tone) = verdict_label(exit, outcome);
 
     let document = RollReport {
         event: "ended",
         cluster: cluster.as_str(),
         verdict,
-        end,
+        end: outcome,
         done: &journal.done,
         left: &journal.left,
         failed_probes: tally.failed_probes,
@@ -99,18 +99,18 @@ pub(crate) fn print_result(
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
         OutputMode::Table => {
-            let text = render_result(journal, tally, end, seconds);
+            let text = render_result(journal, tally, outcome, seconds);
             session.ui.advise(format!("{}  {text}", session.ui.paint(tone, verdict)))?;
         }
     }
     Ok(exit)
 }
 
-fn render_result(journal: &RollJournal, tally: &RollRunSummary, end: &RollOutcome, seconds: f64) -> String {
+fn render_result(journal: &RollJournal, tally: &RollRunSummary, outcome: &RollOutcome, seconds: f64) -> String {
     let done = journal.done.len();
-    let all = journal.done.len() + journal.left.len();
+    let total = journal.done.len() + journal.left.len();
     let nodes = |count: usize| pluralize(count, "node");
-    let lines = match end {
+    let lines = match outcome {
         RollOutcome::Done => {
             let probes = tally.failed_probes;
             let slowest = tally.slowest.as_ref().map(|(nodes, gate, took)| {
@@ -120,19 +120,21 @@ fn render_result(journal: &RollJournal, tally: &RollRunSummary, end: &RollOutcom
             let slowest = slowest.unwrap_or_default();
             vec![format!("{} in {seconds:.0} s; {}{slowest}", nodes(done), pluralize(probes, "failed probe"))]
         }
-        RollOutcome::Abandoned => vec![format!("{done} of {all} nodes were restarted; no node is left drained")],
+        RollOutcome::Abandoned => vec![format!("{done} of {total} nodes were restarted; no node is left drained")],
         RollOutcome::Refused { reasons } => refusal_lines(reasons),
         RollOutcome::NoLease { why } if journal.is_untouched() => vec![why.clone(), "nothing was changed".to_owned()],
-        RollOutcome::TakenBack { .. } => vec![end.to_string(), "every node runs as before; see: kvctl logs".to_owned()],
+        RollOutcome::TakenBack { .. } => {
+            vec![outcome.to_string(), "every node runs as before; see: kvctl logs".to_owned()]
+        }
         RollOutcome::Interrupted if journal.is_untouched() => vec!["nothing was changed".to_owned()],
-        RollOutcome::Interrupted => vec![format!("{done} of {all} nodes are done"), RESUME_HINT.to_owned()],
+        RollOutcome::Interrupted => vec![format!("{done} of {total} nodes are done"), RESUME_HINT.to_owned()],
         RollOutcome::Unsafe { .. }
         | RollOutcome::TimedOut { .. }
         | RollOutcome::Failed { .. }
         | RollOutcome::NoLease { .. } => {
             vec![
-                end.to_string(),
-                format!("{done} of {all} nodes are done; see: kvctl cluster status, kvctl logs"),
+                outcome.to_string(),
+                format!("{done} of {total} nodes are done; see: kvctl cluster status, kvctl logs"),
                 RESUME_HINT.to_owned(),
             ]
         }
@@ -204,12 +206,12 @@ fn batch_table(observation: &ClusterObservation, batches: &[QuorumImpact]) -> St
         [] => "-".to_owned(),
         nodes => nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
     };
-    let row = |(at, batch): (usize, &QuorumImpact)| {
+    let row = |(index, batch): (usize, &QuorumImpact)| {
         let zone =
             batch.nodes.first().and_then(|node| observation.zone(node)).map(ToString::to_string).unwrap_or_default();
         let left = format!("{} of {}", batch.left.len(), batch.of);
         let partitions = batch.partitions.to_string();
-        [(at + 1).to_string(), names(&batch.nodes), zone, partitions, left, names(&batch.left)]
+        [(index + 1).to_string(), names(&batch.nodes), zone, partitions, left, names(&batch.left)]
     };
     let rows: Vec<[String; 6]> = batches.iter().enumerate().map(row).collect();
     draw_table(["order", "nodes", "zone", "partitions", "replicas left", "worst partition"], &rows)

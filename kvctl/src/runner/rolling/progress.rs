@@ -60,8 +60,10 @@ impl<'a> RollDisplay<'a> {
         match event.news {
             RollEventKind::Measured { .. } => {}
             RollEventKind::Taken { canary } => {
-                if let (Some(task), Some(facts)) = (&self.task, self.preflight.take()) {
-                    task.done(&facts);
+                if let Some(summary) = self.preflight.take()
+                    && let Some(task) = &self.task
+                {
+                    task.done(&summary);
                 }
                 let canary = if canary { " (canary)" } else { "" };
                 self.begin(format!("{}{canary}", format_node_names(&event.nodes)));
@@ -123,7 +125,7 @@ fn preflight_summary(observation: &ClusterObservation) -> String {
     let epoch = observation.ring.as_ref().map_or("no ring".to_owned(), |ring| format!("epoch {}", ring.epoch));
     let hints: u64 = reports.iter().flat_map(|report| report.hints.values()).sum();
     let clocks: Vec<i64> = reports.iter().filter_map(|report| Some(report.clock?.micros)).collect();
-    let spread = clocks.iter().max().zip(clocks.iter().min()).map(|(most, least)| (most - least) / 1000 + 1);
+    let spread = clocks.iter().max().zip(clocks.iter().min()).map(|(latest, earliest)| (latest - earliest) / 1000 + 1);
     let clocks = spread.map(|millis| format!(", clocks within {millis} ms")).unwrap_or_default();
     format!("{responding}, {epoch}, {}{clocks}", pluralize(hints, "hint"))
 }

@@ -57,8 +57,10 @@ pub(super) async fn refuse_skipped_release(
 
 fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, target: &str) -> Result<(), CommandError> {
     for (node, version) in running {
-        let series = ReleaseSeries::parse(version).zip(ReleaseSeries::parse(target));
-        if let Some(ReleaseSeries { major, minor }) = series.and_then(|(from, to)| from.first_skipped(to)) {
+        if let Some(from) = ReleaseSeries::parse(version)
+            && let Some(to) = ReleaseSeries::parse(target)
+            && let Some(ReleaseSeries { major, minor }) = from.first_skipped(to)
+        {
             let message = format!(
                 "{node} runs release {version} and the new kvnode is {target}, but only consecutive releases can share \
                  a cluster"
