@@ -77,17 +77,16 @@ bench-backup: build ## measure the time and memory of plain and encrypted backup
 bench-clients: $(if $(PROGRAMS),,build) ## compare concurrent with sequential gets, and lock handovers with etcdctl; PROGRAMS=DIR skips the build
 	programs="$$(cd "$(or $(PROGRAMS),target/release)" && pwd)" && \
 		KVNODE="$$programs/kvnode" KVCTL="$$programs/kvctl" PYTHONPATH=kvnode/client/python/src \
-		python3 -B kvnode/benches/compare/clients.py \
 		"$$(sh .ci/python.sh --interpreter)" -B kvnode/client/python/tests/benchmark.py
 
 bench-verify: build ## measure the CPU time and memory of `verify sg-rules` on plans of 264 and 2 640 resources
 	python3 -B kvctl/benches/verify.py
 
-bench-limits: ## measure how a busy token slows a quiet one, and deleted keys a queue; rewrites docs/performance.md (or PARTS="put list batch queue ...")
+bench-limits: ## measure how a busy token slows a quiet one, and deleted keys a queue; rewrites the manual's tables (or PARTS="put list batch queue ...")
 	python3 -B kvnode/benches/compare/limits.py $(PARTS)
 
-bench-scale: ## check what ten times the keys cost; rewrites docs/performance.md (PARTS="small-cache default-cache")
+bench-scale: ## check what ten times the keys cost; rewrites the manual's tables (PARTS="small-cache default-cache")
 	python3 -B kvnode/benches/compare/scale.py $(PARTS)
 
-bench-peers: ## compare both engines with etcd and Redis; rewrites docs/performance.md (PARTS="applications retries small nodes zones distance stalls sizes background many")
+bench-peers: ## compare both engines with etcd and Redis; rewrites the manual's tables (PARTS="applications retries small nodes zones distance stalls sizes background many")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

@@ -2,7 +2,7 @@
 
 Under each flood, the busy token must keep 70 % of the throughput that it has alone. The quiet client must have no
 failure, and no higher p99 than it has on etcd under 64 writers. The exit code is 1 if a target is missed. A run without
-arguments writes its results to docs/performance.md. PROGRAMS names a directory with kvctl, kvnode and drive.
+arguments writes its results to docs/internals/benchmarks.md. PROGRAMS names a directory with kvctl, kvnode and drive.
 """
 
 import argparse
@@ -249,16 +249,16 @@ def main() -> None:
     # The nodes are detached, so they must be stopped after SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    machine = report.machine(unpack())
+    unpack()
     build()
     missed: list[str] = []
     # The queue runs first, because the floods leave the disk busy.
     blocks = [run_queue([0, *options.deleted], missed)] if "queue" in options.parts else []
     if names := [name for name in options.parts if name in FLOODS]:
         blocks = run_floods(names, options.nodes, options.seconds, missed) + blocks
-    print("", machine, *blocks, sep="\n\n")
+    print("", *blocks, report.provenance(), sep="\n\n")
     if len(sys.argv) == 1:
-        report.replace(ROOT / "docs/performance.md", [MARKER, machine, *blocks])
+        report.replace(ROOT / "docs", [MARKER, *blocks])
     if missed:
         sys.exit("\n".join(["missed targets:", *missed]))
 

@@ -1,4 +1,4 @@
-"""What `run` measured, as tables between two marks in docs/performance.md, and as docs/performance.svg."""
+"""What `run` measured, as tables between two marks in the manual, and as docs/performance.svg."""
 
 import math
 import os
@@ -7,18 +7,21 @@ import statistics
 from pathlib import Path
 from typing import Any
 
+import chart
+from chart import COLOURS
+from stores import PROGRAMS, output
+
+PAGES = ["performance.md", "internals/benchmarks.md"]
 BEGIN, END = "<!-- `make bench-peers` writes from here -->", "<!-- to here -->"
 APPLICATIONS = "<!-- `make bench-peers` writes the loads of applications from here -->"
 RETRIES = "<!-- `make bench-peers` writes the puts with an idempotency key from here -->"
-MACHINE = "<!-- `make bench-peers` writes the machine from here -->"
+MORE_LOADS = "<!-- `make bench-peers` writes the other loads from here -->"
 NODES = "<!-- `make bench-peers` writes the costs of operations from here -->"
 ZONES = "<!-- `make bench-peers` writes the traffic between zones from here -->"
 DISTANCE = "<!-- `make bench-peers` writes the round trips from here -->"
 STALLS = "<!-- `make bench-peers` writes the stalls from here -->"
-# Okabe and Ito's colours, which people with any common colour blindness tell apart.
-COLOURS = {"sled": "#0072b2", "fjall": "#56b4e9", "etcd": "#e69f00", "Redis": "#999999"}
-COLUMNS = {"rate": "per second", "p50": "p50, ms", "p99": "p99, ms", "p999": "p99.9, ms", "cpu": "CPU, us"}
-LABEL, PANEL, BAR = 170, 150, 13
+CHART_LOADS = ["put", "get", "5 % puts, Zipf", "50 % puts, Zipf"]
+MAIN_LOADS = [*CHART_LOADS, "put, 1 connection", "get, 1 connection", "put, 16 KiB", "get, 16 KiB"]
 
 
 def number(value, digits=3):
@@ -77,44 +80,13 @@ def disturbances(found):
     return table(["p99 in ms of 50 % puts, beside", *found["sled"]], rows)
 
 
-def bars(top, columns, groups):
-    """A panel for each group and column, scaled to its longest bar; and where they end."""
-    marks = [f'<text x="{LABEL + at * PANEL}" y="{top}" font-weight="bold">{it}</text>' for at, it in enumerate(columns.values())]
-    top += BAR
-    for title, stores in groups.items():
-        marks.append(f'<text x="12" y="{top + 10}">{title}</text>')
-        for column, key in enumerate(columns):
-            longest = max(found[key] for found in stores.values())
-            for row, (name, found) in enumerate(stores.items()):
-                x, y, width = LABEL + column * PANEL, top + row * BAR, math.ceil(found[key] / longest * (PANEL - 55))
-                marks.append(
-                    f'<rect x="{x}" y="{y}" width="{width}" height="{BAR - 2}" fill="{COLOURS[name]}"/>'
-                    f'<text x="{x + width + 4}" y="{y + 10}">{number(found[key])}</text>'
-                )
-        top += (len(stores) + 1) * BAR
-    return marks, top + BAR
-
-
-def plot(cases, parts):
-    legend = [
-        f'<rect x="{LABEL + at * PANEL}" y="12" width="11" height="11" fill="{colour}"/>'
-        f'<text x="{LABEL + at * PANEL + 16}" y="22">{"kvstore, " * (at < 2)}{name}</text>'
-        for at, (name, colour) in enumerate(COLOURS.items())
-    ]
-    speed, top = bars(50, COLUMNS, {label(case["load"]): case["stores"] for case in cases})
-    space, height = bars(top, {"memory": "memory, MiB", "disk": "disk, MiB"}, footprints(parts))
-    box = f"0 0 {LABEL + len(COLUMNS) * PANEL} {height}"
-    start = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="{box}" font-family="sans-serif" font-size="11">'
-    return "\n".join([start, '<rect width="100%" height="100%" fill="white"/>', *legend, *speed, *space, "</svg>\n"])
-
-
-def machine(versions):
+def provenance() -> str:
+    """Names the release, its build and the machine. Each table has its own, because parts can run separately."""
+    release = output(PROGRAMS / "kvnode", "--version").split()[1]
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
+    processor = re.sub(r"\(R\)| Processor| @", "", model[1]) if model else os.uname().machine
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") / 2**30
-    return (
-        f"Measured on {os.cpu_count()} cores ({model[1] if model else os.uname().machine}) and {memory:.0f} GiB, "
-        f"with etcd {versions['etcd-server']} and Redis {versions['redis-tools']}."
-    )
+    return f"*{release}, `{PROGRAMS.name}` build; {os.cpu_count()} cores ({processor}), {memory:.0f} GiB.*"
 
 
 def write(docs, parts):
@@ -122,15 +94,16 @@ def write(docs, parts):
         return
     cases = [case for part in ("small", "many", "sizes") if part in parts for case in parts[part]["cases"]]
     cases.sort(key=lambda case: {"put": 0, "get": 1}.get(case["load"]["mix"], 2))
-    (docs / "performance.svg").write_text(plot(cases, parts))
-    blocks = [
-        BEGIN,
-        ratios(cases),
-        "![Rate, latency, CPU time, memory and disk use of each store](performance.svg)",
-        nodes(parts),
-        *([disturbances(parts["background"])] if "background" in parts else []),
-    ]
-    replace(docs / "performance.md", blocks)
+    charted = {label(case["load"]): case["stores"] for case in cases if label(case["load"]) in CHART_LOADS}
+    (docs / "performance.svg").write_text(chart.draw(charted, number))
+
+    main = [case for case in cases if label(case["load"]) in MAIN_LOADS]
+    replace(docs, [BEGIN, ratios(main), nodes(parts)])
+
+    blocks = [MORE_LOADS, ratios([case for case in cases if case not in main])]
+    if "background" in parts:
+        blocks.append(disturbances(parts["background"]))
+    replace(docs, blocks)
 
 
 def write_applications(docs: Path, parts: dict[str, Any]) -> None:
@@ -139,7 +112,7 @@ def write_applications(docs: Path, parts: dict[str, Any]) -> None:
         ours, theirs = (load["stores"][name]["rate"] for name in ("sled", "etcd"))
         rows.append([load["name"], str(load["connections"]), number(ours), number(theirs), number(ours / theirs, 2)])
     rates = table(["load", "connections", "kvstore, per second", "etcd, per second", "ratio"], rows)
-    replace(docs / "performance.md", [APPLICATIONS, rates])
+    replace(docs, [APPLICATIONS, rates])
 
 
 def write_retries(docs: Path, parts: dict[str, Any]) -> None:
@@ -148,7 +121,7 @@ def write_retries(docs: Path, parts: dict[str, Any]) -> None:
         cells = [number(rates[name]) for name in ("plain", "keyed", "etcd")]
         rows.append(["one" if keys == "1" else "many", *cells, number(rates["keyed"] / rates["etcd"], 2)])
     head = ["keys", "puts per second", "with the header", "etcd", "with the header ÷ etcd"]
-    replace(docs / "performance.md", [RETRIES, table(head, rows)])
+    replace(docs, [RETRIES, table(head, rows)])
 
 
 def write_nodes(docs: Path, parts: dict[str, Any]) -> None:
@@ -159,19 +132,19 @@ def write_nodes(docs: Path, parts: dict[str, Any]) -> None:
         cells = [" / ".join(show(cost[key]) for cost in costs) for key, show in columns.items()]
         rows.append([load, *cells, number(costs[-1]["cpu"] / costs[0]["cpu"], 2)])
     head = [f"with {' / '.join(clusters)} nodes", "messages", "bytes", "syncs", "CPU, us", "CPU, 30 ÷ 3 nodes"]
-    replace(docs / "performance.md", [NODES, table(head, rows)])
+    replace(docs, [NODES, table(head, rows)])
 
 
 def write_zones(docs: Path, parts: dict[str, Any]) -> None:
     clusters = parts["zones"]
     rows = [[load, *(number(cluster[load]) for cluster in clusters.values())] for load in clusters["3"]]
-    replace(docs / "performance.md", [ZONES, table(["between zones", *(f"{count} nodes" for count in clusters)], rows)])
+    replace(docs, [ZONES, table(["between zones", *(f"{count} nodes" for count in clusters)], rows)])
 
 
 def write_distance(docs: Path, parts: dict[str, Any]) -> None:
     stores, operations = ["kvstore", "etcd"], parts["distance"]
     rows = [[name, *(f"{trips[it]:.2f}" if it in trips else "" for it in stores)] for name, trips in operations.items()]
-    replace(docs / "performance.md", [DISTANCE, table(["latency in round trips", *stores], rows)])
+    replace(docs, [DISTANCE, table(["latency in round trips", *stores], rows)])
 
 
 def write_stalls(docs: Path, parts: dict[str, Any]) -> None:
@@ -182,20 +155,21 @@ def write_stalls(docs: Path, parts: dict[str, Any]) -> None:
         kinds = found["hot"] + found["cold"]
         requests, failed = sum(it["requests"] for it in kinds), sum(sum(it["failed"].values()) for it in kinds)
         waits = [max(it["longest_wait_millis"] for it in found[keys]) for keys in ("hot", "cold")]
-        rows.append([name, number(requests), str(failed), *map(number, waits), f"{max(waits) / outage:.2f}"])
-    head = ["one node", "requests", "failed", "longest wait, hot keys, ms", "cold keys, ms", "divided by etcd's outage"]
+        rows.append([name, number(requests), str(failed), *map(number, waits)])
+    head = ["one node", "requests", "failed", "longest wait, hot keys, ms", "cold keys, ms"]
     etcd = (
         f"With its leader paused, etcd completes no put for {number(outage)} ms "
         f"(the median of {len(outages)} runs, from {number(min(outages))} to {number(max(outages))} ms)."
     )
-    replace(docs / "performance.md", [STALLS, etcd, table(head, rows)])
+    replace(docs, [STALLS, etcd, table(head, rows)])
 
 
-def replace(page: Path, blocks: list[str]) -> None:
-    """Replaces the text from the mark that is the first block up to the next END."""
+def replace(docs: Path, blocks: list[str]) -> None:
+    """Replaces the text from the mark that is the first block up to the next END, on the page that has the mark."""
+    (page,) = (docs / name for name in PAGES if blocks[0] in (docs / name).read_text())
     text = page.read_text()
     begin = text.index(blocks[0])
-    page.write_text(text[:begin] + "\n\n".join([*blocks, text[text.index(END, begin) :]]))
+    page.write_text(text[:begin] + "\n\n".join([*blocks, provenance(), text[text.index(END, begin) :]]))
 
 
 WRITERS = {

@@ -1,7 +1,7 @@
 """`make bench-peers`: kvstore with each engine, etcd and Redis under the same loads, taking turns.
 
 Arguments name parts; without one all run. What a part measured is kept under target/bench-peers, and `report` writes
-its block of docs/performance.md as soon as it has ended. PROGRAMS names a directory with kvctl, kvnode and drive, instead
+its block of the manual as soon as it has ended. PROGRAMS names a directory with kvctl, kvnode and drive, instead
 of building them. A failed operation ends its part, unless a fault was injected for it. The other parts still run.
 """
 
@@ -202,7 +202,7 @@ def main(names):
     parts = {part.__name__: part for part in (applications, retries, small, nodes, zones, distance, stalls, sizes, background, many)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
-    versions = unpack()
+    print("comparing with", unpack(), flush=True)
     build()
     files = {name: WORK / f"{name}.json" for name in parts}
     failed = []
@@ -214,8 +214,6 @@ def main(names):
             files[name].write_text(json.dumps(parts[name]()))
             measured = {part: json.loads(file.read_text()) for part, file in files.items() if file.exists()}
             report.WRITERS[name](ROOT / "docs", measured)
-            if len(measured) == len(parts):
-                report.replace(ROOT / "docs/performance.md", [report.MACHINE, report.machine(versions)])
         except Exception:
             traceback.print_exc()
             failed.append(name)

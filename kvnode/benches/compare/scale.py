@@ -227,9 +227,7 @@ def main() -> None:
         table = compare(small, large, options.busy, missed)
         print(table, flush=True)
         if options.engine == "sled":
-            report.replace(
-                ROOT / "docs/performance.md", [f"<!-- `make bench-scale` writes {name} from here -->", table]
-            )
+            report.replace(ROOT / "docs", [f"<!-- `make bench-scale` writes {name} from here -->", table])
     if missed:
         sys.exit("\n".join(["missed targets:", *missed]))
 
