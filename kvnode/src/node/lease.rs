@@ -39,7 +39,8 @@ pub(super) async fn handle_request(store: &LeaseStore, request: LeaseClaim) -> R
     let _one_at_a_time = store.lock.lock().await;
     let decision = request.decide(load(store)?, clock::wall_micros());
     if decision.granted {
-        persist(store, (!request.gives_back()).then_some(&decision.lease)).await?;
+        let held_lease = if request.gives_back() { None } else { Some(&decision.lease) };
+        persist(store, held_lease).await?;
         tracing::info!(
             id = decision.lease.id,
             holder = decision.lease.holder,
@@ -71,14 +72,14 @@ async fn persist(store: &LeaseStore, lease: Option<&Lease>) -> Result<(), LeaseE
 }
 
 fn to_bytes(lease: &Lease) -> Vec<u8> {
-    let kept = StoredLease { id: lease.id.clone(), holder: lease.holder.clone(), until_micros: lease.until_micros };
-    serde_json::to_vec(&kept).expect("invariant: texts and a number serialize")
+    let stored = StoredLease { id: lease.id.clone(), holder: lease.holder.clone(), until_micros: lease.until_micros };
+    serde_json::to_vec(&stored).expect("invariant: texts and a number serialize")
 }
 
 /// Parses the stored lease. An unreadable one, as from another release, is ignored so that it locks no operator out.
 fn from_bytes(bytes: &[u8]) -> Option<Lease> {
-    let kept: StoredLease = serde_json::from_slice(bytes).ok()?;
-    Some(Lease { id: kept.id, holder: kept.holder, until_micros: kept.until_micros })
+    let stored: StoredLease = serde_json::from_slice(bytes).ok()?;
+    Some(Lease { id: stored.id, holder: stored.holder, until_micros: stored.until_micros })
 }
 
 #[cfg(test)]

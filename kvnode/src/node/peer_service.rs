@@ -21,6 +21,7 @@ use super::replica::{confirmation, fence, pages, shared_message};
 use super::ring::{bootstrap, change};
 use super::status::{health, report};
 use crate::admission::{PAGE_BYTES, TransferKind};
+use crate::peer::claim::NodeIdClaim;
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
 use crate::runtime::clock;
 use crate::storage::WriteOrigin;
@@ -41,12 +42,12 @@ impl PeerService for Node {
             PeerRequest::Forward { epoch, operation } => self.handle_forwarded(epoch, operation, deadline, respond),
             PeerRequest::ForwardUntil { until, epoch, operation } => {
                 // The frame may have been queued past its deadline, which is given on the sender's clock.
-                let left = parts.peers.time_until(from.id, until);
-                if left.is_some_and(|left| left.is_zero()) {
+                let remaining = parts.peers.time_until(from.id, until);
+                if remaining.is_some_and(|remaining| remaining.is_zero()) {
                     return respond(PeerReply::Refused(ReplicaRefusal::Expired));
                 }
-                let until = left.map_or(deadline, |left| deadline.min(clock::monotonic_now() + left));
-                self.handle_forwarded(epoch, operation, until, respond);
+                let deadline = remaining.map_or(deadline, |remaining| deadline.min(clock::monotonic_now() + remaining));
+                self.handle_forwarded(epoch, operation, deadline, respond);
             }
             PeerRequest::WriteMany { epoch, records } => fence::write_many(replica, epoch, records, respond),
             PeerRequest::Scan(request) => self.scan(from.id, ScanKind::Records, request, deadline, respond),
@@ -98,13 +99,20 @@ impl Node {
         dispatch::handle_forwarded(&self.groups.coordinator, epoch, operation, deadline, respond);
     }
 
+    /// The peer server must refuse replica requests until the node id is confirmed.
+    fn is_id_confirmed(&self) -> bool {
+        self.groups.members.local.claim().is_none_or(NodeIdClaim::is_serving)
+    }
+
     fn handle_register(&self, from: NodeId, epoch: EpochNumber, request: ReplicaRequest, respond: Responder) {
+        debug_assert!(self.is_id_confirmed(), "a replica request got past an unconfirmed node id");
         let replica = &self.groups.replica;
         self.groups.coordinator.observe_request(from, &request);
         fence::execute(replica, epoch, request, WriteOrigin::Client, move |reply| respond(PeerReply::Register(reply)));
     }
 
     fn handle_register_many(&self, from: NodeId, requests: Vec<(EpochNumber, ReplicaRequest)>, respond: Responder) {
+        debug_assert!(self.is_id_confirmed(), "replica requests got past an unconfirmed node id");
         let replica = &self.groups.replica;
         requests.iter().for_each(|(_, request)| self.groups.coordinator.observe_request(from, request));
         shared_message::execute(replica, requests, move |replies| respond(PeerReply::Many(replies)));
@@ -136,9 +144,11 @@ impl Node {
         if let Some(reply) = pages::try_read_inline(replica, kind, &request) {
             return respond(reply);
         }
+
         let replica = Arc::clone(replica);
         let capacity = Arc::clone(&self.groups.capacity);
         let coordinator = Arc::clone(&self.groups.coordinator);
+
         // Only listings and watches limit the bytes of a page. It may exceed that limit by one value.
         let transfer = if request.max_bytes() == usize::MAX { TransferKind::Source } else { TransferKind::Listing };
         let bytes = request.max_bytes().saturating_add(LARGEST_VALUE_BYTES).min(PAGE_BYTES);

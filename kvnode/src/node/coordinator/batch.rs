@@ -5,11 +5,13 @@
 //! Anything unusual is handed back, and the caller runs it as a single operation.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use protocol::id::EpochNumber;
 use tokio::sync::oneshot::{self, Receiver};
 
+use super::failure::Applied;
 use super::flight::OperationContext;
 use super::outbox::{MessageSharing, Outbox};
 use super::request::{self, VersionedRecord};
@@ -35,32 +37,13 @@ pub(in crate::node) async fn run(
     options: OperationOptions,
 ) -> Vec<Option<BatchOutcome>> {
     let started_at = clock::monotonic_now();
-    let batch = Arc::default();
+    let batch = Arc::new(AtomicBool::new(false));
     let mut outbox = Outbox::with_capacity(2 * items.len());
 
-    let mut start = |item: BatchItem| {
-        let (key, value) = match item {
-            BatchItem::Get(key) => (key, None),
-            BatchItem::Write(key, value) => (key, Some(value)),
-        };
-        let route = coordinator.route(&key).ok().filter(|route| forward::can_coordinate(coordinator, route))?;
-        let coordinator = Arc::clone(coordinator);
-        let batch = Some(Arc::clone(&batch));
-        let target = OperationContext { coordinator, route, key, options, started_at, batch };
-        // The outer `Option` is `None` for a get, and the inner one for a delete.
-        let Some(value) = value else {
-            let epoch = target.route.epoch_number();
-            return Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, &mut outbox)));
-        };
-        let intent = value.map(|value| write::to_stored_value(&target.coordinator, value)).transpose().ok()?;
-        let (result_tx, result_rx) = oneshot::channel();
-        let unknown = failure::timed_out(&target.route, true);
-        write::start(target, WriteInput::New(intent), move |result| drop(result_tx.send(result)), &mut outbox);
-        Some(PendingItem::Write(unknown, result_rx))
-    };
-    let started: Vec<Option<PendingItem>> = items.into_iter().map(&mut start).collect();
+    let started: Vec<Option<PendingItem>> =
+        items.into_iter().map(|item| start_item(coordinator, item, options, started_at, &batch, &mut outbox)).collect();
 
-    let hold = coordinator.links.send_round(outbox);
+    let second_round = coordinator.links.send_round(outbox);
     let mut outcomes = std::pin::pin!(async {
         let mut outcomes = Vec::with_capacity(started.len());
         for started in started {
@@ -69,12 +52,46 @@ pub(in crate::node) async fn run(
         outcomes
     });
 
-    // Dropping `hold` sends the second round, even if a replica has not replied to the first.
+    // Dropping `second_round` sends the second round, even if a replica has not replied to the first.
     let early = clock::until(started_at + MAX_FIRST_ROUND_WAIT, outcomes.as_mut()).await;
-    drop(hold);
+    drop(second_round);
     match early {
         Some(outcomes) => outcomes,
         None => outcomes.await,
+    }
+}
+
+/// Starts an item, and leaves its first requests in the outbox. Returns `None` if it must run alone.
+fn start_item(
+    coordinator: &Arc<Coordinator>,
+    item: BatchItem,
+    options: OperationOptions,
+    started_at: Instant,
+    batch: &Arc<AtomicBool>,
+    outbox: &mut Outbox,
+) -> Option<PendingItem> {
+    let (BatchItem::Get(key) | BatchItem::Write(key, _)) = &item;
+    let route = coordinator.route(key).ok()?;
+    if !forward::can_coordinate(coordinator, &route) {
+        return None;
+    }
+
+    let coordinator = Arc::clone(coordinator);
+    let batch = Some(Arc::clone(batch));
+    match item {
+        BatchItem::Get(key) => {
+            let epoch = route.epoch_number();
+            let target = OperationContext { coordinator, route, key, options, started_at, batch };
+            Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, outbox)))
+        }
+        BatchItem::Write(key, value) => {
+            let intent = value.map(|value| write::to_stored_value(&coordinator, value)).transpose().ok()?;
+            let (result_tx, result_rx) = oneshot::channel();
+            let shutdown_failure = failure::timed_out(&route, Applied::Maybe);
+            let target = OperationContext { coordinator, route, key, options, started_at, batch };
+            write::start(target, WriteInput::New(intent), move |result| drop(result_tx.send(result)), outbox);
+            Some(PendingItem::Write(shutdown_failure, result_rx))
+        }
     }
 }
 
@@ -84,16 +101,19 @@ async fn await_outcome(
     started_at: Instant,
     options: OperationOptions,
 ) -> Option<BatchOutcome> {
-    let results = &coordinator.client_results;
-    let results = if matches!(started, Some(PendingItem::Get(..))) { &results.reads } else { &results.writes };
-    let outcome = match started? {
-        PendingItem::Get(epoch, found) => match found.await.ok()? {
+    let pending = started?;
+    let results = match &pending {
+        PendingItem::Get(..) => &coordinator.client_results.reads,
+        PendingItem::Write(..) => &coordinator.client_results.writes,
+    };
+    let outcome = match pending {
+        PendingItem::Get(epoch, result_rx) => match result_rx.await.ok()? {
             Ok((_, version)) if request::needs_settling(coordinator, version, options) => return None,
             Ok((record, _)) => BatchOutcome::Got(request::to_read_result(coordinator, epoch, record)),
             Err(failed) => BatchOutcome::Failed(failed),
         },
-        PendingItem::Write(unknown, wrote) => {
-            wrote.await.unwrap_or(Err(unknown)).map_or_else(BatchOutcome::Failed, BatchOutcome::Wrote)
+        PendingItem::Write(shutdown_failure, result_rx) => {
+            result_rx.await.unwrap_or(Err(shutdown_failure)).map_or_else(BatchOutcome::Failed, BatchOutcome::Wrote)
         }
     };
 

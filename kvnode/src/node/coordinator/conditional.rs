@@ -21,6 +21,7 @@ use protocol::register::retries::{EARLIEST_SECONDS, IssueTime, Issuer};
 use protocol::register::update::UpdateId;
 
 use super::contention::{ActiveRequest, OnContention};
+use super::failure::Applied;
 use super::handover::{self, HandoverResult};
 use super::route::KeyRoute;
 use super::state::Coordinator;
@@ -89,11 +90,12 @@ impl Submission<'_> {
         let proposers = self.proposers(&route);
 
         let mut attempts = FuturesUnordered::new();
-        let mut last_failure = failure::unreachable_replicas(&route, false);
+        let mut last_failure = failure::unreachable_replicas(&route, Applied::No);
         for (index, &(node, on_contention)) in proposers.iter().enumerate() {
             if self.may_be_applied {
                 self.mark_as_retry();
             }
+            debug_assert!(self.work.issued().is_some(), "only work with an issue time may reach several proposers");
             let sent_at = clock::monotonic_now();
             let attempt = handover::send(coordinator, (&route, key), (node, on_contention), self.work.clone(), options);
             // Earlier attempts stay in the set, because a silent proposer may still be the first to apply the write.
@@ -109,13 +111,14 @@ impl Submission<'_> {
                 result
             });
 
-            match if may_hedge { self.unless_silent(&route, node, result).await } else { result.await } {
+            let result = if may_hedge { self.unless_silent(&route, node, result).await } else { result.await };
+            match result {
                 HandoverResult::Finished(result) => {
                     return result.inspect(|_| self.active.note_result(node, sent_at, clock::monotonic_now()));
                 }
                 HandoverResult::Declined(failed) => {
                     self.may_be_applied |= failed.failure.may_be_applied;
-                    last_failure = failure::with_outcome(failed, false);
+                    last_failure = failure::with_outcome(failed, Applied::No);
                 }
                 HandoverResult::NotStarted => {}
                 HandoverResult::Lost => self.may_be_applied = true,
@@ -130,11 +133,12 @@ impl Submission<'_> {
         let coordinator = self.coordinator;
         let mut proposers: Vec<_> = route.nodes().iter().map(|node| (*node, OnContention::Retry)).collect();
         proposers.sort_by_cached_key(|(node, _)| {
-            (
-                !coordinator.reaches(*node),
-                coordinator.silent_proposers.contains(*node) && !self.active.is_proposed_by(*node),
-            )
+            let is_unreachable = !coordinator.reaches(*node);
+            let is_silent = coordinator.silent_proposers.contains(*node) && !self.active.is_proposed_by(*node);
+            (is_unreachable, is_silent)
         });
+
+        // A replica first tries an uncontended key itself, which saves forwarding the work.
         let is_later_replica = proposers.iter().skip(1).any(|(node, _)| *node == coordinator.id);
         if is_later_replica && !coordinator.activities.is_contended(self.key, clock::monotonic_now()) {
             proposers.insert(0, (coordinator.id, OnContention::Yield));
@@ -194,16 +198,25 @@ impl Submission<'_> {
 
     fn set_name(&mut self, name: UpdateId) {
         match &mut self.work {
-            QueuedWrite::Change(change) => (change.id, change.session) = (OperationId(rand::random()), Some(name)),
+            QueuedWrite::Change(change) => {
+                change.id = OperationId(rand::random());
+                change.session = Some(name);
+            }
             QueuedWrite::Update(update) => update.name = Some(name),
         }
+    }
+
+    /// A deliberately wrong variant for the simulator: hides the earlier attempts from the next proposer.
+    fn rename_at_random(&mut self) {
+        self.set_name(UpdateId { slot: rand::random(), sequence: 0 });
     }
 
     /// Makes the next proposer look for the earlier attempts.
     fn mark_as_retry(&mut self) {
         if !Safeguard::HedgeKeepsName.is_on() {
-            self.set_name(UpdateId { slot: rand::random(), sequence: 0 });
+            self.rename_at_random();
         }
+
         if let Some(issued) = self.work.issued().filter(|issued| issued.issuer == Issuer::Node) {
             self.work.set_issued(Some(IssueTime { issuer: Issuer::NodeRetry, ..issued }));
         }
@@ -215,8 +228,12 @@ impl Submission<'_> {
     /// Raises an issue time from this node's clock above the key's mark, if only that kept the work from being
     /// proposed. This is safe while no attempt with the old time can take effect. Returns whether to try again.
     fn raise_issue_time(&mut self, updated: &UpdateReceipt) -> bool {
-        let own = self.work.issued().filter(|issued| issued.issuer != Issuer::Client && !self.may_be_applied);
-        let Some((issued, seconds)) = own.zip(updated.verdict.new_from()) else { return false };
+        let Some(issued) = self.work.issued() else { return false };
+        if issued.issuer == Issuer::Client || self.may_be_applied {
+            return false;
+        }
+        let Some(seconds) = updated.verdict.new_from() else { return false };
+
         self.work.set_issued(Some(IssueTime { seconds, ..issued }));
         seconds > issued.seconds
     }
@@ -238,18 +255,26 @@ async fn await_attempt_result(
     (latest, HandoverResult::Lost)
 }
 
+/// Whether the included replicas are in at least two zones.
+fn spans_two_zones(route: &KeyRoute, is_included: impl Fn(NodeId) -> bool) -> bool {
+    let mut replicas = route.nodes().iter().zip(route.zones()).filter(|(node, _)| is_included(**node));
+    let Some((_, first_zone)) = replicas.next() else { return false };
+    replicas.any(|(_, zone)| zone != first_zone)
+}
+
 impl Coordinator {
     /// Fails if the connected replicas are too few, or all in one of several zones. Otherwise the vote could succeed,
     /// and the write would then block the key's queue until its deadline.
     pub(super) fn check_reachable(&self, route: &KeyRoute, consistency: Consistency) -> Result<(), FailedOperation> {
+        if !Safeguard::RefusalBeforeQueue.is_on() {
+            return Ok(());
+        }
+
         let required = consistency.required(route.epoch.replica_count());
         let received = route.epoch.copies_among(route.partition, |node| self.reaches(node.id));
-        let has_two_zones = |counts: &dyn Fn(NodeId) -> bool| {
-            let mut counted = route.nodes().iter().zip(route.zones()).filter(|(node, _)| counts(**node));
-            counted.next().is_some_and(|(_, first)| counted.any(|(_, zone)| zone != first))
-        };
-        let has_zones = required < 2 || has_two_zones(&|node| self.reaches(node)) || !has_two_zones(&|_| true);
-        if (received >= required && has_zones) || !Safeguard::RefusalBeforeQueue.is_on() {
+        let needs_two_zones = required >= 2 && spans_two_zones(route, |_| true);
+        let reaches_enough_zones = !needs_two_zones || spans_two_zones(route, |node| self.reaches(node));
+        if received >= required && reaches_enough_zones {
             return Ok(());
         }
         Err(request::to_operation_error(

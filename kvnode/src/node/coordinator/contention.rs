@@ -34,7 +34,8 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    const LIMITS: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(250));
+    const MIN_LIMIT: Duration = Duration::from_millis(20);
+    const MAX_LIMIT: Duration = Duration::from_millis(250);
 
     pub(super) fn new(now: Instant) -> Self {
         Self { attempt_began: now, longest_attempt: Duration::ZERO }
@@ -43,7 +44,7 @@ impl Backoff {
     /// Returns when to retry an attempt that has just failed.
     pub(super) fn next_attempt_at(&mut self, now: Instant, random: u8) -> Instant {
         self.longest_attempt = self.longest_attempt.max(now.saturating_duration_since(self.attempt_began));
-        let limit = (3 * self.longest_attempt).clamp(Self::LIMITS.0, Self::LIMITS.1);
+        let limit = (3 * self.longest_attempt).clamp(Self::MIN_LIMIT, Self::MAX_LIMIT);
         self.attempt_began = now + limit * (u32::from(random) + 1) / 256;
         self.attempt_began
     }
@@ -98,17 +99,21 @@ impl KeyActivities {
 
     /// Registers a request that a client sent to `entry_node`.
     pub(super) fn start(&self, key: &Key, entry_node: NodeId, now: Instant) -> ActiveRequest<'_> {
-        let (checksum, mut table) = (key_checksum(key), self.table.lock());
+        let checksum = key_checksum(key);
+        let mut table = self.table.lock();
         if table.swept_at.is_none_or(|at| now >= at + CONTENTION_DURATION) {
             table.keys.retain(|_, activity| !activity.busy_sessions.is_empty() || activity.is_contended(now));
             table.swept_at = Some(now);
         }
+
         table.requests_started += 1;
         let sequence = table.requests_started;
         let activity = table.keys.entry(checksum).or_default();
-        if activity.last_entry_node.replace(entry_node).is_some_and(|last| last != entry_node) {
+        let previous_entry_node = activity.last_entry_node.replace(entry_node);
+        if previous_entry_node.is_some_and(|previous| previous != entry_node) {
             activity.contended_until = Some(now + CONTENTION_DURATION);
         }
+
         // The lowest idle session is taken, so that the key's history has as few entries as possible.
         let sessions = &mut activity.busy_sessions;
         let session = sessions.iter().position(|is_busy| !is_busy).unwrap_or(sessions.len());
@@ -168,11 +173,20 @@ impl ActiveRequest<'_> {
     pub(super) fn hedge_at(&self, peer: NodeId, sent_at: Instant, min_delay: Duration) -> Instant {
         let table = self.activities.table.lock();
         let Some(activity) = table.keys.get(&self.checksum) else { return sent_at + min_delay };
-        let result = activity.last_result.filter(|(node, sequence, _)| *node == peer && *sequence < self.sequence);
-        let since = result.map_or(sent_at, |(.., at)| at.max(sent_at));
-        let vote = activity.last_votes.iter().copied().find(|(node, _)| *node == peer);
-        let since = vote.map_or(since, |(_, at)| at.clamp(since, since + min_delay));
-        since + (activity.latency * 3).clamp(min_delay, min_delay * 4)
+
+        let mut progress_at = sent_at;
+        if let Some((proposer, sequence, result_at)) = activity.last_result
+            && proposer == peer
+            && sequence < self.sequence
+        {
+            progress_at = progress_at.max(result_at);
+        }
+        if let Some(&(_, voted_at)) = activity.last_votes.iter().find(|(node, _)| *node == peer) {
+            progress_at = voted_at.clamp(progress_at, progress_at + min_delay);
+        }
+
+        let delay = (activity.latency * 3).clamp(min_delay, min_delay * 4);
+        progress_at + delay
     }
 }
 

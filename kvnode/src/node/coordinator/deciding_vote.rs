@@ -33,16 +33,14 @@ pub(super) enum AcceptOutcome {
 
 pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: Proposal) -> AcceptOutcome {
     let mut own_may_have_voted = false;
-    if let Some((own, record)) = first_voter(&target).zip(proposal.record.clone()) {
+    if let Some(own) = first_voter(&target)
+        && let Some(record) = proposal.record.clone()
+    {
         match vote_locally(&target, RequestPayload::Proposal(ballot, &proposal)).await {
             Some(ReplicaReply::Accepted) => {
                 let route = &target.route;
                 let mut sends = Sends::new();
-                let consistency = if Safeguard::DecidedRecordOnQuorum.is_on() {
-                    target.options.consistency
-                } else {
-                    Consistency::One
-                };
+                let consistency = decided_write_consistency(target.options.consistency);
                 let machine =
                     DecidingVote::start(route.participants(), route.zones(), consistency, own, record, &mut sends);
                 return run_flight(target, DecidingFlight { machine, ballot, proposal, respond: None }, sends).await;
@@ -68,20 +66,31 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
     AcceptOutcome::Voted(progress, voters)
 }
 
+/// Returns the consistency at which a decided record is written. Always `requested` outside the simulator.
+fn decided_write_consistency(requested: Consistency) -> Consistency {
+    if Safeguard::DecidedRecordOnQuorum.is_on() { requested } else { Consistency::One }
+}
+
 /// Returns this node's replica if its vote plus any other replica's vote can decide the proposal.
 fn first_voter(OperationContext { coordinator, route, .. }: &OperationContext) -> Option<ReplicaIndex> {
-    let is_possible = (DecidingVote::is_possible(route.participants()) || !Safeguard::MajorityOfTwo.is_on())
-        && !(coordinator.is_own_disk_slow(hedging::MAX_HEDGE_DELAY) && Safeguard::LateOwnVote.is_on())
-        && coordinator.disk_full_failure(route, Consistency::Quorum).is_none();
-    route.preference().iter().copied().find(|replica| is_possible && route.is_self(*replica))
+    if !DecidingVote::is_possible(route.participants()) && Safeguard::MajorityOfTwo.is_on() {
+        return None;
+    }
+    if coordinator.is_own_disk_slow(hedging::MAX_HEDGE_DELAY) && Safeguard::LateOwnVote.is_on() {
+        return None;
+    }
+    if coordinator.disk_full_failure(route, Consistency::Quorum).is_some() {
+        return None;
+    }
+    route.preference().iter().copied().find(|replica| route.is_self(*replica))
 }
 
 /// Returns this replica's durable vote; `None` if the disk is too slow.
 async fn vote_locally(
     OperationContext { coordinator, route, key, options, started_at, .. }: &OperationContext,
-    load: RequestPayload<'_>,
+    payload: RequestPayload<'_>,
 ) -> Option<ReplicaReply> {
-    let request = request::build_replica_request(ReplicaRequestKind::Accept, route, key, load);
+    let request = request::build_replica_request(ReplicaRequestKind::Accept, route, key, payload);
     let (done, reply) = oneshot::channel();
     fence::execute(&coordinator.replica, route.epoch_number(), request, WriteOrigin::Client, |it| drop(done.send(it)));
     if !Safeguard::OwnVoteFirst.is_on() {
@@ -128,15 +137,19 @@ impl OperationMachine for DecidingFlight {
                 Some(AcceptOutcome::Decided(Err(request::to_operation_error(route, failure))))
             }
             (Some(DecidingOutcome::Written), put) => {
-                put.map(|put| AcceptOutcome::Decided(Ok(write::build_receipt(route, put, false))))
+                // The proposer sets the real value.
+                let replaced = false;
+                put.map(|put| AcceptOutcome::Decided(Ok(write::build_receipt(route, put, replaced))))
             }
             (None, _) => None,
         };
+
         if let Some(outcome) = outcome
             && let Some(respond) = self.respond.take()
         {
             drop(respond.send(outcome));
         }
+
         match self.machine.chosen_write() {
             Some(put) if put.is_settled() => FlightAction::Finish,
             None if self.respond.is_none() => FlightAction::Finish,

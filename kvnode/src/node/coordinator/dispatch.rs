@@ -101,22 +101,30 @@ pub(in crate::node) async fn read_once(
     key: Key,
     options: OperationOptions,
 ) -> Result<(EpochNumber, Option<Record>), FailedOperation> {
+    // The block keeps the route out of this function's future.
     let (epoch, is_replica, reading) = {
         let route = coordinator.route(&key)?;
         let epoch = route.epoch_number();
         let is_replica = route.includes_self();
-        let is_direct = forward::can_coordinate(coordinator, &route);
-        (epoch, is_replica, is_direct.then(|| request::read(coordinator, route, key.clone(), options)))
+        let reading = if forward::can_coordinate(coordinator, &route) {
+            Some(request::read(coordinator, route, key.clone(), options))
+        } else {
+            None
+        };
+        (epoch, is_replica, reading)
     };
+
     if let Some(reading) = reading {
         match reading.await {
             Ok((record, version)) if !request::needs_settling(coordinator, version, options) => {
                 return Ok((epoch, record));
             }
             Err(failed) if is_replica || !forward::is_retryable_elsewhere(&failed.failure) => return Err(failed),
+            // The value has expired, or a replica may reach the quorum that this node did not.
             _ => {}
         }
     }
+
     // Boxed, so that the future of an ordinary read stays small.
     Box::pin(read_expired_or_forward(coordinator, key, options)).await
 }
@@ -162,8 +170,8 @@ pub(super) fn should_retry<T>(
 ) -> bool {
     let Err(FailedOperation { failure, .. }) = result else { return false };
     let is_retryable = failure.kind == FailureKind::QuorumUnavailable && !failure.may_be_applied;
-    let since = coordinator.last_epoch_mismatch.lock().map_or(began, |differed| differed.max(began));
-    is_retryable && clock::monotonic_now() + RETRY_DELAY < options.deadline.min(since + RETRY_WINDOW)
+    let window_start = coordinator.last_epoch_mismatch.lock().map_or(began, |mismatch_at| mismatch_at.max(began));
+    is_retryable && clock::monotonic_now() + RETRY_DELAY < options.deadline.min(window_start + RETRY_WINDOW)
 }
 
 /// Runs an operation that another node forwarded.
@@ -188,18 +196,20 @@ pub(in crate::node) fn handle_forwarded(
     };
 
     let respond = move |reply| respond(PeerReply::Forward(reply));
-    let owned = Arc::clone(coordinator);
+    let task_coordinator = Arc::clone(coordinator);
     let failed = |failed: FailedOperation| ForwardReply::Failed(failed.failure);
     match operation {
         ForwardedOperation::Get { consistency, .. } => coordinator.tasks.spawn_to_end("forwarded", async move {
-            let read = expired::read(&owned, route, key, OperationOptions { consistency, deadline }).await;
+            let read = expired::read(&task_coordinator, route, key, OperationOptions { consistency, deadline }).await;
             respond(read.map_or_else(failed, ForwardReply::Got));
         }),
         ForwardedOperation::Write { consistency, value, .. } => {
             let target = OperationContext::new(coordinator, route, key, OperationOptions { consistency, deadline });
-            let wrote = |WriteReceipt { stamp, replaced, acked, .. }| ForwardReply::Wrote { stamp, replaced, acked };
-            let on_result =
-                move |result: Result<WriteReceipt, FailedOperation>| respond(result.map_or_else(failed, wrote));
+            let to_wrote_reply =
+                |WriteReceipt { stamp, replaced, acked, .. }| ForwardReply::Wrote { stamp, replaced, acked };
+            let on_result = move |result: Result<WriteReceipt, FailedOperation>| {
+                respond(result.map_or_else(failed, to_wrote_reply));
+            };
             write::write_with_callback(target, write::WriteInput::New(value), on_result);
         }
         // This form has no issue time, so the write could be applied twice. Peers use `handover` instead.
@@ -212,7 +222,7 @@ mod tests {
     use protocol::quorum::Consistency;
 
     use super::*;
-    use crate::node::coordinator::failure;
+    use crate::node::coordinator::failure::{self, Applied};
     use crate::node::ring::adoption;
     use crate::node::tests::{rings, start_alone};
 
@@ -229,7 +239,8 @@ mod tests {
             (wrong_epoch, true, long, false),
             (wrong_epoch, false, Duration::ZERO, false),
         ] {
-            let (now, failed) = (clock::monotonic_now(), failure::unreachable_replicas(&route, may_be_applied));
+            let now = clock::monotonic_now();
+            let failed = failure::unreachable_replicas(&route, Applied::maybe_if(may_be_applied));
             let options = OperationOptions { consistency: Consistency::Quorum, deadline: now + left };
             coordinator.record_refusal(refusal);
             assert_eq!(should_retry::<()>(&coordinator, &Err(failed), now - RETRY_WINDOW, options), is_repeated);

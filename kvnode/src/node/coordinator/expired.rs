@@ -16,7 +16,7 @@ use protocol::register::vote::{MajorityReply, VoteProgress};
 use protocol::stamp::{CLOCK_BOUND, Stamp};
 
 use super::contention::Backoff;
-use super::failure;
+use super::failure::{self, Applied};
 use super::request::{self, RequestPayload};
 use super::route::KeyRoute;
 use super::state::Coordinator;
@@ -87,7 +87,7 @@ async fn settle(
     purpose: SettleFor,
 ) -> Result<Option<Record>, FailedOperation> {
     let turn = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
-    let _turn = turn.ok_or_else(|| failure::timed_out(route, false))?;
+    let _turn = turn.ok_or_else(|| failure::timed_out(route, Applied::No))?;
 
     // The ballots below outbid the kept one.
     drop(coordinator.key_queues.take_kept_ballot(key));
@@ -108,7 +108,7 @@ async fn settle(
         // Until then a proposer whose clock is behind may still find the value live.
         let is_final =
             version.ended_by(clocks::time_lower_bound_micros(&coordinator.members).saturating_sub(2 * CLOCK_BOUND));
-        match repropose_latest(coordinator, route, (key, version, sought), &mut ballot, options).await {
+        match repropose_latest(coordinator, route, key, version, sought, &mut ballot, options).await {
             Ok(Some(chosen)) if chosen.stamp <= version.stamp => {
                 if is_final {
                     coordinator.settled.insert(key, version.stamp);
@@ -131,7 +131,8 @@ async fn settle(
                 if let Some(found) =
                     request::read_all_replicas(coordinator, route, key, options.deadline, &mut reads_of_all).await
                 {
-                    ((record, version), sought) = (found, written.stamp);
+                    (record, version) = found;
+                    sought = written.stamp;
                     continue;
                 }
             }
@@ -140,7 +141,7 @@ async fn settle(
         }
 
         if clock::monotonic_now() >= options.deadline {
-            return Err(failure::timed_out(route, false));
+            return Err(failure::timed_out(route, Applied::No));
         }
         (record, version) = request::read(coordinator, route.clone(), key.clone(), options).await?;
     }
@@ -148,7 +149,7 @@ async fn settle(
 
 /// Marks a failure as not applied, because a read may be retried whatever its votes did.
 fn mark_not_applied(failed: FailedOperation) -> FailedOperation {
-    failure::with_outcome(failed, false)
+    failure::with_outcome(failed, Applied::No)
 }
 
 /// Proposes the latest proposal known to a majority again, and returns it; `None` if outbid. A quorum holds the version
@@ -156,12 +157,14 @@ fn mark_not_applied(failed: FailedOperation) -> FailedOperation {
 async fn repropose_latest(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
-    (key, read, sought): (&Key, Version, Stamp),
+    key: &Key,
+    read: Version,
+    sought: Stamp,
     ballot: &mut Ballot,
     options: OperationOptions,
 ) -> Result<Option<Proposal>, FailedOperation> {
     ballot.round = ballot.round.saturating_add(1).max(clock::wall_micros());
-    let own = *ballot;
+    let own_ballot = *ballot;
     let mut granted = |progress| -> Result<Option<MajorityReply>, FailedOperation> {
         match progress {
             VoteProgress::Granted(granted) => Ok(Some(granted)),
@@ -170,12 +173,12 @@ async fn repropose_latest(
                 Ok(None)
             }
             VoteProgress::Failed(failure) => Err(request::to_operation_error(route, failure)),
-            VoteProgress::Pending => Err(failure::timed_out(route, false)),
+            VoteProgress::Pending => Err(failure::timed_out(route, Applied::No)),
         }
     };
 
     let (promises, _) =
-        request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Ballot(own), options).await;
+        request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Ballot(own_ballot), options).await;
     let Some(promises) = granted(promises)? else { return Ok(None) };
 
     let mut latest = promises.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
@@ -190,7 +193,8 @@ async fn repropose_latest(
     // A nearly full disk refuses only votes that carry a value, so the read fails only if that value is pending.
     latest.record.take_if(|record| record.stamp <= read.stamp);
     let (votes, _) =
-        request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Proposal(own, &latest), options).await;
+        request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Proposal(own_ballot, &latest), options)
+            .await;
     Ok(granted(votes)?.map(|_| latest))
 }
 

@@ -1,6 +1,6 @@
 //! Builds the failures that the coordinator reports, with the epoch and partition that an error response shows.
 //!
-//! The caller always sets `may_be_applied`, because only it knows whether a request left this node.
+//! The caller always chooses [`Applied`], because only it knows whether a request left this node.
 
 use protocol::id::EpochNumber;
 
@@ -8,24 +8,37 @@ use super::route::KeyRoute;
 use crate::node::operation::FailedOperation;
 use crate::peer::{FailureKind, OperationFailure};
 
+/// Whether a failed operation may still take effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Applied {
+    No,
+    Maybe,
+}
+
+impl Applied {
+    pub(super) fn maybe_if(may_be_applied: bool) -> Self {
+        if may_be_applied { Self::Maybe } else { Self::No }
+    }
+}
+
 /// Returns the failure for any operation before a ring exists.
 pub(super) fn no_ring() -> FailedOperation {
     let failure = OperationFailure { kind: FailureKind::NoRing, may_be_applied: false, required: 0, received: 0 };
     FailedOperation { failure, epoch: EpochNumber(0), partition: None, replicas_total: 0 }
 }
 
-pub(super) fn unreachable_replicas(route: &KeyRoute, may_be_applied: bool) -> FailedOperation {
+pub(super) fn unreachable_replicas(route: &KeyRoute, applied: Applied) -> FailedOperation {
     let kind = FailureKind::QuorumUnavailable;
-    with_context(route, OperationFailure { kind, may_be_applied, required: 1, received: 0 })
+    with_context(route, OperationFailure { kind, may_be_applied: applied == Applied::Maybe, required: 1, received: 0 })
 }
 
-pub(super) fn timed_out(route: &KeyRoute, may_be_applied: bool) -> FailedOperation {
+pub(super) fn timed_out(route: &KeyRoute, applied: Applied) -> FailedOperation {
     let kind = FailureKind::Deadline;
-    with_context(route, OperationFailure { kind, may_be_applied, required: 1, received: 0 })
+    with_context(route, OperationFailure { kind, may_be_applied: applied == Applied::Maybe, required: 1, received: 0 })
 }
 
-pub(super) fn from_kind(route: &KeyRoute, kind: FailureKind, may_be_applied: bool) -> FailedOperation {
-    with_context(route, OperationFailure { kind, may_be_applied, required: 0, received: 0 })
+pub(super) fn from_kind(route: &KeyRoute, kind: FailureKind, applied: Applied) -> FailedOperation {
+    with_context(route, OperationFailure { kind, may_be_applied: applied == Applied::Maybe, required: 0, received: 0 })
 }
 
 pub(super) fn with_context(route: &KeyRoute, failure: OperationFailure) -> FailedOperation {
@@ -38,7 +51,7 @@ pub(super) fn with_context(route: &KeyRoute, failure: OperationFailure) -> Faile
 }
 
 /// Replaces the outcome of a step's failure by that of the whole operation.
-pub(super) fn with_outcome(mut failed: FailedOperation, may_be_applied: bool) -> FailedOperation {
-    failed.failure.may_be_applied = may_be_applied;
+pub(super) fn with_outcome(mut failed: FailedOperation, applied: Applied) -> FailedOperation {
+    failed.failure.may_be_applied = applied == Applied::Maybe;
     failed
 }

@@ -140,7 +140,8 @@ pub(super) fn start<M: OperationMachine>(
     let flight = Arc::new(InFlightOperation { target, sharing, state: Mutex::new(state) });
 
     // The schedule may call the operation as soon as it is added, so the state stays locked until it has its slot.
-    let (target, mut state) = (&flight.target, flight.state.lock());
+    let target = &flight.target;
+    let mut state = flight.state.lock();
     let due = state.due(target.options.deadline);
     state.slot = target.coordinator.schedule.add(Arc::<InFlightOperation<M>>::clone(&flight), target.started_at, due);
     flight.queue_requests(&mut state, sharing, outbox);
@@ -148,13 +149,17 @@ pub(super) fn start<M: OperationMachine>(
 
 impl<M: OperationMachine> InFlightOperation<M> {
     fn queue_requests(self: &Arc<Self>, state: &mut FlightState<M>, sharing: MessageSharing, outbox: &mut Outbox) {
-        let (Some(machine), target) = (&state.machine, &self.target) else { return };
+        let Some(machine) = &state.machine else { return };
+        let target = &self.target;
+
         // Only hedges need the time. The first round uses the start time, which saves reading the clock.
         let is_first_round = !std::mem::replace(&mut state.has_sent, true);
         let needs_clock = !is_first_round && !state.sends.is_empty() && machine.may_hedge();
         let sent_at = if needs_clock { clock::monotonic_now() } else { target.started_at };
+
         for replicas::SendRequest { to, ask } in state.sends.drain(..) {
             state.awaited_since[to.index()] = Some(sent_at);
+            debug_assert!(to.index() < target.route.nodes().len(), "an operation asks only the replicas of its route");
             outbox.push(OutgoingRequest {
                 node: target.route.node(to),
                 epoch: target.route.epoch_number(),
@@ -178,7 +183,8 @@ impl<M: OperationMachine> InFlightOperation<M> {
                 self.queue_requests(&mut state, self.sharing, outbox);
             }
             FlightAction::Finish => {
-                let (Some(machine), slot) = (state.machine.take(), state.slot) else { return };
+                let Some(machine) = state.machine.take() else { return };
+                let slot = state.slot;
                 drop(state);
                 machine.finish(&self.target, outbox);
                 schedule.remove(slot);
@@ -210,7 +216,9 @@ impl<M: OperationMachine> InFlightOperation<M> {
 
         let may_hedge_early = now < *started_at + hedging::MAX_HEDGE_DELAY && !self.awaits_value_in_zone(state);
         let is_due = has_stalled || (may_hedge_early && coordinator.hedges.spend());
-        state.hedge_at = (!is_due || Safeguard::RepeatedHedges.is_on()).then_some(next_check);
+        if !is_due || Safeguard::RepeatedHedges.is_on() {
+            state.hedge_at = Some(next_check);
+        }
 
         let next = if is_due { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Event };
         if !state.sends.is_empty() {
@@ -242,6 +250,7 @@ impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
                 self.target.coordinator.replica.set_disk_full(self.target.route.node(*from), true);
             }
         }
+
         let mut state = self.state.lock();
         if let QuorumEvent::Reply { from, .. } | QuorumEvent::Unreached { from, .. } = &event {
             state.awaited_since[from.index()] = None;
@@ -261,7 +270,8 @@ impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
     }
 
     fn on_due(self: Arc<Self>, now: Instant, outbox: &mut Outbox) {
-        let (mut state, deadline) = (self.state.lock(), self.target.options.deadline);
+        let mut state = self.state.lock();
+        let deadline = self.target.options.deadline;
         let next = if now >= deadline {
             self.feed(&mut state, QuorumEvent::Deadline);
             FlightAction::Finish
@@ -272,6 +282,7 @@ impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
         } else {
             FlightAction::Event
         };
+
         // The slot of a finished operation may belong to another one by now.
         if next == FlightAction::Event && state.machine.is_some() {
             self.target.coordinator.schedule.set_due(state.slot, state.due(deadline));

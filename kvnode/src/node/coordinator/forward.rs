@@ -14,7 +14,7 @@ use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::record::Record;
 
-use super::failure::{timed_out, unreachable_replicas, with_context};
+use super::failure::{Applied, timed_out, unreachable_replicas, with_context};
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use super::write;
@@ -40,10 +40,10 @@ pub(super) async fn read(
     options: OperationOptions,
 ) -> Result<Option<Record>, FailedOperation> {
     let operation = ForwardedOperation::Get { key, consistency: options.consistency };
-    match forward_operation(coordinator, route, &operation, options.deadline, true).await? {
+    match forward_operation(coordinator, route, &operation, options.deadline).await? {
         ForwardReply::Got(record) => Ok(record),
         ForwardReply::Failed(failure) => Err(with_context(route, failure)),
-        ForwardReply::Wrote { .. } | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, false)),
+        ForwardReply::Wrote { .. } | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, Applied::No)),
     }
 }
 
@@ -56,10 +56,10 @@ pub(super) async fn write(
     options: OperationOptions,
 ) -> Result<WriteReceipt, FailedOperation> {
     let operation = ForwardedOperation::Write { key, consistency: options.consistency, value: intent };
-    match forward_operation(coordinator, route, &operation, options.deadline, false).await? {
+    match forward_operation(coordinator, route, &operation, options.deadline).await? {
         ForwardReply::Wrote { stamp, replaced, acked } => Ok(build_receipt(route, stamp, replaced, acked)),
         ForwardReply::Failed(failure) => Err(with_context(route, failure)),
-        ForwardReply::Got(_) | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, true)),
+        ForwardReply::Got(_) | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, Applied::Maybe)),
     }
 }
 
@@ -92,30 +92,33 @@ enum ForwardAttempt {
     Next(Option<OperationFailure>),
 }
 
+fn is_read(operation: &ForwardedOperation) -> bool {
+    matches!(operation, ForwardedOperation::Get { .. })
+}
+
 async fn forward_operation(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
     operation: &ForwardedOperation,
     deadline: Instant,
-    idempotent: bool,
 ) -> Result<ForwardReply, FailedOperation> {
-    let mut refused = None;
+    let mut last_failure = None;
     let mut pending = FuturesUnordered::new();
     let replicas = route.preference().iter().map(|replica| route.node(*replica));
     let replicas: Vec<_> = replicas.filter(|node| coordinator.members.is_usable(*node)).collect();
     for node in &replicas {
-        pending.push(forward_to(coordinator, route, operation, *node, deadline, idempotent));
+        pending.push(forward_to(coordinator, route, operation, *node, deadline));
         // A write goes to one replica at a time. A slow read is also sent to the next one.
-        let may_hedge = idempotent && replicas.last() != Some(node);
+        let may_hedge = is_read(operation) && replicas.last() != Some(node);
         let hedge_at = may_hedge.then(|| clock::monotonic_now() + coordinator.forward_delay(route));
         while let Some(attempt) = next_reply(&mut pending, hedge_at).await {
             match attempt {
                 ForwardAttempt::Final(result) => return result,
-                ForwardAttempt::Next(replica_failure) => refused = replica_failure.or(refused),
+                ForwardAttempt::Next(replica_failure) => last_failure = replica_failure.or(last_failure),
             }
         }
     }
-    Err(refused.map_or_else(|| unreachable_replicas(route, false), |failure| with_context(route, failure)))
+    Err(last_failure.map_or_else(|| unreachable_replicas(route, Applied::No), |failure| with_context(route, failure)))
 }
 
 /// Waits for the next reply. Returns `None` if no request is outstanding or the wait times out.
@@ -128,8 +131,8 @@ async fn next_reply<A: Future>(pending: &mut FuturesUnordered<A>, hedge_at: Opti
 
 /// Converts a deadline to this node's wall clock, which its peers can compare with their own.
 pub(super) fn wall_micros_at(deadline: Instant) -> u64 {
-    let left = deadline.saturating_duration_since(clock::monotonic_now());
-    clock::wall_micros().saturating_add(u64::try_from(left.as_micros()).unwrap_or(u64::MAX))
+    let remaining = deadline.saturating_duration_since(clock::monotonic_now());
+    clock::wall_micros().saturating_add(u64::try_from(remaining.as_micros()).unwrap_or(u64::MAX))
 }
 
 async fn forward_to(
@@ -138,10 +141,10 @@ async fn forward_to(
     operation: &ForwardedOperation,
     node: NodeId,
     deadline: Instant,
-    idempotent: bool,
 ) -> ForwardAttempt {
     let until = wall_micros_at(deadline);
     let request = PeerRequest::ForwardUntil { until, epoch: route.epoch_number(), operation: operation.clone() };
+    let applied = if is_read(operation) { Applied::No } else { Applied::Maybe };
 
     match coordinator.peers.request(node, &request, TrafficClass::Client, deadline).await {
         Ok(PeerReply::Forward(ForwardReply::Failed(failure))) if failure.kind == FailureKind::NotReplica => {
@@ -156,9 +159,9 @@ async fn forward_to(
             coordinator.record_refusal(refusal);
             ForwardAttempt::Next(None)
         }
-        Err(CallError::Broken) if idempotent => ForwardAttempt::Next(None),
-        Err(CallError::TimedOut) => ForwardAttempt::Final(Err(timed_out(route, !idempotent))),
-        Err(CallError::Broken) | Ok(_) => ForwardAttempt::Final(Err(unreachable_replicas(route, !idempotent))),
+        Err(CallError::Broken) if is_read(operation) => ForwardAttempt::Next(None),
+        Err(CallError::TimedOut) => ForwardAttempt::Final(Err(timed_out(route, applied))),
+        Err(CallError::Broken) | Ok(_) => ForwardAttempt::Final(Err(unreachable_replicas(route, applied))),
     }
 }
 

@@ -12,6 +12,7 @@ use protocol::register::result_cache::ResultQuery;
 use protocol::register::update::UpdateStatus;
 
 use super::contention::OnContention;
+use super::failure::Applied;
 use super::key_queue::ProposedWrite;
 use super::route::KeyRoute;
 use super::state::Coordinator;
@@ -58,14 +59,14 @@ async fn send_to_peer(
     options: OperationOptions,
 ) -> HandoverResult {
     let is_plain_write = matches!(work, QueuedWrite::Update(_)) && work.content().is_some();
-    let run = ForwardedWrite {
+    let forwarded = ForwardedWrite {
         until: forward::wall_micros_at(options.deadline),
         epoch: route.epoch_number(),
         key: key.clone(),
         consistency: options.consistency,
         work,
     };
-    let Ok(request) = UpdateMessage::Run(run).encode().map(PeerRequest::Update) else {
+    let Ok(request) = UpdateMessage::Run(forwarded).encode().map(PeerRequest::Update) else {
         return HandoverResult::NotStarted;
     };
 
@@ -84,24 +85,30 @@ async fn send_to_peer(
             if failure.kind == FailureKind::Overloaded {
                 coordinator.activities.mark_contended(key, clock::monotonic_now());
             }
-            let is_local = matches!(failure.kind, FailureKind::NotReplica | FailureKind::QuorumUnavailable);
+            let may_succeed_elsewhere =
+                matches!(failure.kind, FailureKind::NotReplica | FailureKind::QuorumUnavailable);
             let failed = failure::with_context(route, failure);
-            return if is_local { HandoverResult::Declined(failed) } else { HandoverResult::Finished(Err(failed)) };
+            return if may_succeed_elsewhere {
+                HandoverResult::Declined(failed)
+            } else {
+                HandoverResult::Finished(Err(failed))
+            };
         }
         Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => {
             return HandoverResult::NotStarted;
         }
         // The peer could not decode the write. Another replica would compete with it for a contended key.
         Ok(PeerReply::Refused(ReplicaRefusal::StoreFailed)) if is_plain_write => {
-            return HandoverResult::Finished(Err(failure::from_kind(route, FailureKind::OldReplica, false)));
+            return HandoverResult::Finished(Err(failure::from_kind(route, FailureKind::OldReplica, Applied::No)));
         }
         Ok(PeerReply::Refused(refusal)) => {
             coordinator.record_refusal(refusal);
             return HandoverResult::NotStarted;
         }
-        Err(CallError::TimedOut) => return HandoverResult::Finished(Err(failure::timed_out(route, true))),
+        Err(CallError::TimedOut) => return HandoverResult::Finished(Err(failure::timed_out(route, Applied::Maybe))),
         Err(CallError::Broken) | Ok(_) => return HandoverResult::Lost,
     };
+
     let wrote = forward::build_receipt(route, verdict.stamp, verdict.ending == UpdateStatus::Replaced, acked);
     HandoverResult::Finished(Ok(UpdateReceipt { verdict, wrote }))
 }
@@ -117,10 +124,10 @@ pub(super) async fn responds(coordinator: &Coordinator, peer: NodeId, deadline: 
 pub(super) async fn handle_forwarded(
     coordinator: &Arc<Coordinator>,
     from: NodeId,
-    run: ForwardedWrite,
+    forwarded: ForwardedWrite,
     deadline: Instant,
 ) -> PeerReply {
-    let ForwardedWrite { epoch, key, consistency, work, .. } = run;
+    let ForwardedWrite { epoch, key, consistency, work, .. } = forwarded;
     let route = match coordinator.route(&key) {
         Ok(route) if route.epoch_number() != epoch => {
             return PeerReply::Refused(ReplicaRefusal::WrongEpoch { current: route.epoch_number() });
@@ -128,6 +135,7 @@ pub(super) async fn handle_forwarded(
         Ok(route) if route.includes_self() => route,
         _ => return PeerReply::Refused(ReplicaRefusal::NotReplica),
     };
+
     let activities = &coordinator.activities;
     let options = OperationOptions { consistency, deadline };
     let _active = activities.start(&key, from, clock::monotonic_now());

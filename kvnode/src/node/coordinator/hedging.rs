@@ -70,7 +70,8 @@ impl AvoidedNodes {
     }
 
     pub(super) fn insert(&self, node: NodeId, duration: Duration) {
-        let (mut nodes, now) = (self.0.write(), clock::monotonic_now());
+        let mut nodes = self.0.write();
+        let now = clock::monotonic_now();
         nodes.retain(|_, until| now < *until);
         nodes.insert(node, now + duration);
     }

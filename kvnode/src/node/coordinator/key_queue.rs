@@ -192,10 +192,11 @@ impl KeyQueues {
     /// Returns a round 0 proposer number above all earlier ones of this node. `start` is the node's start count.
     pub(super) fn next_proposer_number(&self, start: u64) -> Option<u64> {
         let count = self.numbers.fetch_add(1, Ordering::Relaxed);
-        start
-            .checked_mul(1 << PROPOSER_COUNTER_BITS)
-            .filter(|_| count < 1 << PROPOSER_COUNTER_BITS)
-            .map(|first| first + count)
+        let numbers_per_start: u64 = 1 << PROPOSER_COUNTER_BITS;
+        if count >= numbers_per_start {
+            return None;
+        }
+        Some(start.checked_mul(numbers_per_start)? + count)
     }
 
     /// Drops a kept ballot that another proposer has outbid, because trying it would waste a round trip.

@@ -75,9 +75,9 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         let now = clocks::time_lower_bound_micros(&coordinator.members);
         let mut next = round.next;
         let mut is_in_doubt = false;
-        let earlier = items.len();
+        let earlier_items = items.len();
         let earlier_bytes = value_bytes;
-        items.reserve(round.records.len().min(query.limit - earlier));
+        items.reserve(round.records.len().min(query.limit - earlier_items));
         for (key, MergedRecord { record, holders, lacks_value }) in round.records {
             let bytes = record.value_bytes();
             let is_live = record.version().is_live(now);
@@ -89,7 +89,9 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
                 is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key);
             if is_in_doubt || (is_live && lacks_value) {
                 next = Some(key.to_bytes());
-                values = if lacks_value { ValueSenders::All } else { values };
+                if lacks_value {
+                    values = ValueSenders::All;
+                }
                 break;
             }
 
@@ -101,15 +103,15 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
 
         let Some(start) = next else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
         if value_bytes - earlier_bytes < MIN_UNCOPIED_BYTES {
-            items[earlier..].iter_mut().for_each(detach_from_frame);
+            items[earlier_items..].iter_mut().for_each(detach_from_frame);
         }
 
         // After a doubt the next round includes tombstones, which count against its limit without filling the page.
-        doubts += usize::from(is_in_doubt);
-        let limit = match is_in_doubt {
-            true if doubts > 1 => MAX_ROUND_RECORDS,
-            true => query.limit,
-            false => wanted - items.len(),
+        let limit = if is_in_doubt {
+            doubts += 1;
+            if doubts > 1 { MAX_ROUND_RECORDS } else { query.limit }
+        } else {
+            wanted - items.len()
         };
         round_query = RoundQuery { start, limit, is_live_only: !is_in_doubt };
 
@@ -191,10 +193,19 @@ pub(in crate::node) fn is_missing_on_some_replica(
     key: &Key,
 ) -> bool {
     // A key that every node of the plan listed needs no hash.
-    holders < plan.len() && {
-        let partition = ring.partition_of(key);
-        holders < plan.values().filter(|partitions| partitions.binary_search(&partition).is_ok()).count()
+    if holders >= plan.len() {
+        return false;
     }
+    let partition = ring.partition_of(key);
+    let asked_nodes = plan.values().filter(|partitions| partitions.binary_search(&partition).is_ok()).count();
+    holders < asked_nodes
+}
+
+/// The page of each scan, by its node and partitions. It is `None` while the scan runs, and after it has failed.
+type PagesByScan = BTreeMap<(NodeId, Vec<PartitionId>), Option<ReplicaPage>>;
+
+fn has_all_pages(plan: &ScanPlan, pages: &PagesByScan) -> bool {
+    plan.iter().all(|(node, partitions)| pages.get(&(*node, partitions.clone())).is_some_and(Option::is_some))
 }
 
 /// Reads one merged page from nodes that are not `excluded`. `request` builds a scan from its partitions and the number
@@ -210,7 +221,7 @@ pub(in crate::node) async fn read_round(
     let mut failed = HashSet::new();
     let mut stalled = HashSet::new();
     let mut plans = Vec::<ScanPlan>::new();
-    let mut pages: BTreeMap<(NodeId, Vec<PartitionId>), Option<ReplicaPage>> = BTreeMap::new();
+    let mut pages = PagesByScan::new();
     let mut scans = FuturesUnordered::new();
     let mut hedge_delay = HEDGE_AFTER;
 
@@ -225,30 +236,27 @@ pub(in crate::node) async fn read_round(
             ValueSenders::OwnZone => scan_plan::nodes_that_only_confirm(&plan, ring, coordinator.id),
         };
 
-        for scan in plan.clone() {
-            // Plans share their identical scans. A page is `None` while its scan runs, and after it has failed.
-            if let Entry::Vacant(entry) = pages.entry(scan.clone()) {
+        for (node, partitions) in plan.clone() {
+            // Plans share their identical scans.
+            if let Entry::Vacant(entry) = pages.entry((node, partitions.clone())) {
                 entry.insert(None);
-                let request = request(scan.1.clone(), plan.len());
-                let only_confirms = remote.contains(&scan.0);
-                scans.push(
-                    async move { (scan_node(coordinator, scan.0, request, only_confirms, deadline).await, scan) },
-                );
+                let request = request(partitions.clone(), plan.len());
+                let only_confirms = remote.contains(&node);
+                scans.push(async move {
+                    let page = scan_node(coordinator, node, request, only_confirms, deadline).await;
+                    (page, (node, partitions))
+                });
             }
         }
         plans.push(plan);
 
         let mut hedge_at = deadline.min(clock::monotonic_now() + hedge_delay);
         loop {
-            let has_page = |(node, partitions): (&NodeId, &Vec<PartitionId>)| {
-                pages.get(&(*node, partitions.clone())).is_some_and(Option::is_some)
-            };
-            let ended = pages.len() - scans.len();
-            if let Some(complete) = plans.iter().find(|plan| plan.len() <= ended && plan.iter().all(has_page)) {
-                stalled
-                    .iter()
-                    .filter(|node| !complete.contains_key(node))
-                    .for_each(|node| coordinator.mark_slow(*node));
+            let ended_scans = pages.len() - scans.len();
+            if let Some(complete) = plans.iter().find(|plan| plan.len() <= ended_scans && has_all_pages(plan, &pages)) {
+                for node in stalled.iter().filter(|node| !complete.contains_key(node)) {
+                    coordinator.mark_slow(*node);
+                }
                 let round = merge(complete.clone().into_iter().filter_map(|scan| pages.remove(&scan).flatten()));
                 return Ok((complete.clone(), round));
             }
@@ -274,7 +282,7 @@ pub(in crate::node) async fn read_round(
         }
 
         if clock::monotonic_now() >= deadline {
-            return Err(quorum_failure(coordinator, ring, (PartitionId(0), consistency), QuorumFailureKind::Deadline));
+            return Err(quorum_failure(coordinator, ring, PartitionId(0), consistency, QuorumFailureKind::Deadline));
         }
     }
 }
@@ -289,15 +297,15 @@ fn plan_scans(
     let candidate = |node: &RingNode| (!excluded.contains(&node.id)).then(|| coordinator.candidate(node));
     let candidates: Vec<_> = ring.nodes().iter().map(candidate).collect();
     let grouped = coordinator.replica.scans.replica_sets.for_ring(ring);
-    scan_plan::plan(ring.nodes(), &candidates, &grouped, consistency.required(ring.replica_count())).map_err(
-        |partition| quorum_failure(coordinator, ring, (partition, consistency), QuorumFailureKind::Unreachable),
-    )
+    scan_plan::plan(ring.nodes(), &candidates, &grouped, consistency.required(ring.replica_count()))
+        .map_err(|partition| quorum_failure(coordinator, ring, partition, consistency, QuorumFailureKind::Unreachable))
 }
 
 fn quorum_failure(
     coordinator: &Arc<Coordinator>,
     ring: &Arc<RingEpoch>,
-    (partition, consistency): (PartitionId, Consistency),
+    partition: PartitionId,
+    consistency: Consistency,
     kind: QuorumFailureKind,
 ) -> FailedOperation {
     let route = coordinator.route_partition(Arc::clone(ring), partition);
@@ -319,7 +327,11 @@ async fn scan_node(
     only_confirms: bool,
     deadline: std::time::Instant,
 ) -> Option<ReplicaPage> {
-    let lacks_values = only_confirms && std::mem::take(&mut request.with_values);
+    let lacks_values = only_confirms && request.with_values;
+    if lacks_values {
+        request.with_values = false;
+    }
+
     let reply = if node == coordinator.id {
         match pages::try_read_inline(&coordinator.replica, ScanKind::Records, &request) {
             Some(reply) => reply,
@@ -374,14 +386,17 @@ fn merge_page(
 
         held.holders.listed += 1;
         if record.stamp > held.record.stamp {
-            (held.record, held.holders.newest, held.lacks_value) = (record, 1, lacks_value);
+            held.record = record;
+            held.holders.newest = 1;
+            held.lacks_value = lacks_value;
         } else if record.stamp == held.record.stamp {
             held.holders.newest += 1;
             // A replica that erases an expired value keeps a tombstone with the same stamp. The value wins over it,
             // because that replica's clock may have been wrong.
             let is_erased = held.record.version().is_erased_in(record.version());
             if (held.lacks_value && !is_erased) || record.version().outranks(held.record.version()) {
-                (held.record, held.lacks_value) = (record, lacks_value);
+                held.record = record;
+                held.lacks_value = lacks_value;
             }
         }
         merged.push((key, held));

@@ -117,6 +117,12 @@ struct SharedMessage {
     requests: Vec<OutgoingRequest>,
 }
 
+impl SharedMessage {
+    fn has_room_for(&self, bytes: usize) -> bool {
+        self.requests.len() < MAX_SHARED_REQUESTS && self.bytes + bytes <= MAX_MESSAGE_BYTES
+    }
+}
+
 /// Delivers requests to the local replica and to peers.
 pub(super) struct ReplicaTransport {
     pub(super) id: NodeId,
@@ -137,6 +143,7 @@ impl FollowUpSender {
         match self {
             Self::Now(links) => links.send(outbox),
             Self::After(round) => {
+                // While the round holds requests back, it takes them all, and nothing is left to send.
                 if let Some(held) = round.held.lock().as_mut() {
                     held.append(&mut outbox);
                 }
@@ -153,23 +160,29 @@ impl FollowUpSender {
 
     /// Delivers each reply of a shared message to its operation.
     fn deliver_all(&self, recipients: Vec<ReplyRecipient>, result: Result<PeerReply, CallError>) {
-        let mut outbox = Outbox::new();
         let replies = match result {
-            Ok(PeerReply::Many(replies)) if replies.len() == recipients.len() => Ok(replies),
+            Ok(PeerReply::Many(replies)) if replies.len() == recipients.len() => replies,
             // A full queue may still take small requests.
-            Err(CallError::QueueFull | CallError::TooLarge) => Ok(vec![None; recipients.len()]),
-            Ok(PeerReply::Refused(refusal)) => Err(Ok(ReplicaReply::Refused(refusal))),
-            Ok(_) => Err(Ok(ReplicaReply::Refused(ReplicaRefusal::StoreFailed))),
-            Err(error) => Err(Err(error)),
+            Err(CallError::QueueFull | CallError::TooLarge) => vec![None; recipients.len()],
+            Ok(PeerReply::Refused(refusal)) => vec![Some(ReplicaReply::Refused(refusal)); recipients.len()],
+            Ok(_) => vec![Some(ReplicaReply::Refused(ReplicaRefusal::StoreFailed)); recipients.len()],
+            Err(error) => return self.fail_all(recipients, error),
         };
-        match replies {
-            Ok(replies) => recipients.into_iter().zip(replies).for_each(|(recipient, reply)| match reply {
+
+        let mut outbox = Outbox::new();
+        for (recipient, reply) in recipients.into_iter().zip(replies) {
+            match reply {
                 Some(reply) => recipient.deliver(Ok(reply), &mut outbox),
                 None => recipient.operation.on_left_out(recipient.replica, recipient.ask, &mut outbox),
-            }),
-            Err(for_all) => {
-                recipients.into_iter().for_each(|recipient| recipient.deliver(for_all.clone(), &mut outbox));
             }
+        }
+        self.send(outbox);
+    }
+
+    fn fail_all(&self, recipients: Vec<ReplyRecipient>, error: CallError) {
+        let mut outbox = Outbox::new();
+        for recipient in recipients {
+            recipient.deliver(Err(error), &mut outbox);
         }
         self.send(outbox);
     }
@@ -227,9 +240,9 @@ impl ReplicaTransport {
         let is_one_operation = outbox.is_sorted_by(|a, b| Arc::ptr_eq(&a.recipient.operation, &b.recipient.operation));
         let mut messages: Vec<SharedMessage> = Vec::new();
         for outgoing in outbox {
-            let Some(bytes) =
-                outgoing.shared_bytes().filter(|_| !is_one_operation || outgoing.sharing == MessageSharing::Always)
-            else {
+            let may_share = !is_one_operation || outgoing.sharing == MessageSharing::Always;
+            let shared_bytes = if may_share { outgoing.shared_bytes() } else { None };
+            let Some(bytes) = shared_bytes else {
                 self.send_alone(outgoing, follow_up.clone());
                 continue;
             };
@@ -237,14 +250,12 @@ impl ReplicaTransport {
             let node = outgoing.node;
             let is_lookup = outgoing.is_lookup();
             let last = messages.iter_mut().rfind(|message| message.node == node && message.is_lookup == is_lookup);
-            match last
-                .filter(|last| last.requests.len() < MAX_SHARED_REQUESTS && last.bytes + bytes <= MAX_MESSAGE_BYTES)
-            {
-                Some(message) => {
+            match last {
+                Some(message) if message.has_room_for(bytes) => {
                     message.bytes += bytes;
                     message.requests.push(outgoing);
                 }
-                None => messages.push(SharedMessage { node, is_lookup, bytes, requests: vec![outgoing] }),
+                _ => messages.push(SharedMessage { node, is_lookup, bytes, requests: vec![outgoing] }),
             }
         }
 
@@ -260,13 +271,14 @@ impl ReplicaTransport {
     fn send_alone(&self, outgoing: OutgoingRequest, follow_up: FollowUpSender) {
         let OutgoingRequest { node, epoch, request, deadline, origin, recipient, .. } = outgoing;
         if node == self.id {
-            return fence::execute(&self.replica, epoch, request, origin, move |it| {
-                follow_up.deliver(recipient, Ok(it));
+            return fence::execute(&self.replica, epoch, request, origin, move |reply| {
+                follow_up.deliver(recipient, Ok(reply));
             });
         }
         if !self.members.is_usable(node) {
             return follow_up.deliver(recipient, Err(CallError::NotConnected));
         }
+
         let (request, class) = match request {
             // A read's write-back is sent as repair, which replicas accept down to the hard disk floor.
             ReplicaRequest::Write { partition, key, record } if origin == WriteOrigin::Repair => {
@@ -280,6 +292,8 @@ impl ReplicaTransport {
     }
 
     fn send_shared(&self, node: NodeId, group: Vec<OutgoingRequest>, follow_up: FollowUpSender) {
+        debug_assert!(group.len() <= MAX_SHARED_REQUESTS, "a shared message has a bounded number of requests");
+
         // The schedule ends each operation at its own deadline.
         let Some(deadline) = group.iter().map(|outgoing| outgoing.deadline).max() else { return };
         let (requests, recipients): (Vec<_>, Vec<_>) =

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use super::contention::{Backoff, OnContention};
 use super::deciding_vote::{self, AcceptOutcome};
+use super::failure::Applied;
 use super::flight::OperationContext;
 use super::request::{self, RequestPayload, VersionedRecord};
 use super::route::KeyRoute;
@@ -75,9 +76,9 @@ pub(super) struct Proposer {
     /// The replicas that granted the last vote.
     voters: Vec<ReplicaIndex>,
     /// The receipt of the last write.
-    wrote: Option<WriteReceipt>,
+    last_receipt: Option<WriteReceipt>,
     /// The most recent failure of a step.
-    failed: Option<FailedOperation>,
+    last_failure: Option<FailedOperation>,
 }
 
 impl Proposer {
@@ -98,8 +99,8 @@ impl Proposer {
             has_retried: false,
             reads_of_all: 0,
             voters: Vec::new(),
-            wrote: None,
-            failed: None,
+            last_receipt: None,
+            last_failure: None,
         }
     }
 
@@ -127,16 +128,13 @@ impl Proposer {
                 self.spread_over_zones(stamp).await?;
                 let mut verdict = applied_result(change, stamp, replaced);
                 verdict.expires_at = verdict.expires_at.or_else(|| cas.expires_at());
-                Ok(UpdateReceipt { verdict, wrote: self.receipt(stamp, replaced) })
+                Ok(UpdateReceipt { verdict, wrote: WriteReceipt { replaced, ..self.receipt(stamp) } })
             }
             CasOutcome::NotMet(version) => Ok(not_met_result(&self.coordinator, &self.route, version)),
-            CasOutcome::Forgotten if cas.is_key_reused() => {
-                Ok(UpdateReceipt { verdict: UpdateResult::KEY_REUSED, wrote: self.receipt(Stamp::ZERO, false) })
-            }
+            CasOutcome::Forgotten if cas.is_key_reused() => Ok(self.result_without_write(UpdateResult::KEY_REUSED)),
             CasOutcome::Forgotten | CasOutcome::Failed => {
-                let verdict =
-                    cas.verdict_below_mark().unwrap_or(UpdateResult::of(UpdateStatus::Forgotten, Stamp::ZERO));
-                Ok(UpdateReceipt { verdict, wrote: self.receipt(Stamp::ZERO, false) })
+                let forgotten = UpdateResult::of(UpdateStatus::Forgotten, Stamp::ZERO);
+                Ok(self.result_without_write(cas.verdict_below_mark().unwrap_or(forgotten)))
             }
         }
     }
@@ -145,7 +143,7 @@ impl Proposer {
         let id = OperationId(rand::random());
         let (mut cas, step) = Cas::start_batch(updates, id, self.ballot(), self.route.epoch.floor());
         self.run(&mut cas, step).await?;
-        let verdicts = cas.verdicts().ok_or_else(|| failure::timed_out(&self.route, true))?;
+        let verdicts = cas.verdicts().ok_or_else(|| failure::timed_out(&self.route, Applied::Maybe))?;
 
         let stamps = verdicts.iter().filter(|verdict| verdict.ending.is_applied()).map(|verdict| verdict.stamp);
         let newest = stamps.max();
@@ -153,7 +151,7 @@ impl Proposer {
             self.spread_over_zones(stamp).await?;
         }
 
-        let shared = self.receipt(newest.unwrap_or_default(), true);
+        let shared = self.receipt(newest.unwrap_or_default());
         let receipts = verdicts.iter().map(|verdict| {
             let replaced = verdict.ending == UpdateStatus::Replaced;
             UpdateReceipt {
@@ -168,32 +166,46 @@ impl Proposer {
         Ballot { epoch: self.route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() }
     }
 
-    /// Configures the state machine, and returns the first step of a shortcut if there is one.
-    fn configure(&self, cas: &mut Cas) -> Option<CasStep> {
-        let coordinator = &self.coordinator;
-        let route = &self.route;
-        let kept = coordinator.key_queues.take_kept_ballot(&self.key);
-        RETRY_RULES.iter().filter(|(safeguard, _)| !safeguard.is_on()).for_each(|(_, rule)| cas.disable_rule(*rule));
+    fn configure(&self, cas: &mut Cas) {
+        for (safeguard, rule) in RETRY_RULES {
+            if !safeguard.is_on() {
+                cas.disable_rule(rule);
+            }
+        }
+
         if Safeguard::ClusterInEtags.is_on() {
-            cas.set_cluster(route.epoch.cluster());
+            cas.set_cluster(self.route.epoch.cluster());
         }
         cas.pin_name();
         if Safeguard::EpochInEtags.is_on() {
             cas.tag_stamps();
         }
-        cas.set_time(clocks::now_micros(&coordinator.members));
-        if let Some(kept) = kept {
+        cas.set_time(clocks::now_micros(&self.coordinator.members));
+    }
+
+    /// Returns the first step of a proposal under the kept ballot or in round 0, if this node may use either.
+    fn try_shortcut(&self, cas: &mut Cas) -> Option<CasStep> {
+        let coordinator = &self.coordinator;
+        if let Some(kept) = coordinator.key_queues.take_kept_ballot(&self.key) {
             return cas.resume(kept);
         }
-        let owns_round_zero = route.nodes().first() == Some(&coordinator.id) || !Safeguard::RoundZeroOwner.is_on();
-        let claim = coordinator.members.local.claim().filter(|_| owns_round_zero)?;
-        Some(cas.try_round_zero(coordinator.key_queues.next_proposer_number(claim.process().start)?))
+
+        let owns_round_zero = self.route.nodes().first() == Some(&coordinator.id);
+        if !owns_round_zero && Safeguard::RoundZeroOwner.is_on() {
+            return None;
+        }
+        let start_count = coordinator.members.local.claim()?.process().start;
+        let proposer_number = coordinator.key_queues.next_proposer_number(start_count)?;
+        Some(cas.try_round_zero(proposer_number))
     }
 
     /// Runs the compare-and-set state machine. [`CasOutcome::Failed`] becomes an error.
     async fn run(&mut self, cas: &mut Cas, first: CasStep) -> Result<CasOutcome, FailedOperation> {
+        debug_assert!(self.route.includes_self(), "only a replica of the key proposes");
         self.yield_if_contended(cas)?;
-        let mut step = self.configure(cas).unwrap_or(first);
+
+        self.configure(cas);
+        let mut step = self.try_shortcut(cas).unwrap_or(first);
         if let Some(own) = self.own_version().await {
             step = cas.predict_first_step(own, clock::wall_micros()).unwrap_or(step);
         }
@@ -203,7 +215,7 @@ impl Proposer {
             step = match step {
                 CasStep::Done(outcome) => return self.finish(cas, outcome),
                 _ if clock::monotonic_now() >= self.options.deadline => {
-                    return Err(failure::timed_out(&self.route, cas.may_be_applied()));
+                    return Err(failure::timed_out(&self.route, Applied::maybe_if(cas.may_be_applied())));
                 }
                 CasStep::Read => self.read(cas).await,
                 CasStep::Prepare(ballot) => self.prepare(cas, ballot).await,
@@ -211,14 +223,8 @@ impl Proposer {
                 CasStep::Write(record) => {
                     let route = self.route.clone();
                     let key = self.key.clone();
-                    let written = write::coordinate_write(
-                        &self.coordinator,
-                        route,
-                        key,
-                        WriteInput::Chosen(record),
-                        self.options,
-                    )
-                    .await;
+                    let input = WriteInput::Chosen(record);
+                    let written = write::coordinate_write(&self.coordinator, route, key, input, self.options).await;
                     self.on_written(cas, written)
                 }
                 CasStep::Pause => {
@@ -236,7 +242,11 @@ impl Proposer {
     fn yield_if_contended(&self, cas: &Cas) -> Result<(), FailedOperation> {
         let is_contended = || self.coordinator.activities.is_contended(&self.key, clock::monotonic_now());
         if self.on_contention == OnContention::Yield && is_contended() {
-            return Err(failure::from_kind(&self.route, FailureKind::NotReplica, cas.may_be_applied()));
+            return Err(failure::from_kind(
+                &self.route,
+                FailureKind::NotReplica,
+                Applied::maybe_if(cas.may_be_applied()),
+            ));
         }
         Ok(())
     }
@@ -246,16 +256,21 @@ impl Proposer {
         if self.coordinator.is_own_disk_slow(hedging::MAX_HEDGE_DELAY) {
             return None;
         }
-        let (done, version) = oneshot::channel();
-        self.coordinator.storage.read_latest_version(self.route.partition, &self.key, |it| drop(done.send(it)));
-        clock::until(clock::monotonic_now() + hedging::MIN_HEDGE_DELAY, version).await?.ok()?.ok()
+        let (result_tx, result_rx) = oneshot::channel();
+        let on_read = |result| drop(result_tx.send(result));
+        self.coordinator.storage.read_latest_version(self.route.partition, &self.key, on_read);
+        match clock::until(clock::monotonic_now() + hedging::MIN_HEDGE_DELAY, result_rx).await {
+            Some(Ok(read)) => read.ok(),
+            _ => None,
+        }
     }
 
     /// Returns a time that has certainly passed, and gives it to `cas` if it is confirmed.
     fn read_clock(&self, cas: &mut Cas) -> u64 {
         let members = &self.coordinator.members;
         let now = clocks::expiry_micros(members);
-        cas.set_confirmed_time(now.filter(|_| clocks::own_is_trusted(members)));
+        let is_confirmed = now.is_some() && clocks::own_is_trusted(members);
+        cas.set_confirmed_time(if is_confirmed { now } else { None });
         now.unwrap_or(0)
     }
 
@@ -264,12 +279,12 @@ impl Proposer {
     async fn spread_over_zones(&self, stamp: Stamp) -> Result<(), FailedOperation> {
         let zones = self.route.zones();
         let shares_zone = (1..zones.len()).any(|index| zones[..index].contains(&zones[index]));
-        if !shares_zone || self.wrote.as_ref().is_some_and(|wrote| wrote.stamp == stamp) {
+        if !shares_zone || self.last_receipt.as_ref().is_some_and(|receipt| receipt.stamp == stamp) {
             return Ok(());
         }
         let options = OperationOptions { consistency: Consistency::Quorum, ..self.options };
         let written = write::rewrite_newest(&self.coordinator, &self.route, &self.key, options).await;
-        written.map(drop).map_err(|failed| failure::with_outcome(failed, true))
+        written.map(drop).map_err(|failed| failure::with_outcome(failed, Applied::Maybe))
     }
 
     /// Switches to the current epoch and its replicas, if this node is still one of them.
@@ -282,12 +297,14 @@ impl Proposer {
         }
     }
 
-    async fn read(&mut self, cas: &mut Cas) -> CasStep {
-        // Only a quorum is sure to find the newest version.
+    /// Always a quorum outside the simulator, because only a quorum is sure to find the newest version.
+    fn read_consistency(&self) -> Consistency {
         let has_prepared = !self.voters.is_empty();
-        let consistency =
-            if has_prepared || Safeguard::KeptBallotReads.is_on() { Consistency::Quorum } else { Consistency::One };
-        match self.read_with(consistency).await {
+        if has_prepared || Safeguard::KeptBallotReads.is_on() { Consistency::Quorum } else { Consistency::One }
+    }
+
+    async fn read(&mut self, cas: &mut Cas) -> CasStep {
+        match self.read_with(self.read_consistency()).await {
             Ok(found) => self.on_read(cas, found).await,
             Err(failed) => self.on_failure(cas, failed),
         }
@@ -313,10 +330,13 @@ impl Proposer {
             result_lookup::look_up_results(coordinator, route, cas, now, deadline).await;
             now = self.read_clock(cas);
         }
+
         let step = cas.on_read(version, now);
         if step != CasStep::Pause {
             return step;
         }
+
+        // The votes name a record that the quorum lacks, so all replicas are asked for it.
         let found = request::read_all_replicas(coordinator, route, &self.key, deadline, &mut self.reads_of_all).await;
         let Some((record, version)) = found else { return CasStep::Pause };
         cas.set_record(record);
@@ -341,7 +361,9 @@ impl Proposer {
             VoteProgress::Pending => return cas.on_failure(),
         };
 
-        granted.accepted.take_if(|_| !Safeguard::Reproposal.is_on());
+        if !Safeguard::Reproposal.is_on() {
+            granted.accepted = None;
+        }
         self.voters = voters.replicas;
         let newest = granted.newest;
         let now = self.read_clock(cas);
@@ -383,7 +405,7 @@ impl Proposer {
             }
             AcceptOutcome::Voted(VoteProgress::Outbid(promised), _) => self.on_outbid(cas, promised),
             AcceptOutcome::Voted(VoteProgress::Failed(failure), _) => {
-                self.failed = Some(request::to_operation_error(&self.route, failure));
+                self.last_failure = Some(request::to_operation_error(&self.route, failure));
                 if failure.may_be_applied { cas.on_failure() } else { cas.on_refused() }
             }
             AcceptOutcome::Voted(VoteProgress::Pending, _) => cas.on_failure(),
@@ -400,8 +422,8 @@ impl Proposer {
 
     fn on_written(&mut self, cas: &mut Cas, written: Result<WriteReceipt, FailedOperation>) -> CasStep {
         match written {
-            Ok(wrote) => {
-                self.wrote = Some(wrote);
+            Ok(receipt) => {
+                self.last_receipt = Some(receipt);
                 cas.on_written()
             }
             Err(failed) => self.on_failure(cas, failed),
@@ -419,14 +441,15 @@ impl Proposer {
     }
 
     fn on_failure(&mut self, cas: &mut Cas, failed: FailedOperation) -> CasStep {
-        self.failed = Some(failed);
+        self.last_failure = Some(failed);
         cas.on_failure()
     }
 
     fn finish(&mut self, cas: &mut Cas, outcome: CasOutcome) -> Result<CasOutcome, FailedOperation> {
         if outcome == CasOutcome::Failed {
-            let failed = self.failed.take().unwrap_or_else(|| failure::unreachable_replicas(&self.route, false));
-            return Err(failure::with_outcome(failed, false));
+            let failed =
+                self.last_failure.take().unwrap_or_else(|| failure::unreachable_replicas(&self.route, Applied::No));
+            return Err(failure::with_outcome(failed, Applied::No));
         }
         if let Some(kept) = cas.take_kept() {
             self.coordinator.key_queues.keep_ballot(&self.key, kept);
@@ -434,12 +457,20 @@ impl Proposer {
         Ok(outcome)
     }
 
-    fn receipt(&self, stamp: Stamp, replaced: bool) -> WriteReceipt {
-        let wrote = self.wrote.clone().filter(|wrote| wrote.stamp == stamp).unwrap_or_else(|| {
-            // Written by another node, and perhaps replaced since: these replicas know its outcome.
-            let names = self.voters.iter().filter_map(|replica| self.route.name(*replica)).collect();
-            forward::build_receipt(&self.route, stamp, replaced, names)
-        });
-        WriteReceipt { replaced, ..wrote }
+    fn result_without_write(&self, verdict: UpdateResult) -> UpdateReceipt {
+        UpdateReceipt { verdict, wrote: WriteReceipt { replaced: false, ..self.receipt(Stamp::ZERO) } }
+    }
+
+    /// Returns the receipt of the write with this stamp. The caller must set its `replaced`.
+    fn receipt(&self, stamp: Stamp) -> WriteReceipt {
+        if let Some(receipt) = &self.last_receipt
+            && receipt.stamp == stamp
+        {
+            return receipt.clone();
+        }
+
+        // Written by another node, and perhaps replaced since: these replicas know its outcome.
+        let voter_names = self.voters.iter().filter_map(|replica| self.route.name(*replica)).collect();
+        forward::build_receipt(&self.route, stamp, false, voter_names)
     }
 }

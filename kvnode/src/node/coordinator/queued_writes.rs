@@ -12,6 +12,7 @@ use protocol::register::cas::{CasCondition, PriorAttempt};
 use tokio::sync::oneshot;
 
 use super::contention::OnContention;
+use super::failure::Applied;
 use super::key_queue::{ProposedWrite, QueuePlace, QueuedWork, TurnResult, WorkByKey};
 use super::proposer::{self, Proposer};
 use super::route::KeyRoute;
@@ -50,8 +51,8 @@ pub(super) async fn run(
 
     match result {
         TurnResult::Finished(result) => result,
-        _ if clock::monotonic_now() >= options.deadline => Err(failure::timed_out(route, false)),
-        _ => Err(failure::from_kind(route, FailureKind::Overloaded, false)),
+        _ if clock::monotonic_now() >= options.deadline => Err(failure::timed_out(route, Applied::No)),
+        _ => Err(failure::from_kind(route, FailureKind::Overloaded, Applied::No)),
     }
 }
 
@@ -101,7 +102,8 @@ impl TurnRequest<'_> {
             None if kind.capacity() == 1 => result_rx.await.ok(),
             None => None,
         };
-        result.unwrap_or_else(|| TurnResult::Finished(Err(failure::timed_out(route, kind != TurnKind::Refusals))))
+        let applied = if kind == TurnKind::Refusals { Applied::No } else { Applied::Maybe };
+        result.unwrap_or_else(|| TurnResult::Finished(Err(failure::timed_out(route, applied))))
     }
 }
 
@@ -126,7 +128,7 @@ async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
         // A replica may have become unreachable while the work was queued.
         let route = own_route(&coordinator, &key).and_then(|route| {
             if key_guard.is_none() {
-                return Err(failure::from_kind(&route, FailureKind::Overloaded, false));
+                return Err(failure::from_kind(&route, FailureKind::Overloaded, Applied::No));
             }
             coordinator.check_reachable(&route, turn.options.consistency).map(|()| route)
         });
@@ -140,7 +142,10 @@ async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
 async fn run_turn(coordinator: &Arc<Coordinator>, route: KeyRoute, key: &Key, turn: Turn<QueuedWork<ProposedWrite>>) {
     let began = clock::monotonic_now();
     if turn.work.iter().all(|queued| is_ruled_out(coordinator, &route, key, &queued.work.write)) {
-        return turn.work.into_iter().for_each(|queued| drop(queued.result_tx.send(TurnResult::RuledOut)));
+        for queued in turn.work {
+            drop(queued.result_tx.send(TurnResult::RuledOut));
+        }
+        return;
     }
 
     // Forwarded work is never passed on, so it keeps its whole turn here.
@@ -174,5 +179,5 @@ fn finish_all(
 /// Returns the key's route under the current epoch, which may have changed while the work waited.
 fn own_route(coordinator: &Coordinator, key: &Key) -> Result<KeyRoute, FailedOperation> {
     let route = coordinator.route(key)?;
-    if route.includes_self() { Ok(route) } else { Err(failure::unreachable_replicas(&route, false)) }
+    if route.includes_self() { Ok(route) } else { Err(failure::unreachable_replicas(&route, Applied::No)) }
 }

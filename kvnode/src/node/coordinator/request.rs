@@ -16,6 +16,7 @@ use protocol::register::vote::{self, Vote};
 use protocol::register::{ReplicaRefusal, ReplicaReply, ReplicaRequest};
 use tokio::sync::oneshot;
 
+use super::failure::Applied;
 use super::flight::{self, FlightAction, OperationContext, OperationMachine, Sends};
 use super::outbox::{MessageSharing, Outbox};
 use super::route::KeyRoute;
@@ -142,7 +143,7 @@ impl OperationMachine for ReadOperation {
             coordinator.replica.observe(record.stamp);
             // A clock reading follows each new connection within a round trip, so a retry will have one.
             if options.consistency != Consistency::One && clocks::is_expiry_unconfirmed(&coordinator.members, version) {
-                return drop(self.result_tx.send(Err(failure::unreachable_replicas(route, false))));
+                return drop(self.result_tx.send(Err(failure::unreachable_replicas(route, Applied::No))));
             }
         }
 
@@ -175,12 +176,12 @@ pub(super) fn read(
     key: Key,
     options: OperationOptions,
 ) -> impl Future<Output = Result<VersionedRecord, FailedOperation>> + use<> {
-    let stopped = failure::timed_out(&route, false);
+    let shutdown_failure = failure::timed_out(&route, Applied::No);
     let mut outbox = Outbox::new();
     let result_rx =
         start_read(OperationContext::new(coordinator, route, key, options), MessageSharing::Never, &mut outbox);
     coordinator.links.send(outbox);
-    async move { result_rx.await.unwrap_or(Err(stopped)) }
+    async move { result_rx.await.unwrap_or(Err(shutdown_failure)) }
 }
 
 /// Reads all replicas, because the votes name a record that a quorum lacks.
@@ -194,7 +195,8 @@ pub(super) async fn read_all_replicas(
     deadline: Instant,
     earlier_reads: &mut u32,
 ) -> Option<VersionedRecord> {
-    let timeout = hedging::MAX_HEDGE_DELAY * (1 << (*earlier_reads).min(5));
+    const MAX_DOUBLINGS: u32 = 5;
+    let timeout = hedging::MAX_HEDGE_DELAY * (1 << (*earlier_reads).min(MAX_DOUBLINGS));
     *earlier_reads += 1;
     let options =
         OperationOptions { consistency: Consistency::All, deadline: deadline.min(clock::monotonic_now() + timeout) };
@@ -234,9 +236,12 @@ impl OperationMachine for VoteOperation {
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, _sends: &mut Sends) -> FlightAction {
         let give_up_at = outbid_deadline(&event, target);
         self.progress = self.machine.on_event(event);
+        if self.progress != vote::VoteProgress::Pending {
+            return FlightAction::Finish;
+        }
+
         match give_up_at {
-            _ if self.progress != vote::VoteProgress::Pending => FlightAction::Finish,
-            // One replica with votes makes round 0 unlikely, and this node's own replies first.
+            // Round 0 is unlikely to succeed once one replica has votes, so the other replies are not awaited.
             Some(at) if matches!(self.request, ReplicaRequest::Prepare { ballot: Ballot::ZERO, .. }) => {
                 self.on_wake(at, target)
             }
@@ -284,8 +289,8 @@ pub(super) fn vote(
     let request = build_replica_request(ask, &route, &key, payload);
 
     let record = if let RequestPayload::Proposal(_, proposal) = payload { proposal.record.as_ref() } else { None };
-    let value = record.filter(|record| record.version().is_value);
-    if let Some(failure) = value.and_then(|_| coordinator.disk_full_failure(&route, Consistency::Quorum)) {
+    let stores_value = record.is_some_and(|record| record.version().is_value);
+    if stores_value && let Some(failure) = coordinator.disk_full_failure(&route, Consistency::Quorum) {
         drop(result_tx.send((vote::VoteProgress::Failed(failure), Voters::default())));
     } else {
         let voter = VoteOperation { machine, request, progress: vote::VoteProgress::Pending, result_tx };
@@ -316,13 +321,13 @@ pub(super) fn to_operation_error(route: &KeyRoute, failure: QuorumFailure) -> Fa
         ) => FailureKind::QuorumUnavailable,
     };
 
-    let small = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
+    let saturating_u8 = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
     FailedOperation {
         failure: OperationFailure {
             kind,
             may_be_applied: failure.may_be_applied,
-            required: small(failure.required),
-            received: small(failure.received),
+            required: saturating_u8(failure.required),
+            received: saturating_u8(failure.received),
         },
         epoch: route.epoch_number(),
         partition: Some(route.partition),

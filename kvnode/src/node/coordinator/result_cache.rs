@@ -39,12 +39,14 @@ impl ResultCache {
             bytes.extend_from_slice(&part);
             storage.remove_document(&name, |_| {});
         }
-        let memory = decode(&bytes).filter(|_| Safeguard::SavedResults.is_on()).unwrap_or_default();
-        Self { memory: Mutex::new(memory), created_at: clock::monotonic_now() }
+
+        let saved = if Safeguard::SavedResults.is_on() { decode(&bytes) } else { None };
+        Self { memory: Mutex::new(saved.unwrap_or_default()), created_at: clock::monotonic_now() }
     }
 
     pub(super) async fn save(&self, replica: &Replica) -> Result<(), String> {
-        let (bytes, deadline) = (encode(&self.memory.lock(), self.age()), clock::monotonic_now() + SAVE_TIMEOUT);
+        let bytes = encode(&self.memory.lock(), self.age());
+        let deadline = clock::monotonic_now() + SAVE_TIMEOUT;
         for (index, part) in bytes.chunks(MAX_DOCUMENT_BYTES).enumerate() {
             let name = document_name(index);
             let saved = clock::until(deadline, replica.persist_document(&name, bytes.slice_ref(part))).await;
@@ -53,12 +55,12 @@ impl ResultCache {
         Ok(())
     }
 
-    pub(super) fn learn(&self, news: &EvictedResults) {
-        self.memory.lock().learn(news, self.age());
+    pub(super) fn learn(&self, evicted: &EvictedResults) {
+        self.memory.lock().learn(evicted, self.age());
     }
 
-    pub(super) fn recall(&self, sought: &ResultQuery) -> CachedResults {
-        self.memory.lock().recall(sought)
+    pub(super) fn recall(&self, query: &ResultQuery) -> CachedResults {
+        self.memory.lock().recall(query)
     }
 
     pub(super) fn export(&self, proposal: &Proposal) -> Vec<EvictedResults> {
@@ -86,8 +88,10 @@ fn encode(memory: &RecentResults, age: Duration) -> Bytes {
 
 fn decode(bytes: &[u8]) -> Option<RecentResults> {
     let (content, checksum) = bytes.split_last_chunk()?;
-    let is_whole = crc32fast::hash(content) == u32::from_be_bytes(*checksum);
-    RecentResults::decode(content.strip_prefix(&[FORMAT]).filter(|_| is_whole)?)
+    if crc32fast::hash(content) != u32::from_be_bytes(*checksum) {
+        return None;
+    }
+    RecentResults::decode(content.strip_prefix(&[FORMAT])?)
 }
 
 #[cfg(test)]

@@ -90,11 +90,11 @@ pub(super) async fn look_up_results(
     let Some(query) = cas.sought(now_micros) else { return };
 
     let mut recalled = coordinator.results.recall(&query);
-    let mut suffices = |recalled: &CachedResults| {
+    let mut closes_gap = |recalled: &CachedResults| {
         cas.set_recalled(recalled.clone());
         cas.sought(now_micros).is_none()
     };
-    if suffices(&recalled) {
+    if closes_gap(&recalled) {
         return;
     }
 
@@ -107,10 +107,10 @@ pub(super) async fn look_up_results(
 
     while let Some(Some(reply)) = clock::until(deadline, replies.next()).await {
         if let Ok(PeerReply::Update(body)) = reply
-            && let Ok(UpdateMessage::Recalled(theirs)) = UpdateMessage::decode(body)
+            && let Ok(UpdateMessage::Recalled(peer_results)) = UpdateMessage::decode(body)
         {
-            recalled.merge(theirs);
-            if suffices(&recalled) {
+            recalled.merge(peer_results);
+            if closes_gap(&recalled) {
                 return;
             }
             // The remaining replica may be paused.

@@ -37,9 +37,11 @@ impl KeyRoute {
         let mut candidates = [ReplicaCandidate::UNKNOWN; MAX_PARTICIPANTS];
         let mut count = 0;
 
-        let to = u8::try_from(epoch.replica_count()).unwrap_or(u8::MAX);
-        let moving = epoch.move_of(partition);
-        let moving = moving.map(|it| MovingReplica { from: ReplicaIndex(it.position), to: ReplicaIndex(to) });
+        // The destination of a move comes after the replicas.
+        let destination = ReplicaIndex(u8::try_from(epoch.replica_count()).unwrap_or(u8::MAX));
+        let moving = epoch
+            .move_of(partition)
+            .map(|planned| MovingReplica { from: ReplicaIndex(planned.position), to: destination });
         let left_out = moving.and_then(excluded_from_quorum);
         let holders = || {
             let all = epoch.replicas(partition).chain(epoch.arriving(partition)).take(MAX_PARTICIPANTS).enumerate();
@@ -55,7 +57,7 @@ impl KeyRoute {
             count += 1;
         }
 
-        let moving = moving.filter(|_| left_out.is_none());
+        let moving = if left_out.is_none() { moving } else { None };
         let (order, count) = routing::rank_replicas(&candidates[..count]);
         Self { epoch, partition, nodes, zones, order, count, moving, this }
     }

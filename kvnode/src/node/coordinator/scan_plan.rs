@@ -25,12 +25,15 @@ pub(super) fn plan(
 ) -> Result<ScanPlan, PartitionId> {
     let ranking = rank_nodes(nodes, candidates);
     let mut ranks = vec![None; nodes.len()];
-    ranking.iter().enumerate().for_each(|(rank, node)| ranks[*node] = Some(rank));
+    for (rank, &node) in ranking.iter().enumerate() {
+        ranks[node] = Some(rank);
+    }
 
     // Each node, worst first, loses its rank, and gets it back only if a partition would have too few replicas.
     for &node in ranking.iter().rev() {
         let rank = ranks[node].take();
-        if grouped.by_node[node].iter().any(|it| ranked_replicas(&grouped.groups[*it], &ranks).count() < required) {
+        let lacks_quorum = |group: &usize| ranked_replicas(&grouped.groups[*group], &ranks).count() < required;
+        if grouped.by_node[node].iter().any(lacks_quorum) {
             ranks[node] = rank;
         }
     }
@@ -41,7 +44,8 @@ pub(super) fn plan(
         replicas.clear();
         replicas.extend(ranked_replicas(group, &ranks));
         replicas.sort_unstable();
-        for &(_, [holder, destination]) in replicas.get(..required).ok_or(group.partitions[0])? {
+        let best_replicas = replicas.get(..required).ok_or(group.partitions[0])?;
+        for &(_, [holder, destination]) in best_replicas {
             // A moving replica counts once, but both its source and its destination are scanned.
             scans[holder].extend_from_slice(&group.partitions);
             if destination != holder {
@@ -80,14 +84,20 @@ fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Ve
         if let Some(candidate) = candidate {
             zone.is_remote = !candidate.same_zone;
             zone.total_latency += candidate.latency;
-            own_zone = own_zone.or(candidate.same_zone.then_some(&node.zone));
+            if candidate.same_zone && own_zone.is_none() {
+                own_zone = Some(&node.zone);
+            }
         }
     }
+
     let mut ranking: Vec<usize> = (0..nodes.len()).filter(|node| candidates[*node].is_some()).collect();
     ranking.sort_by_cached_key(|node| {
         let zone = &nodes[*node].zone;
         // Among equal zones, each prefers the one after its own, which spreads the load.
-        candidates[*node].map(|it| (!it.usable, zones[zone], Some(zone) < own_zone, zone, !it.is_self, it.latency))
+        let precedes_own_zone = Some(zone) < own_zone;
+        candidates[*node].map(|candidate| {
+            (!candidate.usable, zones[zone], precedes_own_zone, zone, !candidate.is_self, candidate.latency)
+        })
     });
     ranking
 }

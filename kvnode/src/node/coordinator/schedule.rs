@@ -40,6 +40,14 @@ struct ScheduleState {
     is_busy: bool,
 }
 
+/// What a sweep left in the schedule.
+enum AfterSweep {
+    /// There is more to do, and the time of the next sweep is set.
+    Rescheduled,
+    /// Nothing is left. The task must end, because the next operation starts a new one.
+    Empty,
+}
+
 /// Drops the operations if the task is dropped before its end. They refer to the schedule, and would never be freed.
 struct ClearOnDrop(Option<Arc<OperationSchedule>>);
 
@@ -66,16 +74,22 @@ impl OperationSchedule {
     /// Registers an operation and returns its slot. Call it on the runtime, or while another operation is registered.
     pub(super) fn add(self: &Arc<Self>, operation: Arc<dyn OperationCallbacks>, now: Instant, due: Instant) -> usize {
         let mut state = self.state.lock();
-        state.is_busy = state.last_start.replace(now).is_some_and(|last| now < last + SHORTEST_SLEEP);
+        let previous_start = state.last_start.replace(now);
+        state.is_busy = previous_start.is_some_and(|previous| now < previous + SHORTEST_SLEEP);
+
         let slot = state.free.pop().unwrap_or(state.slots.len());
         if slot == state.slots.len() {
             state.slots.push(None);
         }
+        debug_assert!(state.slots[slot].is_none(), "a free slot holds no operation");
         state.slots[slot] = Some((due, operation));
+
         if state.sweep_at.is_some() {
             self.sweep_by(&mut state, due);
             return slot;
         }
+
+        // No timer task is running, so this operation starts one.
         state.sweep_at = Some(due.min(now + LONGEST_SLEEP));
         drop(state);
         let schedule = Arc::clone(self);
@@ -90,8 +104,8 @@ impl OperationSchedule {
     /// Changes when an operation is called next.
     pub(super) fn set_due(&self, slot: usize, due: Instant) {
         let mut state = self.state.lock();
-        if let Some(Some(entry)) = state.slots.get_mut(slot) {
-            entry.0 = due;
+        if let Some(Some((due_at, _))) = state.slots.get_mut(slot) {
+            *due_at = due;
             self.sweep_by(&mut state, due);
         }
     }
@@ -103,6 +117,7 @@ impl OperationSchedule {
         if removed.is_some() {
             state.free.push(slot);
         }
+
         let is_idle = !state.is_busy && state.free.len() == state.slots.len();
         let idle_until = state.last_start.map(|last| last + LONGEST_SLEEP);
         if is_idle && state.sweep_at < idle_until {
@@ -110,6 +125,7 @@ impl OperationSchedule {
             state.sweep_at = idle_until;
             self.changed.notify_one();
         }
+        // The lock is released before the removed operation is dropped.
         drop(state);
     }
 
@@ -117,6 +133,7 @@ impl OperationSchedule {
     pub(super) fn defer(&self, mut outbox: Outbox) {
         // Local lookups gain nothing from waiting, and would all run on one thread.
         let mut at_once: Outbox = outbox.extract_if(.., |it| it.node == self.links.id && it.is_lookup()).collect();
+
         let mut state = self.state.lock();
         if state.sweep_at.is_none() {
             at_once.append(&mut outbox);
@@ -145,36 +162,44 @@ impl OperationSchedule {
     async fn run(&self) {
         while let Some(at) = self.sweep_at() {
             let mut timer = pin!(clock::sleep_until(at));
+            // A wake-up for deferred requests keeps the timer. Only a new sweep time replaces it.
             while self.sweep_at() == Some(at) {
                 let deferred = std::mem::take(&mut self.state.lock().deferred);
                 self.links.send(deferred);
                 tokio::select! {
                     biased;
-                    () = &mut timer => if self.sweep() { break } else { return },
+                    () = &mut timer => match self.sweep() {
+                        AfterSweep::Rescheduled => break,
+                        AfterSweep::Empty => return,
+                    },
                     () = self.changed.notified() => {}
                 }
             }
         }
     }
 
-    /// Calls the operations that are due. Returns false if none is left, and the task must end.
-    fn sweep(&self) -> bool {
+    /// Calls the operations that are due.
+    fn sweep(&self) -> AfterSweep {
         let now = clock::monotonic_now();
-        let (due, mut outbox) = {
-            let mut state = self.state.lock();
-            let due = state.slots.iter().flatten().filter(|(due, _)| *due <= now);
-            let due: Vec<_> = due.map(|(_, operation)| Arc::clone(operation)).collect();
-            (due, std::mem::take(&mut state.deferred))
-        };
-        due.into_iter().for_each(|operation| operation.on_due(now, &mut outbox));
-        self.links.send(outbox);
         let mut state = self.state.lock();
-        let next = state.slots.iter().flatten().map(|(due, _)| *due).min();
-        if next.is_none() && state.deferred.is_empty() {
-            *state = ScheduleState::default();
-            return false;
+        let due_slots = state.slots.iter().flatten().filter(|(due, _)| *due <= now);
+        let due_operations: Vec<_> = due_slots.map(|(_, operation)| Arc::clone(operation)).collect();
+        let mut outbox = std::mem::take(&mut state.deferred);
+        // The operations call back into the schedule.
+        drop(state);
+
+        for operation in due_operations {
+            operation.on_due(now, &mut outbox);
         }
-        state.sweep_at = Some(next.unwrap_or(now).clamp(now + SHORTEST_SLEEP, now + LONGEST_SLEEP));
-        true
+        self.links.send(outbox);
+
+        let mut state = self.state.lock();
+        let next_due = state.slots.iter().flatten().map(|(due, _)| *due).min();
+        if next_due.is_none() && state.deferred.is_empty() {
+            *state = ScheduleState::default();
+            return AfterSweep::Empty;
+        }
+        state.sweep_at = Some(next_due.unwrap_or(now).clamp(now + SHORTEST_SLEEP, now + LONGEST_SLEEP));
+        AfterSweep::Rescheduled
     }
 }

@@ -138,16 +138,19 @@ impl Coordinator {
         if !route.nodes().iter().copied().any(is_full) || !Safeguard::RefusalForFullReplicas.is_on() {
             return None;
         }
+
         let required = consistency.required(route.participants().copies());
         let reached = route.epoch.copies_among(route.partition, |node| self.reaches(node.id));
-        let received = route.epoch.copies_among(route.partition, |node| self.reaches(node.id) && !is_full(node.id));
-        let failure = QuorumFailure {
+        let with_space = route.epoch.copies_among(route.partition, |node| self.reaches(node.id) && !is_full(node.id));
+        if reached < required || with_space >= required {
+            return None;
+        }
+        Some(QuorumFailure {
             kind: QuorumFailureKind::Refused(ReplicaRefusal::DiskFull),
             may_be_applied: false,
             required,
-            received,
-        };
-        (received < required && required <= reached).then_some(failure)
+            received: with_space,
+        })
     }
 
     /// Whether new work should go to this peer rather than to another.

@@ -144,6 +144,7 @@ impl<T> TurnQueue<T> {
                 refuse(other.work);
             }
         }
+        debug_assert!(turn.work.len() <= first.kind.capacity(), "a turn fits into one proposal");
         Some(turn)
     }
 }

@@ -17,6 +17,7 @@ use protocol::register::retries::{EARLIEST_SECONDS, IssueTime, Issuer};
 use protocol::register::update::{AtomicUpdate, UpdateEffect, UpdateResult, UpdateStatus};
 use protocol::stamp::Stamp;
 
+use super::failure::Applied;
 use super::state::Coordinator;
 use super::{client_results, conditional, dispatch, failure, handover, request, write};
 use crate::node::operation::{
@@ -50,7 +51,7 @@ pub(in crate::node) async fn write_if_until(
     let has_idempotency_key = write.id.is_some();
     let change = to_cas_write(coordinator, write);
     // All attempts of an unnamed write carry this content, whichever replica finishes it.
-    let intended = match change.as_ref().map(|change| &change.content) {
+    let intended_expiry = match change.as_ref().map(|change| &change.content) {
         Ok(Content::Value(value)) if !has_idempotency_key => value.expires_at,
         _ => None,
     };
@@ -58,7 +59,7 @@ pub(in crate::node) async fn write_if_until(
     let UpdateReceipt { verdict, wrote } =
         run_with_retries(coordinator, &key, change.map(QueuedWrite::Change), has_idempotency_key, options).await?;
 
-    let changed = match verdict.ending {
+    let result = match verdict.ending {
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => ConditionalResult::KeyReused,
         UpdateStatus::Forgotten => {
@@ -78,13 +79,13 @@ pub(in crate::node) async fn write_if_until(
         },
     };
 
-    Ok((changed, verdict.expires_at.or(intended)))
+    Ok((result, verdict.expires_at.or(intended_expiry)))
 }
 
 /// Converts a client's write into a change with an id and an absolute expiry time.
 fn to_cas_write(coordinator: &Coordinator, write: ConditionalWrite) -> Result<CasWrite, FailedOperation> {
     let value = write.value.map(|value| write::to_stored_value(coordinator, value)).transpose()?;
-    let id = write.id.filter(|_| Safeguard::OperationIds.is_on());
+    let id = if Safeguard::OperationIds.is_on() { write.id } else { None };
     Ok(CasWrite {
         earlier: if id.is_some() { PriorAttempt::Perhaps } else { PriorAttempt::None },
         issued: id.map(|_| issue_time(coordinator, write.issued)),
@@ -97,9 +98,11 @@ fn to_cas_write(coordinator: &Coordinator, write: ConditionalWrite) -> Result<Ca
 
 /// Returns the issue time of a request with an idempotency key: the client's, or else the time of its arrival.
 fn issue_time(coordinator: &Coordinator, from_client: Option<u32>) -> IssueTime {
-    match from_client.filter(|_| Safeguard::IssueTimes.is_on()) {
-        Some(seconds) => IssueTime { seconds: seconds.max(EARLIEST_SECONDS), issuer: Issuer::Client },
-        None => conditional::current_issue_time(coordinator, Issuer::Arrival),
+    match from_client {
+        Some(seconds) if Safeguard::IssueTimes.is_on() => {
+            IssueTime { seconds: seconds.max(EARLIEST_SECONDS), issuer: Issuer::Client }
+        }
+        _ => conditional::current_issue_time(coordinator, Issuer::Arrival),
     }
 }
 
@@ -111,13 +114,13 @@ pub(in crate::node) async fn update(
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
     let name = if Safeguard::OperationIds.is_on() { name } else { None };
-    let timed = write::to_stored_value(coordinator, PutValue { bytes: Bytes::new(), content_type: None, ttl });
+    let expiry = ttl.map(|ttl| write::expiry_from_ttl(coordinator, ttl)).transpose();
     let issued = name.map(|_| issue_time(coordinator, issued));
-    let work = timed.map(|timed| {
+    let work = expiry.map(|expires_at| {
         if let UpdateEffect::Write(Content::Value(value)) = &mut effect {
-            value.expires_at = timed.expires_at;
+            value.expires_at = expires_at;
         }
-        QueuedWrite::Update(AtomicUpdate { name, issued, condition, effect, expires_at: timed.expires_at })
+        QueuedWrite::Update(AtomicUpdate { name, issued, condition, effect, expires_at })
     });
     run_with_retries(coordinator, &key, work, name.is_some(), options).await
 }
@@ -166,8 +169,10 @@ async fn submit_to_all(
     let check_replicas = || async {
         let route = coordinator.route(key)?;
         coordinator.check_reachable(&route, Consistency::All)?;
-        let full = coordinator.disk_full_failure(&route, Consistency::All).filter(|_| !is_delete);
-        full.map_or(Ok(()), |failure| Err(request::to_operation_error(&route, failure)))
+        match coordinator.disk_full_failure(&route, Consistency::All) {
+            Some(failure) if !is_delete => Err(request::to_operation_error(&route, failure)),
+            _ => Ok(()),
+        }
     };
     retry_briefly(coordinator, options, check_replicas).await?;
 
@@ -179,8 +184,8 @@ async fn submit_to_all(
         let rewrite = || async { write::rewrite_newest(coordinator, &coordinator.route(key)?, key, options).await };
         let rewritten = retry_briefly(coordinator, options, rewrite).await;
         // A quorum has already applied the work, so a failure here must not be reported as "not applied".
-        if let Some(wrote) = rewritten.map_err(|failed| failure::with_outcome(failed, true))? {
-            updated.wrote = WriteReceipt { stamp: updated.wrote.stamp, replaced: updated.wrote.replaced, ..wrote };
+        if let Some(receipt) = rewritten.map_err(|failed| failure::with_outcome(failed, Applied::Maybe))? {
+            updated.wrote = WriteReceipt { stamp: updated.wrote.stamp, replaced: updated.wrote.replaced, ..receipt };
         }
     }
     Ok(updated)
@@ -194,7 +199,7 @@ async fn retry_briefly<T, F: Future<Output = Result<T, FailedOperation>>>(
 ) -> Result<T, FailedOperation> {
     let began = clock::monotonic_now();
     loop {
-        let result = step().await.map_err(|failed| failure::with_outcome(failed, false));
+        let result = step().await.map_err(|failed| failure::with_outcome(failed, Applied::No));
         if !dispatch::should_retry(coordinator, &result, began, options) {
             return result;
         }
@@ -211,25 +216,25 @@ pub(in crate::node) fn handle_peer_message(
     respond: Responder,
 ) {
     match UpdateMessage::decode(body) {
-        Ok(UpdateMessage::Run(run)) => {
+        Ok(UpdateMessage::Run(forwarded)) => {
             // The frame may have been queued past its deadline, which is given on the sender's clock.
-            let left = coordinator.peers.time_until(from, run.until);
-            if left.is_some_and(|left| left.is_zero()) {
+            let remaining = coordinator.peers.time_until(from, forwarded.until);
+            if remaining.is_some_and(|remaining| remaining.is_zero()) {
                 return respond(PeerReply::Refused(ReplicaRefusal::Expired));
             }
 
-            let deadline = left.map_or(deadline, |left| deadline.min(clock::monotonic_now() + left));
-            let owned = Arc::clone(coordinator);
+            let deadline = remaining.map_or(deadline, |remaining| deadline.min(clock::monotonic_now() + remaining));
+            let task_coordinator = Arc::clone(coordinator);
             coordinator.tasks.spawn_to_end("forwarded", async move {
-                respond(handover::handle_forwarded(&owned, from, run, deadline).await);
+                respond(handover::handle_forwarded(&task_coordinator, from, forwarded, deadline).await);
             });
         }
-        Ok(UpdateMessage::Learn(news)) => {
-            coordinator.results.learn(&news);
+        Ok(UpdateMessage::Learn(evicted)) => {
+            coordinator.results.learn(&evicted);
             respond(PeerReply::Update(Bytes::new()));
         }
-        Ok(UpdateMessage::Recall(sought)) => {
-            let recalled = coordinator.results.recall(&sought);
+        Ok(UpdateMessage::Recall(query)) => {
+            let recalled = coordinator.results.recall(&query);
             respond(handover::encode_reply(&UpdateMessage::Recalled(recalled)));
         }
         Ok(UpdateMessage::Done(..) | UpdateMessage::ContendedDone(..) | UpdateMessage::Recalled(_)) | Err(_) => {

@@ -14,7 +14,7 @@ use protocol::register::replicas::{QuorumEvent, QuorumFailure, QuorumFailureKind
 use protocol::register::{ReplicaRefusal, ReplicaRequest};
 use tokio::sync::oneshot;
 
-use super::failure;
+use super::failure::{self, Applied};
 use super::flight::{self, FlightAction, OperationContext, OperationMachine, Sends};
 use super::outbox::{MessageSharing, Outbox};
 use super::request::{self, RequestPayload, build_replica_request, to_operation_error};
@@ -42,7 +42,7 @@ pub(super) fn to_stored_value(coordinator: &Coordinator, value: PutValue) -> Res
 }
 
 /// Returns the expiry time of a value written now. Fails unless another node confirms this node's clock.
-fn expiry_from_ttl(coordinator: &Coordinator, ttl: Duration) -> Result<u64, FailedOperation> {
+pub(super) fn expiry_from_ttl(coordinator: &Coordinator, ttl: Duration) -> Result<u64, FailedOperation> {
     if !clocks::own_is_trusted(&coordinator.members) {
         let kind = FailureKind::WrongClock;
         let failure = OperationFailure { kind, may_be_applied: false, required: 0, received: 0 };
@@ -69,16 +69,16 @@ pub(super) fn coordinate_write(
     coordinator: &Arc<Coordinator>,
     route: KeyRoute,
     key: Key,
-    writing: WriteInput,
+    input: WriteInput,
     options: OperationOptions,
 ) -> impl Future<Output = Result<WriteReceipt, FailedOperation>> + use<> {
     // The channel closes without a result only when the process is going down.
-    let (on_result, result_rx) = oneshot::channel();
-    let unknown = failure::timed_out(&route, true);
-    write_with_callback(OperationContext::new(coordinator, route, key, options), writing, move |result| {
-        drop(on_result.send(result));
+    let (result_tx, result_rx) = oneshot::channel();
+    let shutdown_failure = failure::timed_out(&route, Applied::Maybe);
+    write_with_callback(OperationContext::new(coordinator, route, key, options), input, move |result| {
+        drop(result_tx.send(result));
     });
-    async move { result_rx.await.unwrap_or(Err(unknown)) }
+    async move { result_rx.await.unwrap_or(Err(shutdown_failure)) }
 }
 
 /// A callback for the result of a write. It runs on any thread and must not block.
@@ -87,37 +87,37 @@ pub(super) trait WriteCallback: FnOnce(Result<WriteReceipt, FailedOperation>) + 
 impl<F: FnOnce(Result<WriteReceipt, FailedOperation>) + Send + 'static> WriteCallback for F {}
 
 /// Starts a write that shares its messages with the others of this turn of the event loop.
-pub(super) fn write_with_callback(target: OperationContext, writing: WriteInput, on_result: impl WriteCallback) {
+pub(super) fn write_with_callback(target: OperationContext, input: WriteInput, on_result: impl WriteCallback) {
     let schedule = Arc::clone(&target.coordinator.schedule);
     let mut outbox = Outbox::new();
-    start(target, writing, on_result, &mut outbox);
+    start(target, input, on_result, &mut outbox);
     schedule.defer(outbox);
 }
 
 /// Starts a write, and leaves its first requests in the outbox.
-pub(super) fn start(target: OperationContext, writing: WriteInput, on_result: impl WriteCallback, outbox: &mut Outbox) {
-    let asked = target.route.participants();
+pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl WriteCallback, outbox: &mut Outbox) {
+    let participants = target.route.participants();
     let zones = target.route.zones();
     let consistency = target.options.consistency;
-    if matches!(writing, WriteInput::New(Some(_)))
+    if matches!(input, WriteInput::New(Some(_)))
         && let Some(failure) = target.coordinator.disk_full_failure(&target.route, consistency)
     {
         return on_result(Err(to_operation_error(&target.route, failure)));
     }
 
     let mut sends = Sends::new();
-    let (machine, progress, content) = match writing {
+    let (machine, progress, content) = match input {
         WriteInput::New(intent) if consistency == Consistency::One && !target.route.includes_self() => {
             // This node's clock has not seen the key's earlier stamps, so one replica is asked for its version first.
-            let machine = QuorumWrite::start_after_one_version(asked, zones, &mut sends);
+            let machine = QuorumWrite::start_after_one_version(participants, zones, &mut sends);
             (machine, WriteProgress::Pending, Some(intent.map_or(Content::Tombstone, Content::Value)))
         }
         WriteInput::New(intent) => {
-            let (machine, progress) = QuorumWrite::start(asked, zones, consistency, &mut sends);
+            let (machine, progress) = QuorumWrite::start(participants, zones, consistency, &mut sends);
             (machine, progress, Some(intent.map_or(Content::Tombstone, Content::Value)))
         }
         WriteInput::Chosen(record) => {
-            let mut machine = QuorumWrite::of_chosen(asked, zones, consistency);
+            let mut machine = QuorumWrite::of_chosen(participants, zones, consistency);
             let progress = send_record(&mut machine, record, &target, &mut sends);
             (machine, progress, None)
         }
@@ -191,6 +191,7 @@ impl<A: WriteCallback> WriteOperation<A> {
                 progress = send_record(&mut self.machine, Record { stamp, content }, target, sends);
             }
         }
+
         match progress {
             WriteProgress::Pending | WriteProgress::NeedStamp { .. } => {}
             WriteProgress::Done => self.reply(Ok(build_receipt(&target.route, &self.machine, self.replaced))),
@@ -227,18 +228,22 @@ impl<A: WriteCallback> WriteOperation<A> {
     }
 
     /// Sends the same record under the current epoch. Only acknowledgements of that epoch count.
-    fn restart(mut self, record: Record, before: &OperationContext, outbox: &mut Outbox) {
-        let route = before.coordinator.route(&before.key).ok();
+    fn restart(mut self, record: Record, previous: &OperationContext, outbox: &mut Outbox) {
+        debug_assert!(!self.is_chosen, "a chosen record is valid only in the epoch of its vote");
+
+        let route = previous.coordinator.route(&previous.key).ok();
         // Below the GC horizon, a newer tombstone may already be collected, and resending would resurrect the key.
         let Some(route) = route.filter(|route| !route.epoch.floor().has_passed(record.stamp)) else {
-            return self.reply(Err(failure::timed_out(&before.route, true)));
+            return self.reply(Err(failure::timed_out(&previous.route, Applied::Maybe)));
         };
-        let target = OperationContext::new(&before.coordinator, route, before.key.clone(), before.options);
-        let target = OperationContext { started_at: before.started_at, ..target };
+
+        let target = OperationContext::new(&previous.coordinator, route, previous.key.clone(), previous.options);
+        let target = OperationContext { started_at: previous.started_at, ..target };
         let mut sends = Sends::new();
         self.machine =
             QuorumWrite::of_chosen(target.route.participants(), target.route.zones(), target.options.consistency);
-        (self.sent_before, self.ring_change_refusal) = (true, None);
+        self.sent_before = true;
+        self.ring_change_refusal = None;
         let progress = send_record(&mut self.machine, record, &target, &mut sends);
         self.launch(progress, target, sends, outbox);
     }
@@ -248,7 +253,9 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     const ORIGIN: WriteOrigin = WriteOrigin::Client;
 
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
-        if let Some(failure) = self.ring_change_refusal.filter(|_| matches!(event, QuorumEvent::Deadline)) {
+        if matches!(event, QuorumEvent::Deadline)
+            && let Some(failure) = self.ring_change_refusal
+        {
             self.fail(failure, &target.route);
         }
         let progress = self.machine.on_event(event, sends);
@@ -270,6 +277,7 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
                 self.fail(failure, &target.route);
                 self.next()
             }
+            // The refusal is still set, so `finish` restarts the write.
             _ => FlightAction::Finish,
         }
     }
@@ -284,7 +292,9 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     }
 
     fn finish(self, target: &OperationContext, outbox: &mut Outbox) {
-        if let Some(record) = self.ring_change_refusal.and(self.machine.record()).cloned() {
+        if self.ring_change_refusal.is_some()
+            && let Some(record) = self.machine.record().cloned()
+        {
             return self.restart(record, target, outbox);
         }
         // If no replica has a chosen record when the ring changes, the next epoch may choose another one. So hints are

@@ -89,8 +89,9 @@ impl GcSchedule {
     pub(super) fn observe(&mut self, garbage: Garbage, now: Instant) {
         let is_mostly_dead = garbage.dead_keys >= MANY_DEAD_KEYS.max(garbage.live_keys);
         self.garbage = garbage;
-        self.waiting_since = (garbage.is_much() || garbage.is_pressing()).then(|| self.waiting_since.unwrap_or(now));
-        self.mostly_dead_since = is_mostly_dead.then(|| self.mostly_dead_since.unwrap_or(now));
+        let is_worth_a_run = garbage.is_much() || garbage.is_pressing();
+        self.waiting_since = if is_worth_a_run { self.waiting_since.or(Some(now)) } else { None };
+        self.mostly_dead_since = if is_mostly_dead { self.mostly_dead_since.or(Some(now)) } else { None };
     }
 
     pub(super) fn garbage(&self) -> Garbage {
@@ -118,8 +119,10 @@ impl GcSchedule {
         if waited >= AMOUNT_WAIT + delay {
             return Some(AMOUNT_HORIZON_AGE);
         }
+
+        // The horizon of a daily run starts one interval old, so it is two intervals old when the next run is due.
         let is_day_over = times.uptime >= GC_INTERVAL + delay && times.last_horizon_age >= 2 * GC_INTERVAL + delay;
-        (is_day_over && self.garbage.dead_keys >= MIN_DEAD_KEYS).then_some(GC_INTERVAL)
+        if is_day_over && self.garbage.dead_keys >= MIN_DEAD_KEYS { Some(GC_INTERVAL) } else { None }
     }
 }
 
@@ -188,6 +191,7 @@ impl ExpirySchedule {
     pub(super) fn finish_pass(&mut self, pass: ExpiryPass, totals: SweepTotals, now: Instant) -> Option<Duration> {
         self.empty_at_ttl_writes = (totals.postponed == 0).then_some(pass.ttl_writes);
         self.routine_at = pass.began + ROUTINE_RETENTION;
+
         let is_mostly_live = totals.selected * u64::from(ROUTINE_PAUSE_FACTOR) < totals.postponed;
         let rest = now.saturating_duration_since(pass.began) * ROUTINE_PAUSE_FACTOR;
         (pass.which == Erase::All && is_mostly_live).then(|| rest.min(ROUTINE_RETENTION))
@@ -212,8 +216,9 @@ impl RewriteSchedule {
     /// A rewrite fails if the live data does not fit beside the store, so it is tried again as soon as more has gone.
     pub(super) fn start_if_due(&mut self, last: &ReclaimProgress, freed_bytes: u64, store_bytes: u64) -> bool {
         let has_failed = matches!(last.outcome, Some(Err(_)));
-        let enough = if has_failed { last.bytes_copied } else { store_bytes } / STORE_BYTES_PER_FREED_BYTE;
-        let is_due = !last.running && (self.is_overdue || freed_bytes - self.freed_at_start > enough);
+        let bytes_to_copy = if has_failed { last.bytes_copied } else { store_bytes };
+        let has_freed_enough = || freed_bytes - self.freed_at_start > bytes_to_copy / STORE_BYTES_PER_FREED_BYTE;
+        let is_due = !last.running && (self.is_overdue || has_freed_enough());
         if is_due {
             *self = Self { freed_at_start: freed_bytes, is_overdue: false };
         }

@@ -34,6 +34,7 @@ fn maintain(gc: &Gc, mut rewrites: RewriteSchedule) -> RewriteSchedule {
         is_short_of_space: storage.disk_space().is_some_and(|it| policy::is_short_of_space(it, statistics.store_bytes)),
     };
     publish(gc, garbage);
+
     let freed_bytes = gc.freed_bytes.load(Ordering::Relaxed);
     if storage.disk_full() && rewrites.start_if_due(&storage.reclaimed(), freed_bytes, statistics.store_bytes) {
         tracing::info!("the disk is full; rewriting the store to return the space of its garbage");

@@ -28,7 +28,10 @@ impl SteadyClock {
         if age(&readings[1]) >= READING_INTERVAL {
             *readings = [readings[1], current];
         }
-        readings.iter().map(|it| it.wall_micros.saturating_add(micros(age(it)))).fold(wall_micros, u64::min)
+        readings
+            .iter()
+            .map(|reading| reading.wall_micros.saturating_add(micros(age(reading))))
+            .fold(wall_micros, u64::min)
     }
 }
 

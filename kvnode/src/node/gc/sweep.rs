@@ -79,7 +79,10 @@ impl<'a> Sweeper<'a> {
             None
         } else {
             let guard = gc.replica.adopting.lock().await;
-            Some((gc.replica.epoch_number() == self.ring.number()).then_some(guard)?)
+            if gc.replica.epoch_number() != self.ring.number() {
+                return None;
+            }
+            Some(guard)
         };
 
         self.page_began = clock::monotonic_now();
@@ -109,16 +112,20 @@ impl<'a> Sweeper<'a> {
         self.totals.selected += page.selected.len() as u64;
         self.totals.postponed += page.postponed;
         self.totals.bytes += page.bytes;
+
         self.start = page.last.as_ref().map(|key| successor_key(key.as_bytes())).unwrap_or_default();
         if page.last.is_none() {
             self.partitions.pop();
         }
-        let before = std::mem::replace(&mut self.operations, self.gc.storage.committed_operations());
-        self.page_rows = next_page_rows(page.scanned, page.selected.len(), self.operations - before);
+
+        let operations_before = std::mem::replace(&mut self.operations, self.gc.storage.committed_operations());
+        self.page_rows = next_page_rows(page.scanned, page.selected.len(), self.operations - operations_before);
+
         let pause = (self.page_began.elapsed() * self.pause_factor).min(MAX_PAUSE);
         let is_hurried =
             self.pause_factor <= AWAITED_PAUSE_FACTOR && self.gc.repair.gc_progress.is_hurried.load(Ordering::Relaxed);
-        if page.last.is_some() && self.page_rows == MIN_PAGE_ROWS && !is_hurried {
+        let is_catching_up = self.page_rows != MIN_PAGE_ROWS;
+        if page.last.is_some() && !is_catching_up && !is_hurried {
             clock::sleep(pause).await;
         }
     }

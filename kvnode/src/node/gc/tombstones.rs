@@ -82,13 +82,18 @@ async fn next_gc_epoch(gc: &Arc<Gc>, ring: &RingEpoch) -> Option<RingEpoch> {
     let gc_horizon = ring.floor();
     let is_requested = requested > gc_horizon.in_force;
     if gc_horizon.is_pending() {
-        let next = (is_requested || is_first_alive(gc, ring)).then(|| tombstone_gc::enforce(ring))??;
-        let has_repaired = |compared| compared == ring.number() || !Safeguard::TwoPhaseCollection.is_on();
+        if !is_requested && !is_first_alive(gc, ring) {
+            return None;
+        }
+        let next = tombstone_gc::enforce(ring)?;
+        let has_repaired = |repaired_epoch| repaired_epoch == ring.number() || !Safeguard::TwoPhaseCollection.is_on();
         return all_pass_barrier(gc, ring, has_repaired).await.then_some(next);
     }
+
     let now = clocks::expiry_micros(&gc.members)?;
-    let up_to = if is_requested { policy::requested_horizon(requested, now) } else { None };
-    let next = tombstone_gc::announce(ring, up_to.or_else(|| automatic_horizon(gc, ring, now))?)?;
+    let requested_horizon = if is_requested { policy::requested_horizon(requested, now) } else { None };
+    let up_to = requested_horizon.or_else(|| automatic_horizon(gc, ring, now))?;
+    let next = tombstone_gc::announce(ring, up_to)?;
     all_pass_barrier(gc, ring, |_| true).await.then_some(next)
 }
 
@@ -108,7 +113,8 @@ fn automatic_horizon(gc: &Gc, ring: &RingEpoch, wall_micros: u64) -> Option<u64>
         last_horizon_age: Duration::from_micros(wall_micros.saturating_sub(ring.floor().announced)),
     };
     let age = gc.schedule.lock().due_horizon_age(times, DELAY_PER_NODE * position)?;
-    ring.nodes().iter().all(|node| gc.members.is_usable(node.id)).then(|| wall_micros.saturating_sub(micros(age)))
+    let can_finish = ring.nodes().iter().all(|node| gc.members.is_usable(node.id));
+    can_finish.then(|| wall_micros.saturating_sub(micros(age)))
 }
 
 /// Whether all nodes have adopted `ring` and synced their earlier writes, and the epoch of each one's last full repair
@@ -117,7 +123,7 @@ async fn all_pass_barrier(gc: &Arc<Gc>, ring: &RingEpoch, is_ready: impl Fn(Epoc
     let nodes = ring.nodes().iter().map(|node| node.id);
     let mut replies: FuturesUnordered<_> = nodes.map(|node| barrier::run_on_node(&gc.repair, node)).collect();
     while let Some(reply) = replies.next().await {
-        if !reply.is_some_and(|(number, compared)| number == ring.number() && is_ready(compared)) {
+        if !reply.is_some_and(|reply| reply.adopted == ring.number() && is_ready(reply.ready_for_gc)) {
             return false;
         }
     }
@@ -132,12 +138,14 @@ async fn drop_garbage(gc: &Gc, ring: &RingEpoch) -> Option<()> {
     if gc_horizon.in_force > 0 {
         deletes = sweep(Sweep::Tombstones(gc_horizon)).await?.selected;
     }
+
     let mut orphaned_votes = 0;
     if Safeguard::OrphanedVotesDropped.is_on() {
         let totals = sweep(Sweep::OrphanedVotes(gc_horizon)).await?;
         gc.storage.set_orphaned_votes(totals.postponed);
         orphaned_votes = totals.selected;
     }
+
     if gc_horizon.in_force > 0 {
         tracing::info!(deletes, orphaned_votes, "tombstone GC finished");
     }

@@ -36,6 +36,7 @@ async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
         if page.selected.is_empty() {
             return Some(page);
         }
+
         for found in page.selected {
             match (gc.settle_votes)(found.key.clone()).await {
                 Ok(()) => {}

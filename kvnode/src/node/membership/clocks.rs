@@ -24,23 +24,49 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Collects the clocks of the ring's voters; `None` without a ring.
 fn collect_vote(members: &Members, own: ClockReading) -> Option<ClockVote> {
     let voters = members.clock_voters.load();
-    let is_present = |node: &NodeId| *node == members.id || members.peers.is_connected(*node);
-    let reading = |node: &NodeId| if *node == members.id { Some(own) } else { members.peers.last_clock_of(*node) };
-    let present = || voters.iter().flatten().filter(|node| is_present(node));
-    if voters.is_empty() || (!Safeguard::ConfirmedClocks.is_on() && present().count() < 3) {
+    if voters.is_empty() {
         return None;
     }
-    let mut vote = ClockVote::default();
-    if !Safeguard::ZoneClockVotes.is_on() {
-        present().for_each(|node| vote.add_voter(reading(node)));
-        return Some(vote);
+    if !Safeguard::ConfirmedClocks.is_on() && has_few_present_voters(members) {
+        return None;
     }
-    for nodes in voters.iter() {
+    if !Safeguard::ZoneClockVotes.is_on() {
+        return Some(collect_vote_ignoring_zones(members, own));
+    }
+
+    let reading = |node: &NodeId| reading_of(members, *node, own);
+    let mut vote = ClockVote::default();
+    for zone_nodes in voters.iter() {
         // The clock of an absent node may have been set since, so it counts only if its zone has no other.
-        let has_current = nodes.iter().any(|node| is_present(node) && reading(node).is_some());
-        vote.add_voter(nodes.iter().filter(|node| !has_current || is_present(node)).filter_map(reading));
+        let has_current = zone_nodes.iter().any(|node| is_present(members, *node) && reading(node).is_some());
+        let counted = zone_nodes.iter().filter(|node| !has_current || is_present(members, **node));
+        vote.add_voter(counted.filter_map(reading));
     }
     Some(vote)
+}
+
+fn is_present(members: &Members, node: NodeId) -> bool {
+    node == members.id || members.peers.is_connected(node)
+}
+
+fn reading_of(members: &Members, node: NodeId, own: ClockReading) -> Option<ClockReading> {
+    if node == members.id { Some(own) } else { members.peers.last_clock_of(node) }
+}
+
+/// A deliberately wrong variant for the simulator: a node with fewer than two connected peers trusts its own clock.
+fn has_few_present_voters(members: &Members) -> bool {
+    let voters = members.clock_voters.load();
+    voters.iter().flatten().filter(|node| is_present(members, **node)).count() < 3
+}
+
+/// A deliberately wrong variant for the simulator: each connected node has a vote, instead of each zone.
+fn collect_vote_ignoring_zones(members: &Members, own: ClockReading) -> ClockVote {
+    let voters = members.clock_voters.load();
+    let mut vote = ClockVote::default();
+    for node in voters.iter().flatten().filter(|node| is_present(members, **node)) {
+        vote.add_voter(reading_of(members, *node, own));
+    }
+    vote
 }
 
 /// Whether this node's clock may set an expiry time. Cheap enough for every write with a TTL.
@@ -100,13 +126,13 @@ pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
     let mut reported = BTreeSet::new();
     loop {
         clock::sleep(CHECK_INTERVAL).await;
-        let found = clock_views(&members);
-        if found.values().any(|clock| clock.wrong) {
+        let views = clock_views(&members);
+        if views.values().any(|clock| clock.wrong) {
             // The verdict may rest on old readings of idle peers, for example after all clocks were set.
             members.peers.ping_all();
         }
 
-        for (id, clock) in &found {
+        for (id, clock) in &views {
             if clock.wrong == reported.contains(id) {
                 continue;
             }
@@ -122,7 +148,7 @@ pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
             }
         }
 
-        reported.retain(|id| found.contains_key(id));
+        reported.retain(|id| views.contains_key(id));
     }
 }
 

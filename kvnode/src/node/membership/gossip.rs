@@ -200,7 +200,7 @@ impl Gossip {
     /// If a setting is outside its range; nothing was started.
     pub fn start(setup: GossipSetup, tasks: &Tasks) -> Result<GossipHandle, SettingOutOfRange> {
         let config = setup.config.checked()?;
-        let settle = config.gossip_interval * 2;
+        let leave_delay = config.gossip_interval * 2;
 
         let started_micros = clock::wall_micros();
         let saved = setup.remembered.as_ref().map(|remembered| remembered.incarnation);
@@ -215,7 +215,7 @@ impl Gossip {
         let shared = Arc::new(GossipShared {
             started: clock::monotonic_now(),
             started_micros,
-            leave_delay: settle,
+            leave_delay,
             socket: setup.socket,
             keyring: ArcSwap::from_pointee(setup.keyring),
             core: Mutex::new(GossipCore { machine, rng, outbox: VecDeque::new(), armed }),
@@ -370,18 +370,18 @@ impl GossipShared {
     ) -> T {
         let mut out = Vec::new();
         let mut core = self.core.lock();
-        let before = Arc::clone(core.machine.local());
+        let local_before = Arc::clone(core.machine.local());
         let now = self.now();
         let result = step(&mut core, now, &mut out);
 
         // The members are published before the events are sent, so that a listener finds the change in the snapshot.
-        let changed = |output: &MembershipOutput| {
+        let changes_members = |output: &MembershipOutput| {
             matches!(
                 output,
                 MembershipOutput::Event(MembershipEvent::Changed { .. } | MembershipEvent::Forgotten { .. })
             )
         };
-        if out.iter().any(changed) || *core.machine.local() != before {
+        if out.iter().any(changes_members) || *core.machine.local() != local_before {
             self.publish(&core.machine);
         }
 

@@ -57,6 +57,7 @@ pub fn load(name: &NodeName, storage: &Storage) -> Result<StoredIdentity, Error>
         Some(_) => {}
         None => storage.put_document_blocking(NAME_DOCUMENT, name.as_str().to_owned().into())?,
     }
+
     let node = match storage.document(ID_DOCUMENT)? {
         Some(text) => std::str::from_utf8(&text).ok().and_then(|text| text.parse().ok()).ok_or(Error::Damaged)?,
         None => {
@@ -65,6 +66,7 @@ pub fn load(name: &NodeName, storage: &Storage) -> Result<StoredIdentity, Error>
             id
         }
     };
+
     let writer: u64 = rand::random();
     storage.put_document_blocking(WRITER_DOCUMENT, format!("{writer:016x}").into())?;
     Ok(StoredIdentity { node, writer })

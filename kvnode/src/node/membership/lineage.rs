@@ -54,11 +54,11 @@ pub fn claim_node_id(
     let lineage = starts.add(identity.writer, found, address, clock::wall_micros());
     let bytes = serde_json::to_vec(&starts).map_err(|_| Error::Damaged)?;
     storage.put_document_blocking(STARTS_DOCUMENT, bytes.into())?;
+
     // An unparsable document is ignored, because other peers keep the same facts.
-    let peers = storage.document(PEERS_DOCUMENT)?.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let registry = ProcessRegistry::remembering(
-        peers.iter().flat_map(|peers: &Vec<StoredPeerProcess>| peers).filter_map(StoredPeerProcess::process),
-    );
+    let peers: Vec<StoredPeerProcess> =
+        storage.document(PEERS_DOCUMENT)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let registry = ProcessRegistry::remembering(peers.iter().filter_map(StoredPeerProcess::process));
     let storage = storage.clone();
     Ok(NodeIdClaim::new(lineage, Box::new(move || storage.batch_number()), registry))
 }
@@ -73,16 +73,23 @@ pub(in crate::node) fn persist_peer_processes(storage: &Storage, served: Vec<(No
 }
 
 impl StartHistory {
-    fn add(&mut self, writer: u64, found: u64, address: SocketAddr, began_micros: u64) -> StoreLineage {
+    fn add(&mut self, writer: u64, batch_at_start: u64, address: SocketAddr, began_micros: u64) -> StoreLineage {
         // A process's last batch is the one that its successor found at startup.
-        let left = self.last.iter().skip(1).map(|(_, found)| *found).chain([found]);
-        let past =
-            self.last.iter().zip(left).map(|((writer, _), last_batch)| PastProcess { writer: *writer, last_batch });
+        let last_batches = self.last.iter().skip(1).map(|(_, batch_at_start)| *batch_at_start).chain([batch_at_start]);
+        let past = self
+            .last
+            .iter()
+            .zip(last_batches)
+            .map(|((writer, _), last_batch)| PastProcess { writer: *writer, last_batch });
         let past: Vec<PastProcess> = past.collect();
+
         self.count += 1;
-        self.last.push((writer, found));
+        self.last.push((writer, batch_at_start));
         self.last.drain(..self.last.len().saturating_sub(StoreLineage::MAX_PAST));
-        StoreLineage { past, own: ProcessIdentity { writer, start: self.count, batch: found, began_micros, address } }
+        StoreLineage {
+            past,
+            own: ProcessIdentity { writer, start: self.count, batch: batch_at_start, began_micros, address },
+        }
     }
 }
 
@@ -93,13 +100,8 @@ impl StoredPeerProcess {
     }
 
     fn process(&self) -> Option<(NodeId, ProcessIdentity)> {
-        let Self { id, writer, start, batch, began_micros, address } = self;
-        let writer = *writer;
-        let start = *start;
-        let batch = *batch;
-        let began_micros = *began_micros;
-        let address = *address;
-        Some((id.parse().ok()?, ProcessIdentity { writer, start, batch, began_micros, address }))
+        let Self { writer, start, batch, began_micros, address, .. } = *self;
+        Some((self.id.parse().ok()?, ProcessIdentity { writer, start, batch, began_micros, address }))
     }
 }
 

@@ -51,7 +51,6 @@ impl Members {
         local: Arc<LocalIdentity>,
         gossip: GossipHandle,
     ) -> Self {
-        let (absent_peers, draining_peers, clock_voters, neighbours) = Default::default();
         Self {
             id,
             name,
@@ -59,10 +58,10 @@ impl Members {
             peers,
             local,
             gossip,
-            absent_peers,
-            draining_peers,
-            clock_voters,
-            neighbours,
+            absent_peers: ArcSwap::default(),
+            draining_peers: ArcSwap::default(),
+            clock_voters: ArcSwap::default(),
+            neighbours: ArcSwap::default(),
             draining: AtomicBool::new(false),
         }
     }

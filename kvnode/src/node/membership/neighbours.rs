@@ -17,7 +17,8 @@ const NEIGHBOUR_COUNT: usize = 4;
 pub(in crate::node) fn choose(own: NodeId, members: &[MemberRecord], ring: Option<&RingEpoch>) -> Vec<NodeId> {
     let present = members.iter().filter(|record| record.state.is_present() || record.member.id == own);
     let mut nodes: Vec<_> = present.map(|record| (record.member.id, &record.member.zone)).collect();
-    if let Some(ring) = ring.filter(|_| nodes.len() > NEIGHBOUR_COUNT + 1) {
+    let has_more_peers_than_needed = nodes.len() > NEIGHBOUR_COUNT + 1;
+    if has_more_peers_than_needed && let Some(ring) = ring {
         nodes.retain(|(id, _)| *id == own || ring.node(*id).is_some());
     }
     successors(own, &nodes)
@@ -25,6 +26,7 @@ pub(in crate::node) fn choose(own: NodeId, members: &[MemberRecord], ring: Optio
 
 /// `nodes` includes `own`, and has the same order on all nodes.
 fn successors(own: NodeId, nodes: &[(NodeId, &ZoneName)]) -> Vec<NodeId> {
+    // Sorting by the rank within a zone makes the zones alternate.
     let mut zone_sizes = BTreeMap::new();
     let mut circle = Vec::new();
     for (id, zone) in nodes {
@@ -32,6 +34,7 @@ fn successors(own: NodeId, nodes: &[(NodeId, &ZoneName)]) -> Vec<NodeId> {
         circle.push((*rank, zone, *id));
         *rank += 1;
     }
+
     circle.sort_unstable();
     let position = circle.iter().position(|(.., id)| *id == own).unwrap_or(0);
     circle.rotate_left(position);

@@ -41,7 +41,11 @@ pub(super) fn advertise(outcomes: &Outcomes) {
     } else {
         0
     };
-    *since = (load > 0).then(|| since.unwrap_or_else(clock::monotonic_now));
+    if load == 0 {
+        *since = None;
+    } else if since.is_none() {
+        *since = Some(clock::monotonic_now());
+    }
 
     let is_stalled = outcomes.storage.committer_stuck_for().is_some_and(|stuck| stuck >= DEFAULT_TIMEOUT);
     outcomes.members.gossip.set_load(if load == 0 && is_stalled { DISK_STALLED_LOAD } else { load });

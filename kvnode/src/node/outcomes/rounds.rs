@@ -92,6 +92,7 @@ async fn test_commit(outcomes: &Outcomes) -> Outcome {
         if let Some(result) = clock::until(clock::monotonic_now() + DEFAULT_TIMEOUT, &mut result).await {
             return result.map_or(Outcome::Unknown, commit_outcome);
         }
+
         record_slow_commit(outcomes);
         // There is no deadline, so that tests do not pile up on a hung disk.
         while clock::until(clock::monotonic_now() + ROUND_INTERVAL, &mut result).await.is_none() {

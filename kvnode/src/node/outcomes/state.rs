@@ -60,7 +60,9 @@ impl Outcomes {
     pub(in crate::node) fn failures(&self) -> WorkFailures {
         let files_lost = self.storage.has_lost_files();
         let mut commits = self.commits.lock().failure().map(str::to_owned);
-        commits.take_if(|_| files_lost || self.is_disk_full() || self.is_disk_hung());
+        if commits.is_some() && (files_lost || self.is_disk_full() || self.is_disk_hung()) {
+            commits = None;
+        }
         let connections = self.connections.lock().failure().map(str::to_owned);
         let requests = self.requests.lock().failure().map(str::to_owned);
         WorkFailures { files_lost, commits, requests: connections.or(requests), ..WorkFailures::default() }

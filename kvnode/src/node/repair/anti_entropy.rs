@@ -44,46 +44,58 @@ type PulledDifferences = HashMap<(NodeId, PartitionId), u64>;
 /// Runs anti-entropy rounds until shutdown.
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
     let in_force = || repair.replica.ring().as_ref().map(|ring| ring.floor().in_force);
-    let mut examined = PulledDifferences::new();
+    let mut pulled = PulledDifferences::new();
     let mut gc_horizon = in_force();
 
     loop {
         clock::sleep(ROUND_INTERVAL).await;
-        let before = std::mem::replace(&mut gc_horizon, in_force());
-        if before.is_some() && before != gc_horizon {
+        let previous_horizon = std::mem::replace(&mut gc_horizon, in_force());
+        if previous_horizon.is_some() && previous_horizon != gc_horizon {
             // GC may have dropped a tombstone that only this node had, and left the peer's new copy. The difference is
             // then the same as before, but this node is the one that is behind.
-            examined.clear();
+            pulled.clear();
             clock::sleep(PAUSE_AFTER_GC).await;
             continue;
         }
 
-        let Some(ring) = repair.replica.ring().filter(|_| Safeguard::AntiEntropy.is_on()) else { continue };
+        if !Safeguard::AntiEntropy.is_on() {
+            continue;
+        }
+        let Some(ring) = repair.replica.ring() else { continue };
         // Until this node has dropped its own tombstones, its digests differ from those of peers that have.
         if repair.gc_progress.dropped_up_to() < ring.floor().in_force && ring.is_stable() {
             continue;
         }
 
-        let mut found = PulledDifferences::new();
-        for (source, partitions) in shared_partitions_by_peer(&ring, repair.id) {
-            for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
-                let differences = lasting_differences(&repair, &ring, source, partitions).await;
-                for (partition, difference) in differences.unwrap_or_default() {
-                    let is_known = examined.get(&(source, partition)) == Some(&difference.root());
-                    if is_known || pull_newer(&repair, &ring, source, partition, &difference).await {
-                        found.insert((source, partition), difference.root());
-                    }
+        pulled = run_round(&repair, &ring, &pulled).await;
+    }
+}
+
+/// Compares all shared partitions, and pulls those with a new difference. Returns the differences that are now pulled.
+async fn run_round(repair: &Arc<Repair>, ring: &RingEpoch, pulled_before: &PulledDifferences) -> PulledDifferences {
+    let mut pulled = PulledDifferences::new();
+    for (source, partitions) in shared_partitions_by_peer(ring, repair.id) {
+        for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
+            let differences = lasting_differences(repair, ring, source, partitions).await;
+            for (partition, difference) in differences.unwrap_or_default() {
+                let is_unchanged = pulled_before.get(&(source, partition)) == Some(&difference.root());
+                if is_unchanged || pull_newer(repair, ring, source, partition, &difference).await {
+                    pulled.insert((source, partition), difference.root());
                 }
             }
         }
-        examined = found;
     }
+    pulled
 }
 
 /// Returns, for each peer, the partitions of which both it and this node have a complete replica.
 fn shared_partitions_by_peer(ring: &RingEpoch, me: NodeId) -> BTreeMap<NodeId, Vec<PartitionId>> {
     let mut by_node: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-    for partition in ring.partitions_of(me).filter(|_| ring.rebuild_of(me).is_none()) {
+    if ring.rebuild_of(me).is_some() {
+        return by_node;
+    }
+
+    for partition in ring.partitions_of(me) {
         for other in ring.replicas(partition).filter(|node| node.id != me && ring.rebuild_of(node.id).is_none()) {
             by_node.entry(other.id).or_default().push(partition);
         }
@@ -99,8 +111,8 @@ async fn pull_newer(
     partition: PartitionId,
     difference: &PartitionDigest,
 ) -> bool {
-    let now = compare_digests(repair, ring.number(), source, vec![partition]).await.unwrap_or_default();
-    if !now.get(&partition).is_some_and(|now| has_unchanged_segment(difference, now)) {
+    let current = compare_digests(repair, ring.number(), source, vec![partition]).await.unwrap_or_default();
+    if !current.get(&partition).is_some_and(|current| has_unchanged_segment(difference, current)) {
         return false;
     }
     let pull = PartitionPull {
@@ -117,8 +129,8 @@ async fn pull_newer(
 
 /// Whether a segment still differs in the same way. A missed write does that, whereas a replica that only lags differs
 /// by other writes each time. A missed write that shares its segment with writes in flight waits for a later round.
-fn has_unchanged_segment(earlier: &PartitionDigest, now: &PartitionDigest) -> bool {
-    earlier.0.iter().zip(&now.0).any(|(earlier, now)| *earlier != 0 && earlier == now)
+fn has_unchanged_segment(earlier: &PartitionDigest, current: &PartitionDigest) -> bool {
+    earlier.0.iter().zip(&current.0).any(|(earlier, current)| *earlier != 0 && earlier == current)
 }
 
 /// Returns the segments that differ in every one of several comparisons; `None` if digests are unavailable.
@@ -131,33 +143,38 @@ async fn lasting_differences(
     if !repair.members.is_usable(source) {
         return None;
     }
+
     let mut lasting = compare_digests(repair, ring.number(), source, partitions.to_vec()).await?;
     for _ in 0..CONFIRMATIONS {
         if lasting.is_empty() {
             break;
         }
         clock::sleep(CONFIRM_AFTER).await;
-        let now = compare_digests(repair, ring.number(), source, lasting.keys().copied().collect()).await?;
-        let again =
-            now.into_iter().filter_map(|(partition, now)| Some((partition, now.lasting(lasting.get(&partition)?))));
-        lasting = again.filter(|(_, difference)| difference.root() != 0).collect();
+        let current = compare_digests(repair, ring.number(), source, lasting.keys().copied().collect()).await?;
+        let repeated = current.into_iter().filter_map(|(partition, difference)| {
+            let earlier = lasting.get(&partition)?;
+            Some((partition, difference.lasting(earlier)))
+        });
+        lasting = repeated.filter(|(_, difference)| difference.root() != 0).collect();
     }
     Some(lasting)
 }
 
+/// Returns the difference of each partition whose digest differs at `source`; `None` if digests are unavailable.
 async fn compare_digests(
     repair: &Arc<Repair>,
     epoch: EpochNumber,
     source: NodeId,
     partitions: Vec<PartitionId>,
 ) -> Option<BTreeMap<PartitionId, PartitionDigest>> {
-    let ours = local_digests(repair, partitions, clock::monotonic_now() + DIGEST_TIMEOUT).await?;
-    let roots = ours.iter().map(|(partition, digest)| (*partition, digest.root())).collect();
+    let local = local_digests(repair, partitions, clock::monotonic_now() + DIGEST_TIMEOUT).await?;
+    let roots = local.iter().map(|(partition, digest)| (*partition, digest.root())).collect();
+
     let request = PeerRequest::Digests { epoch, roots };
     let reply =
         repair.peers.request(source, &request, TrafficClass::Sync, clock::monotonic_now() + DIGEST_TIMEOUT).await;
-    let Ok(PeerReply::Digests(theirs)) = reply else { return None };
-    theirs.iter().map(|(partition, theirs)| Some((*partition, ours.get(partition)?.difference(theirs)))).collect()
+    let Ok(PeerReply::Digests(remote)) = reply else { return None };
+    remote.iter().map(|(partition, digest)| Some((*partition, local.get(partition)?.difference(digest)))).collect()
 }
 
 /// Replies to a peer with the segment hashes of the partitions whose roots differ from its own.
@@ -175,12 +192,13 @@ pub(in crate::node) fn handle_digest_request(
     if repair.is_dropping_tombstones() {
         return respond(PeerReply::Refused(ReplicaRefusal::Overloaded));
     }
+
     let task = Arc::clone(repair);
     repair.tasks.spawn("digests", async move {
         let differs =
             |(partition, digest): &(PartitionId, PartitionDigest)| roots.get(partition) != Some(&digest.root());
         respond(match local_digests(&task, roots.keys().copied().collect(), deadline).await {
-            Some(ours) => PeerReply::Digests(ours.into_iter().filter(differs).collect()),
+            Some(local) => PeerReply::Digests(local.into_iter().filter(differs).collect()),
             None => PeerReply::Refused(ReplicaRefusal::Overloaded),
         });
     });
@@ -190,31 +208,31 @@ pub(in crate::node) fn handle_digest_request(
 /// scrub.
 async fn local_digests(
     repair: &Repair,
-    mut left: Vec<PartitionId>,
+    mut remaining: Vec<PartitionId>,
     deadline: Instant,
 ) -> Option<BTreeMap<PartitionId, PartitionDigest>> {
-    let mut found = BTreeMap::new();
+    let mut digests = BTreeMap::new();
     while clock::monotonic_now() < deadline {
         let storage = repair.storage.clone();
-        let count = move || {
+        let hash_for_one_slice = move || {
             let began = clock::monotonic_now();
-            while let Some(partition) = left.pop() {
+            while let Some(partition) = remaining.pop() {
                 match storage.digest(partition) {
-                    Ok(Some(digest)) => drop(found.insert(partition, digest)),
+                    Ok(Some(digest)) => drop(digests.insert(partition, digest)),
                     // After a restart the store computes a digest a few records per call, so it is asked again.
-                    Ok(None) => left.push(partition),
+                    Ok(None) => remaining.push(partition),
                     Err(_) => {}
                 }
                 if began.elapsed() >= HASHING_SLICE {
                     break;
                 }
             }
-            (left, found)
+            (remaining, digests)
         };
-        (left, found) = repair.tasks.run_blocking("digests", count).await?;
+        (remaining, digests) = repair.tasks.run_blocking("digests", hash_for_one_slice).await?;
 
-        if left.is_empty() {
-            return Some(found);
+        if remaining.is_empty() {
+            return Some(digests);
         }
         clock::sleep(HASHING_PAUSE).await;
     }

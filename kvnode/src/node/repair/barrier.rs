@@ -28,9 +28,15 @@ pub(in crate::node) async fn reply_when_durable(repair: &Repair) -> Result<NextE
     Ok(NextEpochReply::Settled { number, compared })
 }
 
-/// Runs the barrier on a node. Returns its epoch and the last epoch under which it was ready for GC, or `None` if it
-/// does not reply or runs a release without tombstone GC.
-pub(in crate::node) async fn run_on_node(repair: &Repair, node: NodeId) -> Option<(EpochNumber, EpochNumber)> {
+/// A node's epochs when it passed the barrier.
+pub(in crate::node) struct BarrierEpochs {
+    pub(in crate::node) adopted: EpochNumber,
+    /// The last epoch under which the node was ready for GC.
+    pub(in crate::node) ready_for_gc: EpochNumber,
+}
+
+/// Runs the barrier on a node. Returns `None` if it does not reply or runs a release without tombstone GC.
+pub(in crate::node) async fn run_on_node(repair: &Repair, node: NodeId) -> Option<BarrierEpochs> {
     let reply = if node == repair.id {
         reply_when_durable(repair).await.ok()?
     } else {
@@ -41,7 +47,7 @@ pub(in crate::node) async fn run_on_node(repair: &Repair, node: NodeId) -> Optio
         }
     };
     match reply {
-        NextEpochReply::Settled { number, compared } => Some((number, compared)),
+        NextEpochReply::Settled { number, compared } => Some(BarrierEpochs { adopted: number, ready_for_gc: compared }),
         _ => None,
     }
 }

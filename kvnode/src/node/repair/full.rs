@@ -53,7 +53,7 @@ impl NextRepair {
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
     let mut requests = repair.full_repair_requests.subscribe();
     let mut due = NextRepair { epoch: EpochNumber(0), at: clock::monotonic_now() };
-    let mut completed = 0;
+    let mut completed_request = 0;
     let mut is_retry = false;
     loop {
         let _woken = clock::until(clock::monotonic_now() + POLL_INTERVAL, requests.changed()).await;
@@ -61,17 +61,21 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         let Some(ring) = repair.replica.ring().filter(is_stable_member) else { continue };
         let gc_horizon = ring.floor();
         due = due.for_epoch(ring.number(), gc_horizon.is_pending(), clock::monotonic_now());
-        let desired = *requests.borrow();
-        if desired == completed && clock::monotonic_now() < due.at {
+
+        let latest_request = *requests.borrow();
+        let is_requested = latest_request != completed_request;
+        if !is_requested && clock::monotonic_now() < due.at {
             // A ring change may have aborted a scheduled repair, which is not resumed.
             repair.full_repair.lock().running = false;
             continue;
         }
-        let is_urgent = desired != completed || gc_progress::is_urgent(gc_horizon, clocks::now_micros(&repair.members));
-        if repair_all(&repair, &ring, desired, is_urgent).await {
+
+        let is_urgent = is_requested || gc_progress::is_urgent(gc_horizon, clocks::now_micros(&repair.members));
+        if repair_all(&repair, &ring, latest_request, is_urgent).await {
+            completed_request = latest_request;
             // A scheduled repair gets a second attempt, so that a reconnect at the wrong moment does not cost a day.
-            let may_retry = gc_horizon.is_pending() || (desired == completed && !is_retry);
-            (completed, is_retry) = (desired, may_retry && repair.full_repair_view().unread > 0);
+            let may_retry = gc_horizon.is_pending() || (!is_requested && !is_retry);
+            is_retry = may_retry && repair.full_repair_view().unread > 0;
             due.at = clock::monotonic_now() + if is_retry { RETRY_DELAY } else { REPAIR_INTERVAL };
         }
     }
@@ -83,19 +87,19 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
     let held: Vec<PartitionId> = ring.partitions_of(me).collect();
     *repair.full_repair.lock() = RepairView { number, running: true, partitions: held.len(), ..RepairView::default() };
 
-    let least_rest = if is_urgent { MIN_PAUSE_FACTOR } else { BACKGROUND_PAUSE_FACTOR };
-    let is_pending = ring.floor().is_pending();
+    let min_pause_factor = if is_urgent { MIN_PAUSE_FACTOR } else { BACKGROUND_PAUSE_FACTOR };
+    let is_gc_pending = ring.floor().is_pending();
     // Before tombstone GC a replica is read only after its barrier, or a write of an earlier epoch could be missed.
-    let settled = if is_pending { nodes_past_barrier(repair, ring).await } else { HashSet::new() };
+    let past_barrier = if is_gc_pending { nodes_past_barrier(repair, ring).await } else { HashSet::new() };
     let may_read = |source| {
-        let is_there = repair.members.is_usable(source) && repair.peers.is_connected(source);
-        is_there && (settled.contains(&source) || !is_pending)
+        let is_reachable = repair.members.is_usable(source) && repair.peers.is_connected(source);
+        is_reachable && (past_barrier.contains(&source) || !is_gc_pending)
     };
 
     let mut groups = group_by_sources(ring, me, &held).into_iter();
     while !groups.as_slice().is_empty() {
-        let is_hurried = is_pending && repair.gc_progress.is_hurried.load(Ordering::Relaxed);
-        let pause_factor = if is_hurried { 0 } else { least_rest };
+        let is_hurried = is_gc_pending && repair.gc_progress.is_hurried.load(Ordering::Relaxed);
+        let pause_factor = if is_hurried { 0 } else { min_pause_factor };
         let next = groups.by_ref().take(if is_hurried { HURRIED_PULLS } else { 1 });
         let pulls: Vec<_> = next.map(|group| repair_group(repair, ring, group, pause_factor, &may_read)).collect();
         let results = join_all(pulls).await;
@@ -105,14 +109,19 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
         }
 
         let mut view = repair.full_repair.lock();
-        for GroupResult { partitions, taken, is_whole } in results {
+        for GroupResult { partitions, taken, is_complete } in results {
             view.taken += taken;
-            *(if is_whole { &mut view.compared } else { &mut view.unread }) += partitions;
+            if is_complete {
+                view.compared += partitions;
+            } else {
+                view.unread += partitions;
+            }
         }
     }
 
     let mut view = repair.full_repair.lock();
-    (view.running, view.finished_micros) = (false, clock::wall_micros());
+    view.running = false;
+    view.finished_micros = clock::wall_micros();
     if view.unread == 0 {
         repair.gc_progress.set_compared(ring.number());
     }
@@ -127,7 +136,7 @@ struct GroupResult {
     partitions: usize,
     taken: usize,
     /// Whether every other replica was read.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 async fn repair_group(
@@ -137,7 +146,7 @@ async fn repair_group(
     min_pause_factor: u8,
     may_read: &impl Fn(NodeId) -> bool,
 ) -> GroupResult {
-    let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_whole: true };
+    let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_complete: true };
     let Some(first) = partitions.first() else { return result };
 
     for source in PartitionMerge::start(ring, repair.id, *first).missing() {
@@ -152,7 +161,7 @@ async fn repair_group(
         };
         let newer = if may_read(source) { pull.records().await } else { None };
         result.taken += newer.unwrap_or_default();
-        result.is_whole &= newer.is_some();
+        result.is_complete &= newer.is_some();
     }
     result
 }
@@ -162,9 +171,14 @@ async fn nodes_past_barrier(repair: &Arc<Repair>, ring: &RingEpoch) -> HashSet<N
     let replicas = ring.partitions_of(repair.id).flat_map(|partition| ring.replicas(partition));
     let nodes: BTreeSet<NodeId> = replicas.map(|node| node.id).collect();
     let requests = nodes.into_iter().map(|node| async move { (node, barrier::run_on_node(repair, node).await) });
-    let replies = join_all(requests).await;
-    let here = |reply: Option<(EpochNumber, EpochNumber)>| reply.is_some_and(|(number, _)| number == ring.number());
-    replies.into_iter().filter(|(_, reply)| here(*reply)).map(|(node, _)| node).collect()
+
+    let mut past_barrier = HashSet::new();
+    for (node, reply) in join_all(requests).await {
+        if reply.is_some_and(|reply| reply.adopted == ring.number()) {
+            past_barrier.insert(node);
+        }
+    }
+    past_barrier
 }
 
 #[cfg(test)]

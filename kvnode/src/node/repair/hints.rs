@@ -65,8 +65,8 @@ impl SkippedHints {
             return false;
         }
         let skipped = self.hints.len() as u64;
-        let dirty = count.dirty.iter().any(|partition| !self.partitions.contains(partition));
-        self.hints.len() < MAX_SKIPPED_HINTS && (count.count > skipped || dirty)
+        let has_dirty_partition = count.dirty.iter().any(|partition| !self.partitions.contains(partition));
+        self.hints.len() < MAX_SKIPPED_HINTS && (count.count > skipped || has_dirty_partition)
     }
 }
 
@@ -105,11 +105,12 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
         // Runs on the blocking pool, because it may wait for the disk.
         let read = move || {
             let page = storage.hints(target, from.as_ref(), MAX_WRITE_MANY)?;
-            let is_over = |hint: &&HintedRecord| may_resurrect_key(&storage, &replica, &ring, hint);
-            let over: Vec<_> = page.hints.iter().filter(is_over).map(|hint| (hint.0, hint.1.clone())).collect();
-            Ok::<_, ReadError>((page, over))
+            let may_resurrect = |hint: &&HintedRecord| may_resurrect_key(&storage, &replica, &ring, hint);
+            let resurrecting: Vec<_> =
+                page.hints.iter().filter(may_resurrect).map(|hint| (hint.0, hint.1.clone())).collect();
+            Ok::<_, ReadError>((page, resurrecting))
         };
-        let Some(Ok((page, over))) = repair.tasks.run_blocking("hints", read).await else { return };
+        let Some(Ok((page, resurrecting))) = repair.tasks.run_blocking("hints", read).await else { return };
 
         if page.damaged > 0 {
             tracing::warn!(%target, hints = page.damaged, "some hints are corrupt, so their whole partitions are sent instead");
@@ -117,11 +118,11 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
         let Some(last) = page.last else { break };
         after = Some(last);
 
-        let (mut rest, obsolete) = split_obsolete(repair, target, page.hints, &over);
+        let (mut deliverable, obsolete) = split_obsolete(repair, target, page.hints, &resurrecting);
         repair.storage.remove_hints(target, obsolete);
-        rest.retain(|(partition, key, _)| !skipped.hints.contains(&(*partition, key.clone())));
+        deliverable.retain(|(partition, key, _)| !skipped.hints.contains(&(*partition, key.clone())));
 
-        let outcome = send_in_parts(repair, target, epoch, rest, skipped).await;
+        let outcome = send_in_parts(repair, target, epoch, deliverable, skipped).await;
         repair.metrics.hints_delivered.inc_by(outcome.written.len() as u64);
         let delivered = outcome.written.into_iter().map(|(partition, key, record)| (partition, key, record.stamp));
         repair.storage.remove_hints(target, delivered.collect());
@@ -133,7 +134,11 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
         throttle::pause_after_hints(&repair.throttle, began.elapsed()).await;
     }
 
-    // The hints are done. A dirty partition has writes that no hint covers, so it is pushed whole.
+    push_dirty_partitions(repair, target, skipped).await;
+}
+
+/// A dirty partition has writes that no hint covers, so all its records are pushed.
+async fn push_dirty_partitions(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHints) {
     let Some(count) = repair.storage.hint_counts().remove(&target) else { return };
     for partition in count.dirty {
         if has_moved_away(repair, target, partition) {
@@ -156,8 +161,8 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
 /// Whether the partition has moved away from the target. Its new replica has all the data, so hints are obsolete.
 fn has_moved_away(repair: &Repair, target: NodeId, partition: PartitionId) -> bool {
     let ring = repair.replica.ring();
-    let at_rest = ring.as_ref().filter(|ring| ring.is_stable() && ring.node(target).is_some());
-    at_rest.is_some_and(|ring| !ring.is_replica(partition, target))
+    let stable_ring = ring.as_ref().filter(|ring| ring.is_stable() && ring.node(target).is_some());
+    stable_ring.is_some_and(|ring| !ring.is_replica(partition, target))
 }
 
 /// Whether a hint must be dropped because its key may have been deleted and collected since. A hint below the GC
@@ -169,10 +174,15 @@ fn may_resurrect_key(
     ring: &RingEpoch,
     (partition, key, record): &HintedRecord,
 ) -> bool {
-    let is_here = || storage.latest_version(*partition, key).is_ok_and(|version| version.stamp == record.stamp);
+    if !ring.floor().has_passed(record.stamp) || !Safeguard::FloorAtMerge.is_on() {
+        return false;
+    }
     // The fence comes first: a stale partition may be emptied and admitted while it is being read.
-    let is_old = ring.floor().has_passed(record.stamp) && Safeguard::FloorAtMerge.is_on();
-    is_old && !(may_send_from(replica, ring, *partition).is_ok() && is_here())
+    if may_send_from(replica, ring, *partition).is_err() {
+        return true;
+    }
+    let is_local_version = storage.latest_version(*partition, key).is_ok_and(|version| version.stamp == record.stamp);
+    !is_local_version
 }
 
 /// Whether the local copy of a partition may be read in order to send it.
@@ -190,12 +200,13 @@ fn split_obsolete(
     repair: &Repair,
     target: NodeId,
     hints: Vec<HintedRecord>,
-    over: &[(PartitionId, Key)],
+    resurrecting: &[(PartitionId, Key)],
 ) -> (Vec<HintedRecord>, Vec<(PartitionId, Key, Stamp)>) {
-    let is_over = |hint: &HintedRecord| over.iter().any(|(partition, key)| *partition == hint.0 && *key == hint.1);
-    let (obsolete, owed): (Vec<HintedRecord>, Vec<HintedRecord>) =
-        hints.into_iter().partition(|hint| has_moved_away(repair, target, hint.0) || is_over(hint));
-    (owed, obsolete.into_iter().map(|(partition, key, record)| (partition, key, record.stamp)).collect())
+    let may_resurrect =
+        |hint: &HintedRecord| resurrecting.iter().any(|(partition, key)| *partition == hint.0 && *key == hint.1);
+    let (obsolete, deliverable): (Vec<HintedRecord>, Vec<HintedRecord>) =
+        hints.into_iter().partition(|hint| has_moved_away(repair, target, hint.0) || may_resurrect(hint));
+    (deliverable, obsolete.into_iter().map(|(partition, key, record)| (partition, key, record.stamp)).collect())
 }
 
 /// The result of pushing a dirty partition.
@@ -335,7 +346,7 @@ impl HintDelivery {
 
     /// Returns the next message; `None` once all are sent or the target accepts nothing.
     fn next(&self) -> Option<Vec<HintedRecord>> {
-        self.parts.last().filter(|_| self.outcome.can_continue).cloned()
+        if self.outcome.can_continue { self.parts.last().cloned() } else { None }
     }
 
     /// Handles the reply to the message from `next`.
@@ -354,9 +365,11 @@ impl HintDelivery {
                 self.consecutive_refusals += 1;
                 self.outcome.refused.append(&mut part);
                 if self.consecutive_refusals >= MAX_CONSECUTIVE_REFUSALS {
-                    let others = self.outcome.refused.len() - self.consecutive_refusals;
-                    self.outcome.refused.truncate(others);
-                    (self.outcome.can_continue, self.outcome.refuses_all) = (false, true);
+                    // The fault is the target's, so these last records do not count as refused.
+                    let earlier_refusals = self.outcome.refused.len() - self.consecutive_refusals;
+                    self.outcome.refused.truncate(earlier_refusals);
+                    self.outcome.can_continue = false;
+                    self.outcome.refuses_all = true;
                 }
             }
             DeliveryReply::Failed => self.outcome.can_continue = false,

@@ -56,6 +56,13 @@ enum PullDataKind {
     Votes,
 }
 
+/// Whether a page carries the bytes of its values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PageValues {
+    Included,
+    Omitted,
+}
+
 struct PulledPage {
     items: Vec<(Key, Record)>,
     more: bool,
@@ -101,7 +108,8 @@ impl PartitionPull<'_> {
         let _memory = self.repair.capacity.reserve(TransferKind::Pull, 2 * PAGE_BYTES).await;
         let mut start = Bytes::new();
         loop {
-            let PulledPage { items, more, next, began } = self.page(PullDataKind::Votes, &start, None, true).await?;
+            let PulledPage { items, more, next, began } =
+                self.page(PullDataKind::Votes, &start, None, PageValues::Included).await?;
             if let Some((first, _)) = items.first() {
                 self.pause(began).await;
                 // A vote drops its value once the record is written, which may have happened after the records were
@@ -110,7 +118,7 @@ impl PartitionPull<'_> {
                     self.compare(&mut first.to_bytes(), Some(&next)).await?;
                 }
                 if Safeguard::VotesMove.is_on() {
-                    self.store(items, PullDataKind::Votes).await.then_some(())?;
+                    self.store(items, PullDataKind::Votes).await?;
                 }
             }
             if !more {
@@ -123,13 +131,14 @@ impl PartitionPull<'_> {
     /// Reads and discards all records and votes. Returns `None` if the source cannot supply them all.
     pub(in crate::node) async fn verify_readable(&self) -> Option<()> {
         let _memory = self.repair.capacity.reserve(TransferKind::Pull, PAGE_BYTES).await;
-        for part in [PullDataKind::Records, PullDataKind::Votes] {
+        for kind in [PullDataKind::Records, PullDataKind::Votes] {
             let mut start = Bytes::new();
             let mut more = true;
             while more {
-                let page = self.page(part, &start, None, true).await?;
+                let page = self.page(kind, &start, None, PageValues::Included).await?;
                 self.pause(page.began).await;
-                (start, more) = (page.next, page.more);
+                start = page.next;
+                more = page.more;
             }
         }
         Some(())
@@ -137,8 +146,9 @@ impl PartitionPull<'_> {
 
     async fn copy(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<()> {
         loop {
-            let PulledPage { items, more, next, began } = self.page(PullDataKind::Records, start, end, true).await?;
-            self.store(items, PullDataKind::Records).await.then_some(())?;
+            let PulledPage { items, more, next, began } =
+                self.page(PullDataKind::Records, start, end, PageValues::Included).await?;
+            self.store(items, PullDataKind::Records).await?;
             self.note_progress(start, &next, end);
             *start = next;
             self.pause(began).await;
@@ -148,24 +158,19 @@ impl PartitionPull<'_> {
         }
     }
 
+    /// Reads the source's versions, and copies the newer records. Returns their number, or `None` if incomplete.
     async fn compare(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<usize> {
         let mut taken = 0;
         let mut is_complete = true;
         loop {
-            let PulledPage { items, more, next, began } = self.page(PullDataKind::Records, start, end, false).await?;
+            let PulledPage { items, more, next, began } =
+                self.page(PullDataKind::Records, start, end, PageValues::Omitted).await?;
             let newer = self.newer_keys(&items).await?;
             self.pause(began).await;
 
             if self.known == LocalCompleteness::Whole && self.repair.storage.disk_full() {
-                // The page has no values, but its tombstones are complete records and need no second fetch.
-                let is_newer = |(key, _): &(Key, Record)| newer.binary_search(key).is_ok();
-                let (values, tombstones): (Vec<_>, Vec<_>) =
-                    items.into_iter().filter(is_newer).partition(|(_, record)| record.version().is_value);
-                let count = tombstones.len() as u64;
-                self.store(tombstones, PullDataKind::Records).await.then_some(())?;
-                self.repair.metrics.repaired_records.inc_by(count);
+                let values = self.store_newer_tombstones(items, &newer).await?;
                 // Space below the disk floor is reserved for read repair, unless tombstone GC waits for these values.
-                let values: Vec<Key> = values.into_iter().map(|(key, _)| key).collect();
                 let may_copy = values.is_empty() || self.ring.floor().is_pending();
                 is_complete = is_complete && may_copy && self.copy_keys(&values).await.is_some();
             } else {
@@ -173,17 +178,33 @@ impl PartitionPull<'_> {
             }
 
             self.note_progress(start, &next, end);
-            (*start, taken) = (next, taken + newer.len());
+            *start = next;
+            taken += newer.len();
             if !more {
                 return is_complete.then_some(taken);
             }
         }
     }
 
+    /// Stores the `newer` tombstones of a page without values, since they need no second fetch. Returns the other
+    /// `newer` keys, or `None` if the store refuses.
+    async fn store_newer_tombstones(&self, items: Vec<(Key, Record)>, newer: &[Key]) -> Option<Vec<Key>> {
+        let is_newer = |(key, _): &(Key, Record)| newer.binary_search(key).is_ok();
+        let (values, tombstones): (Vec<_>, Vec<_>) =
+            items.into_iter().filter(is_newer).partition(|(_, record)| record.version().is_value);
+
+        let count = tombstones.len() as u64;
+        self.store(tombstones, PullDataKind::Records).await?;
+        self.repair.metrics.repaired_records.inc_by(count);
+        Some(values.into_iter().map(|(key, _)| key).collect())
+    }
+
     async fn copy_keys(&self, keys: &[Key]) -> Option<()> {
-        for together in keys.chunks(if keys.len() > MAX_SINGLE_FETCHES { keys.len() } else { 1 }) {
-            let mut first = together.first()?.to_bytes();
-            let end = Bytes::from(successor_key(together.last()?.as_bytes()));
+        // A few keys are fetched one by one, and many as a single range.
+        let keys_per_range = if keys.len() > MAX_SINGLE_FETCHES { keys.len() } else { 1 };
+        for range in keys.chunks(keys_per_range) {
+            let mut first = range.first()?.to_bytes();
+            let end = Bytes::from(successor_key(range.last()?.as_bytes()));
             self.copy(&mut first, Some(&end)).await?;
         }
         if self.known == LocalCompleteness::Whole {
@@ -218,10 +239,10 @@ impl PartitionPull<'_> {
     /// Fetches one page, with retries. A source is more often busy than down, and failing would repeat earlier work.
     async fn page(
         &self,
-        part: PullDataKind,
+        kind: PullDataKind,
         start: &Bytes,
         end: Option<&Bytes>,
-        with_values: bool,
+        values: PageValues,
     ) -> Option<PulledPage> {
         for attempt in 1..=PAGE_RETRIES + 1 {
             let scan = ScanRequest {
@@ -230,9 +251,9 @@ impl PartitionPull<'_> {
                 start: start.clone(),
                 end: end.cloned().unwrap_or_default(),
                 limit: PAGE_RECORDS | if self.skips_corrupt { ScanRequest::MARK_CORRUPT } else { 0 },
-                with_values,
+                with_values: values == PageValues::Included,
             };
-            let request = match part {
+            let request = match kind {
                 PullDataKind::Records => PeerRequest::Scan(scan),
                 PullDataKind::Votes => PeerRequest::ScanVotes(scan),
             };
@@ -242,13 +263,18 @@ impl PartitionPull<'_> {
                 self.repair.peers.request(self.source, &request, TrafficClass::Sync, began + PAGE_TIMEOUT).await;
             if let Ok(PeerReply::Scanned { mut items, more }) = reply {
                 // The cursor is taken before the corruption markers are removed, so that it moves past them too.
-                let next = items.last().map(|(key, _)| Bytes::from(successor_key(key.as_bytes())));
+                let next = match items.last() {
+                    Some((last_key, _)) => Bytes::from(successor_key(last_key.as_bytes())),
+                    // The same empty page would be requested for ever.
+                    None if more => return None,
+                    None => start.clone(),
+                };
                 if self.skips_corrupt {
                     self.log_markers(start, &items).await;
                     items.retain(|(_, record)| record.stamp != Stamp::ZERO);
                 }
-                let began = (more || items.len() > MAX_SINGLE_FETCHES).then_some(began);
-                return Some(PulledPage { next: next.or_else(|| (!more).then(|| start.clone()))?, items, more, began });
+                let is_throttled = more || items.len() > MAX_SINGLE_FETCHES;
+                return Some(PulledPage { items, more, next, began: is_throttled.then_some(began) });
             }
 
             if attempt > PAGE_RETRIES || self.repair.replica.epoch_number() != self.ring.number() {
@@ -262,10 +288,13 @@ impl PartitionPull<'_> {
     /// Logs the corrupt records and unreadable blocks that the source has marked in the page from `start` on.
     async fn log_markers(&self, start: &Bytes, items: &[(Key, Record)]) {
         for (index, (key, marker)) in items.iter().enumerate().filter(|(_, (_, it))| it.stamp == Stamp::ZERO) {
+            // A value marks an unreadable block, and a tombstone a corrupt record.
             if marker.version().is_value {
-                let first =
-                    items[..index].last().map_or_else(|| start.to_vec(), |(key, _)| successor_key(key.as_bytes()));
-                self.log_unreadable(first, key).await;
+                let block_start = match items[..index].last() {
+                    Some((previous_key, _)) => successor_key(previous_key.as_bytes()),
+                    None => start.to_vec(),
+                };
+                self.log_unreadable(block_start, key).await;
             } else {
                 self.log_corrupt(key);
             }
@@ -281,12 +310,14 @@ impl PartitionPull<'_> {
             after_key_sha256 = first.strip_suffix(&[0]).map(key_hash_for_log),
             "copied past an unreadable block; keys that only it held are lost, so compare this partition with a backup"
         );
+
         let storage = self.repair.storage.clone();
         let partitions = self.partitions.to_vec();
         let end = successor_key(last.as_bytes());
-        let known = move || storage.scan(&partitions, &first, &end, MAX_LOGGED, false);
-        if let Some(Ok(known)) = self.repair.tasks.run_blocking("scan", known).await {
-            known.items.iter().for_each(|(key, _)| self.log_corrupt(key));
+        let with_values = false;
+        let scan = move || storage.scan(&partitions, &first, &end, MAX_LOGGED, with_values);
+        if let Some(Ok(page)) = self.repair.tasks.run_blocking("scan", scan).await {
+            page.items.iter().for_each(|(key, _)| self.log_corrupt(key));
         }
     }
 
@@ -313,21 +344,23 @@ impl PartitionPull<'_> {
         let kept = items.iter().filter(|(_, record)| self.should_store(record));
         let versions: Vec<_> =
             kept.map(|(key, record)| (self.ring.partition_of(key), key.clone(), record.version())).collect();
-        let is_newer = move |(partition, key, there): &(PartitionId, Key, Version)| {
-            let here = storage.latest_version(*partition, key).unwrap_or(Version::NONE);
-            here.stamp < there.stamp || (there.is_erased_in(here) && now.is_some_and(|now| there.is_live(now)))
+
+        let is_newer = move |(partition, key, remote): &(PartitionId, Key, Version)| {
+            let local = storage.latest_version(*partition, key).unwrap_or(Version::NONE);
+            local.stamp < remote.stamp || (remote.is_erased_in(local) && now.is_some_and(|now| remote.is_live(now)))
         };
         let newer = move || versions.into_iter().filter(is_newer).map(|(_, key, _)| key).collect();
         self.repair.tasks.run_blocking("comparison", newer).await
     }
 
-    async fn store(&self, items: Vec<(Key, Record)>, part: PullDataKind) -> bool {
+    /// Makes the items durable. Returns `None` if the store refuses them, or if the ring has changed.
+    async fn store(&self, items: Vec<(Key, Record)>, kind: PullDataKind) -> Option<()> {
         if items.is_empty() {
-            return true;
+            return Some(());
         }
         // Space below the disk floor is for deletes and repairs, not for whole partitions.
         if self.known != LocalCompleteness::Whole && self.repair.storage.disk_full() {
-            return false;
+            return None;
         }
 
         let bytes: usize = items.iter().map(|(key, record)| key.as_bytes().len() + record.value_bytes()).sum();
@@ -341,18 +374,23 @@ impl PartitionPull<'_> {
             // Under a later epoch, these keys may have been deleted and collected on all replicas.
             let _same_ring = self.repair.replica.pin_epoch();
             if self.repair.replica.epoch_number() != self.ring.number() {
-                return false;
+                return None;
             }
-            match part {
+            match kind {
                 PullDataKind::Records => {
                     items.iter().for_each(|(_, _, record)| self.repair.replica.observe(record.stamp));
                     // Repairs of a complete replica go to the change feed. Filling a new replica changes no key.
-                    let news = items.iter().filter(|_| self.known == LocalCompleteness::Whole);
-                    let news: Vec<_> = news.map(|(_, key, record)| (key.clone(), record.stamp)).collect();
+                    let feed_entries: Vec<_> = if self.known == LocalCompleteness::Whole {
+                        items.iter().map(|(_, key, record)| (key.clone(), record.stamp)).collect()
+                    } else {
+                        Vec::new()
+                    };
                     let repair = Arc::clone(self.repair);
                     self.repair.storage.repair_many(items, self.time_for_restoring(), move |result| {
                         if result.is_ok() {
-                            news.iter().for_each(|(key, stamp)| repair.replica.feed.record_write(key, *stamp));
+                            for (key, stamp) in &feed_entries {
+                                repair.replica.feed.record_write(key, *stamp);
+                            }
                         }
                         done(result);
                     });
@@ -361,7 +399,7 @@ impl PartitionPull<'_> {
             }
         }
 
-        matches!(stored.await, Ok(Ok(())))
+        stored.await.ok()?.ok()
     }
 }
 

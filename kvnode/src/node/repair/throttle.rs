@@ -49,36 +49,38 @@ impl NodeThrottle {
 
 /// Feeds client latency to the throttle policy until shutdown.
 pub(in crate::node) async fn run(throttle: Arc<NodeThrottle>) {
-    let mut before = throttle.metrics.foreground();
+    let (mut requests_before, mut duration_before) = throttle.metrics.foreground();
     loop {
         clock::sleep(SAMPLE_INTERVAL).await;
-        let now = throttle.metrics.foreground();
+        let (requests, duration) = throttle.metrics.foreground();
         let window = LatencyWindow {
-            requests: u32::try_from(now.0 - before.0).unwrap_or(u32::MAX),
-            took: now.1.saturating_sub(before.1),
+            requests: u32::try_from(requests - requests_before).unwrap_or(u32::MAX),
+            took: duration.saturating_sub(duration_before),
             is_copied: throttle.asked_at.lock().is_some_and(|at| at.elapsed() <= MAX_PAUSE * 2),
         };
-        before = now;
+        requests_before = requests;
+        duration_before = duration;
+
         let mut policy = throttle.policy.lock();
         *policy = policy.after(window);
     }
 }
 
-/// Pauses after a page from `source`, by the largest of `least` and the two nodes' pause factors.
-pub(super) async fn pause_after_page(throttle: &NodeThrottle, source: NodeId, took: Duration, least: u8) {
+/// Pauses after a page from `source`, by the largest of `min_factor` and the two nodes' pause factors.
+pub(super) async fn pause_after_page(throttle: &NodeThrottle, source: NodeId, took: Duration, min_factor: u8) {
     let deadline = clock::monotonic_now() + SAMPLE_INTERVAL;
-    let theirs = match throttle.peers.request(source, &PeerRequest::Pace, TrafficClass::Sync, deadline).await {
-        Ok(PeerReply::Pace(rest)) => rest,
+    let source_factor = match throttle.peers.request(source, &PeerRequest::Pace, TrafficClass::Sync, deadline).await {
+        Ok(PeerReply::Pace(factor)) => factor,
         _ => MAX_PAUSE_FACTOR,
     };
-    let times = least.max(theirs).max(throttle.pause_factor());
-    clock::sleep(MAX_PAUSE.min(took * u32::from(times))).await;
+    let factor = min_factor.max(source_factor).max(throttle.pause_factor());
+    clock::sleep(MAX_PAUSE.min(took * u32::from(factor))).await;
 }
 
 /// Pauses after a page of hints, if this node has clients.
 pub(super) async fn pause_after_hints(throttle: &NodeThrottle, took: Duration) {
-    let times = throttle.policy.lock().rest_after_hints();
-    if times > 0 {
-        clock::sleep(MAX_PAUSE.min(took * u32::from(times))).await;
+    let factor = throttle.policy.lock().rest_after_hints();
+    if factor > 0 {
+        clock::sleep(MAX_PAUSE.min(took * u32::from(factor))).await;
     }
 }

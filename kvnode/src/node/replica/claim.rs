@@ -56,9 +56,11 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     while replica.storage.quarantined().is_some() && !replica.is_in_ring() {
         clock::sleep(REQUERY_INTERVAL).await;
     }
+
     await_peer_reports(replica, claim).await;
     claim.serve();
     replica.peers.ping_all();
+
     loop {
         clock::sleep(PERSIST_INTERVAL).await;
         if let Some(served) = claim.take_changes() {
@@ -70,17 +72,18 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     let began = clock::monotonic_now();
     let mut last_query = began;
-    let mut connected = None;
+    let mut quorums_since = None;
 
     loop {
         let now = clock::monotonic_now();
         let doubts = claim.doubts();
         if replica.has_connected_quorums() {
-            let since = *connected.get_or_insert(now);
-            let formed = replica.ring().is_some() || claim.process().start == 1 || now - began >= NO_RING_WAIT;
+            let since = *quorums_since.get_or_insert(now);
+            let is_first_start = || claim.process().start == 1;
+            let awaits_ring = replica.ring().is_none() && !is_first_start() && now - began < NO_RING_WAIT;
             // A peer that is on its second connection attempt has failed the first, and is not waited for.
-            let all = replica.peers.statistics().iter().all(|peer| peer.connected || peer.attempts > 1);
-            if doubts.is_empty() && formed && (all || now - since >= REMAINING_PEERS_TIMEOUT) {
+            let has_tried_all_peers = replica.peers.statistics().iter().all(|peer| peer.connected || peer.attempts > 1);
+            if doubts.is_empty() && !awaits_ring && (has_tried_all_peers || now - since >= REMAINING_PEERS_TIMEOUT) {
                 return;
             }
         }
@@ -92,10 +95,10 @@ async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
         if !doubts.is_empty() && now - last_query >= REQUERY_INTERVAL {
             last_query = now;
             // The report comes with the repeated handshake. The request is only a placeholder.
-            let again = doubts
+            let handshakes = doubts
                 .into_iter()
                 .map(|peer| replica.peers.greet(peer, &PeerRequest::FetchEpoch, now + REQUERY_INTERVAL));
-            futures_util::future::join_all(again).await;
+            futures_util::future::join_all(handshakes).await;
         }
 
         clock::sleep(POLL_INTERVAL).await;

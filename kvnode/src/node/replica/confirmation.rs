@@ -37,23 +37,30 @@ pub(in crate::node) async fn next_confirmed_page(
     let confirmed = confirm(replica, &page);
     let ring = replica.ring();
     let is_supplier = |key| ring.as_ref().and_then(|ring| supplier_for(ring, follower, key)) == Some(replica.id);
+
     let mut bytes = 0;
-    let records = (0..=u8::MAX)
-        .zip(&page.hints)
-        .filter(|(index, hint)| confirmed.contains(usize::from(*index)) && is_supplier(&hint.key))
-        .filter_map(|(index, hint)| Some((index, read_confirmed_record(replica, &hint.key, hint.stamp)?)))
-        .take_while(|(_, record)| {
-            bytes += record.value_bytes();
-            bytes <= MAX_SUPPLIED_BYTES
-        })
-        .collect();
+    let mut records = Vec::new();
+    for (index, hint) in (0..=u8::MAX).zip(&page.hints) {
+        if !confirmed.contains(usize::from(index)) || !is_supplier(&hint.key) {
+            continue;
+        }
+        let Some(record) = read_confirmed_record(replica, &hint.key, hint.stamp) else { continue };
+        bytes += record.value_bytes();
+        if bytes > MAX_SUPPLIED_BYTES {
+            break;
+        }
+        records.push((index, record));
+    }
     ConfirmedPage { page, confirmed, records }
 }
 
 /// Returns the replica that sends a key's record to a follower without one. The record never leaves its zone.
 fn supplier_for(ring: &RingEpoch, follower: NodeId, key: &Key) -> Option<NodeId> {
     let partition = ring.partition_of(key);
-    let zone = &ring.node(follower).filter(|_| !ring.is_replica(partition, follower))?.zone;
+    if ring.is_replica(partition, follower) {
+        return None;
+    }
+    let zone = &ring.node(follower)?.zone;
     ring.replicas(partition).find(|node| node.zone == *zone).map(|node| node.id)
 }
 

@@ -53,9 +53,12 @@ struct WaitingPoll {
 
 impl FeedRecorder {
     /// Creates a recorder. If the previous process saved a tail, recording resumes from it immediately.
-    pub(super) fn new(process: u64, before: Option<FeedTail>) -> Self {
-        let is_on = AtomicBool::new(before.is_some());
-        let feed = before.into_iter().fold(ChangeFeed::new(process, MAX_BYTES), ChangeFeed::after);
+    pub(super) fn new(process: u64, saved_tail: Option<FeedTail>) -> Self {
+        let is_on = AtomicBool::new(saved_tail.is_some());
+        let mut feed = ChangeFeed::new(process, MAX_BYTES);
+        if let Some(tail) = saved_tail {
+            feed = feed.after(tail);
+        }
         let state = RecorderState { feed, last_polled: clock::monotonic_now(), waiting: BTreeMap::new() };
         Self { is_on, state: Mutex::new(state), grown: Notify::new() }
     }
@@ -70,6 +73,7 @@ impl FeedRecorder {
         if self.is_on.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
             state.feed.add(key, stamp);
+            // Removing a poll wakes it.
             state.waiting.retain(|_, poll| {
                 poll.skipped += 1;
                 poll.skipped < MAX_SKIPPED_CHANGES && !poll.filter.matches(key)

@@ -35,18 +35,27 @@ impl Replica {
         self.check_fence_for_each(request.epoch, &request.partitions)
     }
 
+    /// Always `requested` outside the simulator, where a disabled fence takes every request for a current one.
+    fn epoch_to_check(&self, requested: EpochNumber) -> EpochNumber {
+        if Safeguard::Fence.is_on() { requested } else { self.epoch_number() }
+    }
+
     fn check_fence_for_each(&self, epoch: EpochNumber, partitions: &[PartitionId]) -> Result<(), ReplicaRefusal> {
         let ring = self.epoch.load();
         let rebuilt = self.rebuilt.load();
         let stale = self.stale.load();
-        let epoch = if Safeguard::Fence.is_on() { epoch } else { self.epoch_number() };
-        partitions.iter().try_for_each(|partition| {
+        let epoch = self.epoch_to_check(epoch);
+
+        for partition in partitions {
             match check_fence(ring.as_deref(), rebuilt.as_deref(), self.id, epoch, *partition) {
                 Err(ReplicaRefusal::Rebuilding) if !Safeguard::MergeBeforeVote.is_on() => {}
                 verdict => verdict?,
             }
-            if stale.contains(partition) { Err(ReplicaRefusal::Rebuilding) } else { Ok(()) }
-        })
+            if stale.contains(partition) {
+                return Err(ReplicaRefusal::Rebuilding);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -80,6 +89,8 @@ impl AdmittedRequest {
         epoch: EpochNumber,
         request: &ReplicaRequest,
     ) -> Result<Self, ReplicaRefusal> {
+        debug_assert!(replica.is_epoch_pinned(), "the epoch is pinned while a request is admitted");
+
         let partition = request.partition();
         replica.check_fence(epoch, partition)?;
         Ok(Self { epoch, partition, written: request.written().map(|(key, stamp)| (key.clone(), stamp)) })
@@ -93,8 +104,8 @@ impl AdmittedRequest {
         origin: WriteOrigin,
         done: impl FnOnce(ReplicaReply) + Send + 'static,
     ) {
-        let later = Arc::clone(replica);
-        local::execute(&replica.storage, request, origin, move |reply| done(self.confirm(&later, reply)));
+        let callback_replica = Arc::clone(replica);
+        local::execute(&replica.storage, request, origin, move |reply| done(self.confirm(&callback_replica, reply)));
     }
 
     /// Adds a durable write to the change feed, and applies the second check to the store's reply.
@@ -124,16 +135,18 @@ pub(in crate::node) fn write_many(
         replica.observe(record.stamp);
     }
 
-    let later = Arc::clone(replica);
+    let callback_replica = Arc::clone(replica);
     let written = records.iter().map(|(partition, key, record)| (*partition, key.clone(), record.stamp));
     let written: Vec<_> = written.collect();
     replica.storage.write_many(records, move |result| {
         let result = result.map_err(|error| local::to_refusal(&error));
         if result.is_ok() {
-            written.iter().for_each(|(_, key, stamp)| later.feed.record_write(key, *stamp));
+            written.iter().for_each(|(_, key, stamp)| callback_replica.feed.record_write(key, *stamp));
         }
         // The second fence check, as for a single write.
-        let checked = result.and_then(|()| written.iter().try_for_each(|(it, ..)| later.check_fence(epoch, *it)));
+        let checked = result.and_then(|()| {
+            written.iter().try_for_each(|(partition, ..)| callback_replica.check_fence(epoch, *partition))
+        });
         respond(checked.map_or_else(PeerReply::Refused, |()| PeerReply::WrittenMany));
     });
 }
@@ -151,11 +164,12 @@ pub(in crate::node) fn merge_refused_write(replica: &Arc<Replica>, partition: Pa
     if (record.version().is_value && replica.storage.disk_full()) || replica.storage.has_lost_files() {
         return;
     }
-    let later = Arc::clone(replica);
+
+    let callback_replica = Arc::clone(replica);
     let written = key.clone();
     let stamp = record.stamp;
     replica.storage.write(partition, key, record, WriteOrigin::Repair, move |result| match result {
-        Ok(()) => later.feed.record_write(&written, stamp),
+        Ok(()) => callback_replica.feed.record_write(&written, stamp),
         Err(error) => tracing::warn!(%partition, %error, "this node missed a write that other replicas have"),
     });
 }

@@ -14,13 +14,16 @@ use crate::peer::{PeerReply, ScanRequest};
 
 /// Returns a refusal or a short page without waiting for a sync; `None` if the request needs [`read_on_pool`].
 pub(in crate::node) fn try_read_inline(replica: &Replica, kind: ScanKind, request: &ScanRequest) -> Option<PeerReply> {
-    let before = replica.ring();
+    let ring_before = replica.ring();
     if let Err(refusal) = replica.check_scan_fence(request) {
         return Some(PeerReply::Refused(refusal));
     }
+
     let ScanKind::Records = kind else { return None };
     let page = replica.scans.short_page(request)?;
-    before.zip(replica.ring()).is_some_and(|(before, after)| Arc::ptr_eq(&before, &after)).then_some(page)
+    // An unchanged ring stands in for the second check of the fence.
+    let is_same_ring = Arc::ptr_eq(&ring_before?, &replica.ring()?);
+    is_same_ring.then_some(page)
 }
 
 /// Reads a page that [`try_read_inline`] has admitted.

@@ -44,12 +44,16 @@ fn group_partitions(ring: &Arc<RingEpoch>) -> PartitionGroups {
     let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
     for partition in (0..ring.partitioner().count()).map(PartitionId) {
         let mut replicas: Vec<_> = ring.replicas(partition).map(|node| [indexes[&node.id]; 2]).collect();
-        if let Some((moving, destination)) = ring.move_of(partition).zip(ring.arriving(partition)) {
-            replicas[usize::from(moving.position)][1] = indexes[&destination.id];
+        if let Some(moving) = ring.move_of(partition)
+            && let Some(arriving) = ring.arriving(partition)
+        {
+            let [_source, destination] = &mut replicas[usize::from(moving.position)];
+            *destination = indexes[&arriving.id];
         }
         replicas.sort_unstable();
         groups.entry(replicas).or_default().push(partition);
     }
+
     let mut by_node = vec![Vec::new(); indexes.len()];
     for (group, replicas) in groups.keys().enumerate() {
         replicas.iter().flatten().for_each(|node| by_node[*node].push(group));

@@ -17,9 +17,9 @@ const VERSION: u8 = 1;
 
 /// Removes and returns the saved tail. No later write can become durable before the removal does.
 pub(in crate::node) fn take(storage: &Storage) -> Option<FeedTail> {
-    let left = storage.document(DOCUMENT).ok().flatten()?;
+    let saved = storage.document(DOCUMENT).ok().flatten()?;
     storage.remove_document(DOCUMENT, |_| {});
-    decode(left)
+    decode(saved)
 }
 
 /// Saves the feed's tail for the next process. No writes may follow.
@@ -28,8 +28,11 @@ pub(in crate::node) async fn save(replica: &Replica) {
         return;
     }
     // The store commits in order, so after this write all accepted writes are in the feed.
-    let settled = replica.persist_document(DOCUMENT, Bytes::new()).await;
-    if let Some(tail) = replica.feed.tail().filter(|_| settled.is_ok())
+    if replica.persist_document(DOCUMENT, Bytes::new()).await.is_err() {
+        return;
+    }
+
+    if let Some(tail) = replica.feed.tail()
         && let Err(error) = replica.persist_document(DOCUMENT, encode(&tail)).await
     {
         tracing::warn!(error, "watchers may receive all values again after this restart");
@@ -51,7 +54,10 @@ fn encode(tail: &FeedTail) -> Bytes {
 }
 
 fn decode(mut bytes: Bytes) -> Option<FeedTail> {
-    (bytes.try_get_u8().ok()? == VERSION).then_some(())?;
+    if bytes.try_get_u8().ok()? != VERSION {
+        return None;
+    }
+
     let first = FeedPosition { process: bytes.try_get_u64().ok()?, number: bytes.try_get_u64().ok()? };
     let mut hints = Vec::new();
     while bytes.has_remaining() {
@@ -59,7 +65,9 @@ fn decode(mut bytes: Bytes) -> Option<FeedTail> {
         let writer = bytes.try_get_u64().ok()?;
         let stamp = Stamp { time, writer, rmw: bytes.try_get_u32().ok()? };
         let length = usize::from(bytes.try_get_u16().ok()?);
-        (bytes.len() >= length).then_some(())?;
+        if bytes.len() < length {
+            return None;
+        }
         hints.push(FeedEntry { key: Key::parse(bytes.split_to(length)).ok()?, stamp });
     }
     Some(FeedTail { first, hints })

@@ -96,6 +96,7 @@ impl ScanRunner {
                 Err(error) => return Some(PeerReply::Refused(local::to_refusal(&error))),
             }
         }
+
         let permit = clock::until(deadline, Arc::clone(&self.permits).acquire_owned()).await?.ok()?;
         let runner = self.clone();
         let now = clocks::time_lower_bound_micros(&self.members);
@@ -122,7 +123,10 @@ impl ScanRunner {
 /// Returns the page options for a listing or a watch, or `None` for other scans. Only those two set a byte limit.
 fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<PageOptions> {
     let is_listing = request.max_bytes() != usize::MAX && request.limit != u32::MAX;
-    (is_listing && !request.has(ScanRequest::MARK_CORRUPT)).then(|| PageOptions {
+    if !is_listing || request.has(ScanRequest::MARK_CORRUPT) {
+        return None;
+    }
+    Some(PageOptions {
         max_bytes: request.max_bytes(),
         live_at: request.has(ScanRequest::LIVE_ONLY).then(now),
         ..PageOptions::new(request.max_items().clamp(1, MAX_ITEMS), request.with_values)
@@ -131,9 +135,11 @@ fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<P
 
 async fn build_index(mut build: IndexBuild, storage: Storage, tasks: Tasks) {
     loop {
-        let Some((step, back)) = tasks.run_blocking("index", move || (build.step(), build)).await else { return };
-        build = back;
-        match step {
+        let Some((is_finished, advanced)) = tasks.run_blocking("index", move || (build.step(), build)).await else {
+            return;
+        };
+        build = advanced;
+        match is_finished {
             Ok(true) => return storage.finish_index(build),
             Ok(false) => clock::sleep(BUILD_PAUSE).await,
             Err(error) => {

@@ -33,12 +33,13 @@ pub(in crate::node) fn execute<F>(replica: &Arc<Replica>, requests: Vec<(EpochNu
 where
     F: FnOnce(Vec<Option<ReplicaReply>>) + Send + 'static,
 {
-    let missing = requests.len();
-    if missing == 0 {
+    let request_count = requests.len();
+    if request_count == 0 {
         return done(Vec::new());
     }
 
-    let collected = ReplyCollector { replies: vec![None; missing], missing, read_bytes: 0, done: Some(done) };
+    let collected =
+        ReplyCollector { replies: vec![None; request_count], missing: request_count, read_bytes: 0, done: Some(done) };
     let collected = Arc::new(Mutex::new(collected));
 
     // The epoch must stay pinned from the first fence check until the changes are in the store's queue.
@@ -76,8 +77,8 @@ where
         };
 
         if changes.is_empty() {
-            changes.reserve(missing - index);
-            admitted.reserve(missing - index);
+            changes.reserve(request_count - index);
+            admitted.reserve(request_count - index);
         }
         admitted.push((index, admission));
         changes.push((partition, key, change));
@@ -86,10 +87,10 @@ where
     if changes.is_empty() {
         return;
     }
-    let later = Arc::clone(replica);
+    let callback_replica = Arc::clone(replica);
     replica.storage.change_all(changes, move |results| {
         let replies = admitted.into_iter().zip(results).map(|((index, admitted), result)| {
-            (index, Some(admitted.confirm(&later, local::to_replica_reply(result))))
+            (index, Some(admitted.confirm(&callback_replica, local::to_replica_reply(result))))
         });
         collect_replies(&collected, replies);
     });
@@ -99,19 +100,19 @@ fn collect_replies<F: FnOnce(Vec<Option<ReplicaReply>>)>(
     collected: &Mutex<ReplyCollector<F>>,
     replies: impl IntoIterator<Item = (usize, Option<ReplicaReply>)>,
 ) {
-    let mut all = collected.lock();
-    replies.into_iter().for_each(|(index, reply)| add_reply(&mut all, index, reply));
-    if all.missing == 0 {
-        let replies = std::mem::take(&mut all.replies);
-        let done = all.done.take();
-        drop(all);
+    let mut collector = collected.lock();
+    replies.into_iter().for_each(|(index, reply)| add_reply(&mut collector, index, reply));
+    if collector.missing == 0 {
+        let replies = std::mem::take(&mut collector.replies);
+        let done = collector.done.take();
+        drop(collector);
         if let Some(done) = done {
             done(replies);
         }
     }
 }
 
-fn add_reply<F>(all: &mut ReplyCollector<F>, index: usize, reply: Option<ReplicaReply>) {
+fn add_reply<F>(collector: &mut ReplyCollector<F>, index: usize, reply: Option<ReplicaReply>) {
     let (record, max_bytes) = match &reply {
         Some(ReplicaReply::Record(record)) => (record.as_ref(), MAX_VALUE_BYTES),
         // Asking for a promise again costs a ballot, so it may have any size while there is room.
@@ -120,9 +121,13 @@ fn add_reply<F>(all: &mut ReplyCollector<F>, index: usize, reply: Option<Replica
         }
         _ => (None, 0),
     };
+
     let bytes = record.map_or(0, Record::value_bytes);
-    let fits = bytes == 0 || (bytes <= max_bytes && all.read_bytes < MAX_READ_BYTES);
-    all.read_bytes += bytes;
-    all.replies[index] = reply.filter(|_| fits);
-    all.missing -= 1;
+    let fits = bytes == 0 || (bytes <= max_bytes && collector.read_bytes < MAX_READ_BYTES);
+    collector.read_bytes += bytes;
+    debug_assert!(collector.replies[index].is_none(), "each request gets exactly one reply");
+    if fits {
+        collector.replies[index] = reply;
+    }
+    collector.missing -= 1;
 }

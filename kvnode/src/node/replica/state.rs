@@ -95,6 +95,11 @@ impl Replica {
         self.fence.read_recursive()
     }
 
+    /// Whether any thread has pinned the epoch or is replacing it. For assertions only.
+    pub(super) fn is_epoch_pinned(&self) -> bool {
+        self.fence.is_locked()
+    }
+
     /// Starts serving under an epoch that is already durable.
     pub(in crate::node) fn install(&self, ring: RingEpoch) {
         self.members.clock_voters.store(Arc::new(clock_vote::voters(ring.nodes())));

@@ -99,6 +99,10 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
         state.storage.begin_gc_run(ring.floor().announced, ring.number());
     }
 
+    debug_assert!(
+        state.replica.ring().is_none_or(|current| current.number() < ring.number()),
+        "an older epoch never replaces a newer one"
+    );
     install(state, ring);
     Ok(())
 }
@@ -136,8 +140,12 @@ fn refresh_peers(state: &Arc<RingState>) {
     for record in members.iter().filter(|record| record.member.id != this && !replaced(record)) {
         let id = record.member.id;
         match record.member_state() {
-            MemberState::Dead | MemberState::Left => absent.extend([(id, Absence::Dead)]),
-            MemberState::Draining => drop(draining.insert(id)),
+            MemberState::Dead | MemberState::Left => {
+                absent.insert(id, Absence::Dead);
+            }
+            MemberState::Draining => {
+                draining.insert(id);
+            }
             MemberState::Alive | MemberState::Suspect => {}
         }
         let address = record.member.addresses.peer.to_string();
@@ -181,6 +189,7 @@ async fn fetch_newer(state: &Arc<RingState>) {
     if state.replica.is_displaced() {
         return;
     }
+
     let own = state.replica.ring().as_ref().map(|ring| (ring.cluster(), ring.number()));
     let members = state.members.gossip.members();
     let ahead = members.iter().filter(|record| record.state.is_present()).find(|record| {
@@ -191,6 +200,7 @@ async fn fetch_newer(state: &Arc<RingState>) {
         }
     });
     let Some(record) = ahead else { return };
+
     let deadline = clock::monotonic_now() + FETCH_TIMEOUT;
     let reply = state.peers.request(record.member.id, &PeerRequest::FetchEpoch, TrafficClass::Sync, deadline).await;
     let Ok(PeerReply::Epoch(bytes)) = reply else { return };

@@ -95,8 +95,8 @@ pub(in crate::node) async fn propose(
     }
 
     let proposal = Arc::new(build_first_epoch(state, &params)?);
-    let above = load_acceptor_state(state).map_err(|reason| BootstrapError::NotAgreed { reason })?.promised;
-    let (mut proposer, mut step) = FirstEpochProposer::start(state.id, proposal, above);
+    let promised = load_acceptor_state(state).map_err(|reason| BootstrapError::NotAgreed { reason })?.promised;
+    let (mut proposer, mut step) = FirstEpochProposer::start(state.id, proposal, promised);
 
     let mut proposed = false;
     loop {
@@ -167,19 +167,25 @@ async fn send_request(
 /// Builds the requested first epoch from the gossip records of the named nodes.
 fn build_first_epoch(state: &RingState, params: &BootstrapParams) -> Result<RingEpoch, BootstrapError> {
     let members = state.members.gossip.members();
-    let alive = |name: &NodeName| live_member(&members, name, state.id).map(ring_node);
-    let nodes: Vec<Option<Result<RingNode, AddressError>>> = params.nodes.iter().map(alive).collect();
-    let missing: Vec<NodeName> =
-        params.nodes.iter().zip(&nodes).filter(|(_, node)| node.is_none()).map(|(name, _)| name.clone()).collect();
+    let mut nodes = Vec::new();
+    let mut missing = Vec::new();
+    for name in &params.nodes {
+        match live_member(&members, name, state.id) {
+            Some(member) => nodes.push(ring_node(member)),
+            None => missing.push(name.clone()),
+        }
+    }
     if !missing.is_empty() {
         return Err(BootstrapError::Missing { missing });
     }
+
     let impossible = |reason: String| BootstrapError::Impossible { reason };
-    let nodes: Result<Vec<RingNode>, AddressError> = nodes.into_iter().flatten().collect();
+    let nodes: Result<Vec<RingNode>, AddressError> = nodes.into_iter().collect();
     let nodes = nodes.map_err(|error| impossible(error.to_string()))?;
     if !nodes.iter().any(|node| node.id == state.id) {
         return Err(impossible(format!("{} is not among the named nodes; ask one of them", state.members.name)));
     }
+
     let partitioner =
         Partitioner::new(rand::random(), params.partitions).map_err(|error| impossible(error.to_string()))?;
     let cluster = ClusterId::from_bits(rand::random());

@@ -76,7 +76,8 @@ fn load_acceptor(state: &RingState) -> Result<NextEpochAcceptor, String> {
         .map(|bytes| NextEpochAcceptorState::from_bytes(&bytes))
         .transpose()
         .map_err(|error| error.to_string())?;
-    Ok(NextEpochAcceptor::new(state.id, state.replica.ring(), stored.filter(|_| Safeguard::RingVotes.is_on())))
+    let stored = if Safeguard::RingVotes.is_on() { stored } else { None };
+    Ok(NextEpochAcceptor::new(state.id, state.replica.ring(), stored))
 }
 
 /// Returns this node's name and time, as the author of an epoch.
@@ -114,8 +115,8 @@ pub(in crate::node) async fn propose(
     ring: &Arc<RingEpoch>,
     next: RingEpoch,
 ) -> Result<bool, String> {
-    let above = load_acceptor(state)?.promised();
-    let (mut proposer, mut step) = NextEpochProposer::start(state.id, ring, Arc::new(next), above);
+    let promised = load_acceptor(state)?.promised();
+    let (mut proposer, mut step) = NextEpochProposer::start(state.id, ring, Arc::new(next), promised);
     loop {
         step = match step {
             NextEpochStep::Wait => proposer.on_timeout(),

@@ -31,8 +31,8 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
     let mut clean_as_of = EpochNumber(0);
     loop {
         clock::sleep(POLL_INTERVAL).await;
-        let holds_some = |ring: &Arc<RingEpoch>| ring.is_stable() && ring.node(state.id).is_some();
-        let Some(ring) = state.replica.ring().filter(holds_some) else { continue };
+        let is_stable_member = |ring: &Arc<RingEpoch>| ring.is_stable() && ring.node(state.id).is_some();
+        let Some(ring) = state.replica.ring().filter(is_stable_member) else { continue };
         if ring.number() != clean_as_of && delete_unowned_partitions(&state, &ring).await.is_some() {
             clean_as_of = ring.number();
             state.repair.gc_progress.set_clean(clean_as_of);
@@ -70,13 +70,22 @@ pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Opti
     if current.is_some() {
         await_queued_writes(state).await?;
     }
+
     let storage = state.storage.clone();
     let me = state.id;
     // A node that missed its own removal admits writes to its old partitions until the next epoch is installed.
     let admits_writes = move |partition| current.as_ref().is_some_and(|ring| ring.is_replica(partition, me));
-    let left = move || arriving.into_iter().filter(|it| admits_writes(*it) || !storage.is_empty(*it)).collect();
-    let left: BTreeSet<PartitionId> = state.tasks.run_blocking("cleanup", left).await?;
-    if left.is_empty() { Some(()) } else { persist_stale(state, &left | &state.replica.stale.load_full()).await }
+    let find_stale = move || {
+        let may_hold_data = |partition: &PartitionId| admits_writes(*partition) || !storage.is_empty(*partition);
+        arriving.into_iter().filter(may_hold_data).collect()
+    };
+    let mut stale: BTreeSet<PartitionId> = state.tasks.run_blocking("cleanup", find_stale).await?;
+    if stale.is_empty() {
+        return Some(());
+    }
+
+    stale.extend(state.replica.stale.load_full().iter());
+    persist_stale(state, stale).await
 }
 
 /// Empties the stale partitions before they are copied. Returns `None` if the ring changed or the store failed.
@@ -86,10 +95,13 @@ pub(super) async fn remove_stale(state: &Arc<RingState>, ring: &RingEpoch) -> Op
         let _no_other_ring = state.replica.adopting.lock().await;
         await_queued_writes(state).await?;
     }
+
     for partition in stale.iter() {
         delete_partition(state, ring, *partition).await?;
         let _no_other_ring = state.replica.adopting.lock().await;
-        persist_stale(state, &*state.replica.stale.load_full() - &[*partition].into()).await?;
+        let mut still_stale = BTreeSet::clone(&state.replica.stale.load_full());
+        still_stale.remove(partition);
+        persist_stale(state, still_stale).await?;
     }
     Some(())
 }
@@ -102,18 +114,29 @@ async fn await_queued_writes(state: &RingState) -> Option<()> {
 
 /// Persists the stale set, then applies it. A restart must neither serve stale data nor delete newly acknowledged data.
 async fn persist_stale(state: &RingState, stale: BTreeSet<PartitionId>) -> Option<()> {
+    debug_assert!(state.replica.adopting.try_lock().is_err(), "no epoch is adopted while the stale set changes");
+
     let bytes = stale.iter().flat_map(|partition| partition.0.to_be_bytes()).collect();
     state.replica.persist_document(STALE_DOCUMENT, bytes).await.ok()?;
     state.replica.stale.store(Arc::new(stale));
     Some(())
 }
 
-async fn delete_page(state: &Arc<RingState>, partition: PartitionId) -> Option<bool> {
+/// What remains of a partition after a page of it was deleted.
+#[derive(PartialEq, Eq)]
+enum RowsLeft {
+    None,
+    Possibly,
+}
+
+/// Returns `None` if the store failed.
+async fn delete_page(state: &Arc<RingState>, partition: PartitionId) -> Option<RowsLeft> {
     let storage = state.storage.clone();
     let (done, removed) = tokio::sync::oneshot::channel();
     let forget = move || storage.forget(partition, BATCH_RECORDS, move |outcome| drop(done.send(outcome)));
     state.tasks.run_blocking("cleanup", forget).await?;
-    removed.await.ok()?.ok()
+    let may_have_more = removed.await.ok()?.ok()?;
+    Some(if may_have_more { RowsLeft::Possibly } else { RowsLeft::None })
 }
 
 /// Deletes a partition page by page. Returns `None` if the ring changed or the store failed.
@@ -121,8 +144,10 @@ async fn delete_partition(state: &Arc<RingState>, ring: &RingEpoch, partition: P
     loop {
         let began = clock::monotonic_now();
         let no_other_ring = state.replica.adopting.lock().await;
-        (state.replica.epoch_number() == ring.number()).then_some(())?;
-        if !delete_page(state, partition).await? {
+        if state.replica.epoch_number() != ring.number() {
+            return None;
+        }
+        if delete_page(state, partition).await? == RowsLeft::None {
             return Some(());
         }
         drop(no_other_ring);

@@ -32,16 +32,16 @@ pub(in crate::node) fn list(state: &RingState) -> Vec<EpochView> {
 pub(super) fn add(state: &Arc<RingState>, before: Option<&RingEpoch>, ring: &RingEpoch) {
     let mut epochs = list(state);
     // Prefer the author's timestamp, so that all nodes show the same time.
-    let own_change = ring.change().filter(|change| before.and_then(RingEpoch::change) != Some(change));
-    let at_micros = own_change.map_or_else(clock::wall_micros, |change| change.at_micros);
+    let new_change = ring.change().filter(|change| before.and_then(RingEpoch::change) != Some(change));
+    let at_micros = new_change.map_or_else(clock::wall_micros, |change| change.at_micros);
     epochs.push(EpochView { number: ring.number(), at_micros, text: describe(before, ring) });
     trim(&mut epochs);
-    let lost = |result: Result<(), WriteError>| {
+    let warn_on_error = |result: Result<(), WriteError>| {
         if let Err(error) = result {
             tracing::warn!(%error, "an epoch is missing from the history of the ring");
         }
     };
-    state.storage.put_document(DOCUMENT, encode(&epochs), lost);
+    state.storage.put_document(DOCUMENT, encode(&epochs), warn_on_error);
 }
 
 /// Drops the oldest epochs beyond the limit. Those of GC go first, because a busy cluster has hundreds of them a day.
@@ -51,25 +51,35 @@ fn trim(epochs: &mut Vec<EpochView>) {
     }
 }
 
+fn list_names(nodes: &[&RingNode]) -> String {
+    let listed: Vec<&str> = nodes.iter().take(MAX_LISTED_NAMES).map(|node| node.name.as_str()).collect();
+    let listed = listed.join(", ");
+    let more = nodes.len().saturating_sub(MAX_LISTED_NAMES);
+    if more > 0 { format!("{listed} and {more} more") } else { listed }
+}
+
 /// Describes the changes from `before` to `ring`.
 fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
-    let names = |nodes: Vec<&RingNode>| {
-        let first: Vec<&str> = nodes.iter().take(MAX_LISTED_NAMES).map(|node| node.name.as_str()).collect();
-        let more = nodes.len().saturating_sub(MAX_LISTED_NAMES);
-        first.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
-    };
-
     if ring.kind() == EpochKind::Forced {
         let mut lost: Vec<&RingNode> = ring.nodes().iter().filter(|node| ring.rebuild_of(node.id).is_some()).collect();
         lost.sort_by_key(|node| &node.name);
-        return format!("FORCED by an operator after the loss of {}; acknowledged writes may be lost", names(lost));
+        return format!(
+            "FORCED by an operator after the loss of {}; acknowledged writes may be lost",
+            list_names(&lost)
+        );
     }
     let Some(before) = before else { return format!("first known ring: {} nodes", ring.nodes().len()) };
 
+    let mut parts = describe_node_changes(before, ring);
+    parts.extend(describe_change_progress(before, ring));
+    if parts.is_empty() { NO_CHANGE.to_owned() } else { parts.join("; ") }
+}
+
+fn describe_node_changes(before: &RingEpoch, ring: &RingEpoch) -> Vec<String> {
     let mut parts = Vec::new();
     let mut add_part = |prefix: &str, suffix: &str, nodes: Vec<&RingNode>| {
         if !nodes.is_empty() {
-            parts.push(format!("{prefix}{}{suffix}", names(nodes)));
+            parts.push(format!("{prefix}{}{suffix}", list_names(&nodes)));
         }
     };
 
@@ -78,38 +88,38 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
     add_part("removed ", "", before.nodes().iter().filter(|node| !is_named(ring, &node.name)).collect());
     let came_back = |node: &&RingNode| is_named(before, &node.name) && before.node(node.id).is_none();
     add_part("rebuilding ", " after data loss", ring.nodes().iter().filter(came_back).collect());
-    let done = |node: &&RingNode| before.rebuild_of(node.id).is_some() && ring.rebuild_of(node.id).is_none();
-    add_part("rebuilt ", "", ring.nodes().iter().filter(done).collect());
+    let is_rebuilt = |node: &&RingNode| before.rebuild_of(node.id).is_some() && ring.rebuild_of(node.id).is_none();
+    add_part("rebuilt ", "", ring.nodes().iter().filter(is_rebuilt).collect());
 
     let arrived = |node: &&RingNode| {
         let mut moved = before.moving_to(node.id);
         moved.next().is_some_and(|partition| ring.replicas(partition).any(|holder| holder.id == node.id))
     };
     let receivers: Vec<&RingNode> = ring.nodes().iter().filter(arrived).collect();
-    add_part(
-        "",
-        if receivers.len() == 1 { " received its partitions" } else { " received their partitions" },
-        receivers,
-    );
+    let suffix = if receivers.len() == 1 { " received its partitions" } else { " received their partitions" };
+    add_part("", suffix, receivers);
 
-    for (state, what) in [(NodeState::Draining, "draining "), (NodeState::Leaving, "decommissioning ")] {
-        let turned = |node: &&RingNode| node.state == state && before.node(node.id).is_some_and(|it| it.state != state);
-        add_part(what, "", ring.nodes().iter().filter(turned).collect());
+    for (state, verb) in [(NodeState::Draining, "draining "), (NodeState::Leaving, "decommissioning ")] {
+        let entered_state = |node: &&RingNode| {
+            node.state == state && before.node(node.id).is_some_and(|earlier| earlier.state != state)
+        };
+        add_part(verb, "", ring.nodes().iter().filter(entered_state).collect());
     }
 
-    let begins = ring.rebalance().filter(|rebalance| rebalance.since == ring.number());
-    match (begins, ring.rebalance()) {
-        (Some(rebalance), _) => parts.push(format!("{} partitions begin to move", rebalance.moves.len())),
-        (None, Some(rebalance)) if rebalance.is_held && before.change() != ring.change() => {
-            parts.push("rebalance aborted".to_owned());
-        }
-        _ if before.change().is_some() && ring.change().is_none() => {
-            parts.push("ring change complete".to_owned());
-        }
-        _ => {}
-    }
+    parts
+}
 
-    if parts.is_empty() { NO_CHANGE.to_owned() } else { parts.join("; ") }
+fn describe_change_progress(before: &RingEpoch, ring: &RingEpoch) -> Option<String> {
+    match ring.rebalance() {
+        Some(rebalance) if rebalance.since == ring.number() => {
+            Some(format!("{} partitions begin to move", rebalance.moves.len()))
+        }
+        Some(rebalance) if rebalance.is_held && before.change() != ring.change() => {
+            Some("rebalance aborted".to_owned())
+        }
+        _ if before.change().is_some() && ring.change().is_none() => Some("ring change complete".to_owned()),
+        _ => None,
+    }
 }
 
 fn encode(epochs: &[EpochView]) -> Bytes {
@@ -127,13 +137,18 @@ fn encode(epochs: &[EpochView]) -> Bytes {
 
 fn decode(stored: Bytes) -> Option<Vec<EpochView>> {
     let mut rest = stored;
+    if rest.try_get_u8().ok()? != VERSION {
+        return None;
+    }
+
     let mut epochs = Vec::new();
-    (rest.try_get_u8().ok()? == VERSION).then_some(())?;
     while rest.has_remaining() {
         let number = EpochNumber(rest.try_get_u64().ok()?);
         let at_micros = rest.try_get_u64().ok()?;
         let length = usize::from(rest.try_get_u16().ok()?);
-        (rest.len() >= length).then_some(())?;
+        if rest.len() < length {
+            return None;
+        }
         let text = String::from_utf8_lossy(&rest.split_to(length)).into_owned();
         epochs.push(EpochView { number, at_micros, text });
     }

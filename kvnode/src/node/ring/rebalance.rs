@@ -42,7 +42,10 @@ pub(in crate::node) async fn execute_ring_change(
     }
 
     let plan = rebalance::plan(&ring, &options).map_err(|error| refused(error.to_string()))?;
-    if let Some(zone) = plan.loses.clone().filter(|_| !change.accept_risk && !change.dry_run) {
+    if !change.accept_risk
+        && !change.dry_run
+        && let Some(zone) = plan.loses.clone()
+    {
         return Err(RingChangeError::Risky { zone });
     }
 

@@ -53,13 +53,15 @@ struct CopyTask {
 
 impl CopyTask {
     /// Returns the copy that `ring` requires of this node, if any.
-    fn of(ring: &RingEpoch, me: NodeId) -> Option<Self> {
+    fn required_by(ring: &RingEpoch, me: NodeId) -> Option<Self> {
         if let Some(rebuild) = ring.rebuild_of(me) {
             return Some(Self { since: rebuild.since, partitions: ring.partitions_of(me).collect(), lost: true });
         }
         let partitions: Vec<PartitionId> = ring.moving_to(me).collect();
-        let since = ring.rebalance().filter(|_| !partitions.is_empty())?.since;
-        Some(Self { since, partitions, lost: false })
+        if partitions.is_empty() {
+            return None;
+        }
+        Some(Self { since: ring.rebalance()?.since, partitions, lost: false })
     }
 
     fn missing(&self, state: &RingState) -> Vec<PartitionId> {
@@ -89,7 +91,7 @@ pub(in crate::node) fn copy_progress(state: &RingState) -> Option<CopyProgress> 
 
 /// Returns the copy's starting epoch, its progress and the remaining partitions.
 pub(in crate::node) fn pending_copy(state: &RingState) -> Option<(EpochNumber, CopyProgress, Vec<PartitionId>)> {
-    let task = CopyTask::of(state.replica.ring().as_deref()?, state.id)?;
+    let task = CopyTask::required_by(state.replica.ring().as_deref()?, state.id)?;
     let all = task.partitions.len();
     let missing = task.missing(state);
     Some((task.since, CopyProgress { done: all - missing.len(), all, lost: task.lost }, missing))
@@ -104,7 +106,7 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
     loop {
         clock::sleep(POLL_INTERVAL).await;
         let Some(ring) = state.replica.ring() else { continue };
-        let Some(task) = CopyTask::of(&ring, me) else { continue };
+        let Some(task) = CopyTask::required_by(&ring, me) else { continue };
 
         // A returning partition is emptied first, because its old rows may hold values whose tombstones are gone.
         if cleanup::remove_stale(&state, &ring).await.is_none() {
@@ -128,50 +130,57 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
             continue;
         }
 
-        tracing::info!(partitions = task.partitions.len(), lost = task.lost, "this node has copied all its partitions");
-        let author = change::local_epoch_author(&state);
-        let next = if task.lost {
-            replacement::finish(&ring, me, author)
-        } else {
-            rebalance::complete_moves_to(&ring, me, author)
-        };
+        propose_completion(&state, &ring, &task).await;
+    }
+}
 
-        let decided = match next {
-            Ok(next) => change::propose(&state, &ring, next).await,
-            Err(reason) => Err(reason.to_string()),
-        };
-        if let Err(reason) = decided {
-            tracing::warn!(%reason, "the ring does not yet record that this node has finished copying");
-        }
+/// Proposes the epoch which records that this node has finished its copy.
+async fn propose_completion(state: &Arc<RingState>, ring: &Arc<RingEpoch>, task: &CopyTask) {
+    tracing::info!(partitions = task.partitions.len(), lost = task.lost, "this node has copied all its partitions");
+    let author = change::local_epoch_author(state);
+    let next = if task.lost {
+        replacement::finish(ring, state.id, author)
+    } else {
+        rebalance::complete_moves_to(ring, state.id, author)
+    };
+
+    let decided = match next {
+        Ok(next) => change::propose(state, ring, next).await,
+        Err(reason) => Err(reason.to_string()),
+    };
+    if let Err(reason) = decided {
+        tracing::warn!(%reason, "the ring does not yet record that this node has finished copying");
     }
 }
 
 /// Copies all missing partitions. Returns whether they are now complete.
 async fn merge_all(state: &Arc<RingState>, ring: &Arc<RingEpoch>, task: &CopyTask, cursors: &PullCursors) -> bool {
     let groups = group_by_sources(ring, state.id, &task.missing(state));
-    let mut whole = true;
+    let mut is_complete = true;
     let merging = groups.into_iter().map(|partitions| async move {
         let merged = merge_partition_group(state, ring, task.since, &partitions, cursors).await;
         (partitions, merged)
     });
     let mut merging = stream::iter(merging).buffer_unordered(CONCURRENT_PULLS);
     while let Some((partitions, merged)) = merging.next().await {
-        whole &= merged && mark_merged(state, ring, task.since, &partitions).await;
+        is_complete &= merged && mark_merged(state, ring, task.since, &partitions).await;
     }
-    whole
+    is_complete
 }
 
 /// Persists that partitions are merged, and only then starts serving them.
 async fn mark_merged(state: &Arc<RingState>, ring: &RingEpoch, since: EpochNumber, partitions: &[PartitionId]) -> bool {
-    let earlier = state.replica.rebuilt.load_full().filter(|progress| progress.is_of(since));
-    let earlier = earlier
-        .map_or_else(|| RebuildProgress::new(since, ring.partitioner().count()), |it| RebuildProgress::clone(&it));
+    let earlier = match state.replica.rebuilt.load_full() {
+        Some(progress) if progress.is_of(since) => RebuildProgress::clone(&progress),
+        _ => RebuildProgress::new(since, ring.partitioner().count()),
+    };
     let progress = partitions.iter().fold(earlier, |progress, partition| progress.with(*partition));
-    let kept = state.replica.persist_document(PROGRESS_DOCUMENT, progress.to_bytes()).await.is_ok();
-    if kept {
+
+    let is_durable = state.replica.persist_document(PROGRESS_DOCUMENT, progress.to_bytes()).await.is_ok();
+    if is_durable {
         state.replica.rebuilt.store(Some(Arc::new(progress)));
     }
-    kept
+    is_durable
 }
 
 /// Copies a group of partitions from their other replicas. Returns whether they are complete.
@@ -189,14 +198,14 @@ async fn merge_partition_group(
     // Sources that are also rebuilding come last, because they may not have these partitions yet.
     sources.sort_by_key(|node| ring.rebuild_of(*node).is_some());
 
-    let is_over = |merge: &PartitionMerge| merge.is_complete() || state.replica.epoch_number() != ring.number();
+    let should_stop = |merge: &PartitionMerge| merge.is_complete() || state.replica.epoch_number() != ring.number();
     let mut failed = Vec::new();
-    let all_sources = merge.missing().count();
+    let source_count = merge.missing().count();
     for source in sources {
-        if is_over(&merge) {
+        if should_stop(&merge) {
             return merge.is_complete();
         }
-        if pull_from_source(state, ring, (since, partitions, source), cursors, SourceReadMode::Intact).await {
+        if pull_from_source(state, ring, since, partitions, source, cursors, SourceReadMode::Intact).await {
             merge.merged_from(source);
             if !Safeguard::TwoSources.is_on() {
                 return true;
@@ -206,7 +215,7 @@ async fn merge_partition_group(
         }
     }
 
-    if is_over(&merge) {
+    if should_stop(&merge) {
         return merge.is_complete();
     }
 
@@ -223,9 +232,9 @@ async fn merge_partition_group(
     // The intact sources are too few. A node with a corrupt record waits for this copy before it gives up its store, so
     // waiting for that node would never end. Every live source is read, so that the key gets the newest intact record.
     for source in failed {
-        let reading = SourceReadMode::PastCorrupt { is_second: merge.missing().count() < all_sources };
+        let mode = SourceReadMode::PastCorrupt { is_second: merge.missing().count() < source_count };
         for partition in partitions.chunks(1) {
-            if !pull_from_source(state, ring, (since, partition, source), cursors, reading).await {
+            if !pull_from_source(state, ring, since, partition, source, cursors, mode).await {
                 return false;
             }
         }
@@ -247,20 +256,24 @@ enum SourceReadMode {
 async fn pull_from_source(
     state: &RingState,
     ring: &RingEpoch,
-    (since, partitions, source): (EpochNumber, &[PartitionId], NodeId),
+    since: EpochNumber,
+    partitions: &[PartitionId],
+    source: NodeId,
     cursors: &PullCursors,
-    reading: SourceReadMode,
+    mode: SourceReadMode,
 ) -> bool {
-    let which = |source: NodeId| (since, partitions.to_vec(), source);
+    let cursor_key = |source: NodeId| (since, partitions.to_vec(), source);
     // Once another source has supplied records, this one is only compared, and sends values where it is newer.
-    let has_given = |source: NodeId| cursors.lock().get(&which(source)).is_some_and(|cursor| !cursor.is_empty());
-    let is_second = ring.replicas(partitions[0]).any(|other| other.id != source && has_given(other.id));
-    let (knows_most, passes_corrupt) = match reading {
-        SourceReadMode::Intact => (is_second, false),
-        SourceReadMode::PastCorrupt { is_second } => (is_second, true),
+    let has_supplied =
+        |source: NodeId| cursors.lock().get(&cursor_key(source)).is_some_and(|cursor| !cursor.is_empty());
+    let is_second = match mode {
+        SourceReadMode::Intact => {
+            ring.replicas(partitions[0]).any(|other| other.id != source && has_supplied(other.id))
+        }
+        SourceReadMode::PastCorrupt { is_second } => is_second,
     };
 
-    let known = if knows_most { LocalCompleteness::Most } else { LocalCompleteness::Nothing };
+    let known = if is_second { LocalCompleteness::Most } else { LocalCompleteness::Nothing };
     let pull = PartitionPull {
         repair: &state.repair,
         ring,
@@ -268,12 +281,12 @@ async fn pull_from_source(
         source,
         known,
         min_pause_factor: MIN_PAUSE_FACTOR,
-        skips_corrupt: passes_corrupt,
+        skips_corrupt: matches!(mode, SourceReadMode::PastCorrupt { .. }),
     };
 
     // The cursor is put back after a failure too, so that the next attempt resumes from it.
-    let mut cursor = cursors.lock().remove(&which(source)).unwrap_or_default();
+    let mut cursor = cursors.lock().remove(&cursor_key(source)).unwrap_or_default();
     let is_read = pull.records_from(&mut cursor).await.is_some() && pull.votes().await.is_some();
-    cursors.lock().insert(which(source), cursor);
+    cursors.lock().insert(cursor_key(source), cursor);
     is_read
 }

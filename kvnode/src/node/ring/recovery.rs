@@ -139,26 +139,34 @@ pub(in crate::node) async fn give_up_store(state: &Arc<RingState>) -> Result<(),
     let next = next.map_err(|error| GiveUpStoreError::Ring(error.to_string()))?;
     change::check_change_support(state, &ring, None, &[]).await.map_err(GiveUpStoreError::Ring)?;
 
-    for partitions in group_by_sources(&ring, me, &ring.partitions_of(me).collect::<Vec<_>>()) {
+    verify_other_replicas(state, &ring).await?;
+
+    let is_own_epoch_decided = change::propose(state, &ring, next).await.map_err(GiveUpStoreError::Ring)?;
+    if !is_own_epoch_decided {
+        return Err(GiveUpStoreError::Ring("the ring has changed meanwhile".to_owned()));
+    }
+    Ok(())
+}
+
+/// Checks that the other replicas can supply every partition of this node.
+async fn verify_other_replicas(state: &RingState, ring: &RingEpoch) -> Result<(), GiveUpStoreError> {
+    let held: Vec<PartitionId> = ring.partitions_of(state.id).collect();
+    for partitions in group_by_sources(ring, state.id, &held) {
         let Some(&first) = partitions.first() else { continue };
-        for source in PartitionMerge::start(&ring, me, first).missing() {
-            let known = LocalCompleteness::Nothing;
-            let least_rest = MIN_PAUSE_FACTOR;
+        for source in PartitionMerge::start(ring, state.id, first).missing() {
             let pull = PartitionPull {
                 repair: &state.repair,
-                ring: &ring,
+                ring,
                 partitions: &partitions,
                 source,
-                known,
-                min_pause_factor: least_rest,
+                known: LocalCompleteness::Nothing,
+                min_pause_factor: MIN_PAUSE_FACTOR,
                 skips_corrupt: false,
             };
             pull.verify_readable().await.ok_or(GiveUpStoreError::Needed(first))?;
         }
     }
-
-    let is_own = change::propose(state, &ring, next).await.map_err(GiveUpStoreError::Ring)?;
-    is_own.then_some(()).ok_or_else(|| GiveUpStoreError::Ring("the ring has changed meanwhile".to_owned()))
+    Ok(())
 }
 
 // Names of release 0.3.0.

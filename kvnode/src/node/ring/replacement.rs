@@ -74,15 +74,18 @@ async fn drop_orphaned_hints(state: &Arc<RingState>) {
 /// Returns each lost ring id, with the live member that has its name under a new id.
 pub(super) fn find_replacements<'a>(ring: &RingEpoch, members: &'a [MemberRecord]) -> Vec<(NodeId, &'a MemberRecord)> {
     let alive = members.iter().filter(|record| record.member_state() == MemberState::Alive);
-    let found = alive.filter(|record| ring.node(record.member.id).is_none()).filter_map(|record| {
-        let ring_node = ring.node_named(&record.member.name)?;
+    let mut replacements = Vec::new();
+    for record in alive.filter(|record| ring.node(record.member.id).is_none()) {
+        let Some(ring_node) = ring.node_named(&record.member.name) else { continue };
         let old = members.iter().find(|other| other.member.id == ring_node.id);
         // Only one process can listen on an address, so a new id there means that the old one is gone.
-        let gone =
+        let is_old_gone =
             old.is_none_or(|old| !old.state.is_present() || old.member.addresses.peer == record.member.addresses.peer);
-        gone.then_some((ring_node.id, record))
-    });
-    found.collect()
+        if is_old_gone {
+            replacements.push((ring_node.id, record));
+        }
+    }
+    replacements
 }
 
 /// Returns when this node may propose. Live nodes take turns in id order.

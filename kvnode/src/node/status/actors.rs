@@ -35,7 +35,9 @@ impl RingChangeActors {
     pub(in crate::node) fn add_to(&self, mut epochs: Vec<EpochView>) -> Vec<EpochView> {
         let known = self.known.lock();
         for epoch in &mut epochs {
-            epoch.text.extend(known.get(&epoch.number.0).map(|actor| format!(" (by {actor})")));
+            if let Some(actor) = known.get(&epoch.number.0) {
+                epoch.text = format!("{} (by {actor})", epoch.text);
+            }
         }
         epochs
     }
@@ -51,12 +53,14 @@ impl RingChangeActors {
         if entries.keys().all(|epoch| known.contains_key(epoch)) {
             return stored;
         }
+
         for (epoch, actor) in entries {
             known.entry(epoch).or_insert(actor);
         }
         while known.len() > MAX_STORED_ACTORS {
             known.pop_first();
         }
+
         let bytes = Bytes::from(serde_json::to_vec(&*known).expect("invariant: names serialize"));
         // Submitted under the lock, so that an older state never overwrites a newer one.
         self.storage.put_document(DOCUMENT, bytes, move |result: Result<(), WriteError>| {

@@ -32,15 +32,19 @@ impl LastBackup {
     pub(super) fn adopt(&self, record: Option<BackupDocument>) {
         let mut known = self.known.lock();
         let newest = BackupDocument::newest(known.iter().copied().chain(record), clock::wall_micros());
-        if let Some(newest) = newest.filter(|newest| Some(*newest) == record && *known != record) {
-            drop(self.store(&mut known, newest));
+        if newest == record
+            && *known != record
+            && let Some(record) = record
+        {
+            drop(self.store(&mut known, record));
         }
     }
 
     /// Records a backup, and returns the newest record once it is durable.
     pub(in crate::node) async fn record(&self, request: BackupRequest) -> Result<BackupDocument, String> {
         let (newest, stored) = {
-            let (mut known, now) = (self.known.lock(), clock::wall_micros());
+            let mut known = self.known.lock();
+            let now = clock::wall_micros();
             let new = BackupDocument::of(request, *known, now);
             let newest = BackupDocument::newest(known.iter().copied().chain([new]), now).unwrap_or(new);
             (newest, self.store(&mut known, newest))

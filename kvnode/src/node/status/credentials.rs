@@ -52,16 +52,18 @@ impl CredentialReports {
 
     #[expect(clippy::cast_precision_loss, reason = "seconds and connections are far below 2^53")]
     pub(super) fn samples(&self, peers: &PeerPool) -> Vec<MetricSample> {
-        let (own, mut samples) = (self.own.lock(), Vec::new());
-        for (file, fingerprint) in &own.0.fingerprints {
+        let own = self.own.lock();
+        let (report, _) = &*own;
+        let mut samples = Vec::new();
+        for (file, fingerprint) in &report.fingerprints {
             let loaded = MetricSample::gauge("credentials_loaded", "1 for each credential in force", 1.0);
             samples.push(loaded.with("file", file).with("fingerprint", fingerprint));
         }
-        for file in own.0.refused.keys() {
+        for file in report.refused.keys() {
             let help = "1 for each credential whose current files were refused";
             samples.push(MetricSample::gauge("credentials_refused", help, 1.0).with("file", file));
         }
-        for (file, validity) in &own.0.validities {
+        for (file, validity) in &report.validities {
             let help = "When each certificate in force expires, in seconds since 1970";
             samples.push(
                 MetricSample::gauge("credentials_expiry_seconds", help, validity.not_after as f64).with("file", file),

@@ -42,6 +42,7 @@ pub(in crate::node) async fn run(status: Arc<StatusState>) {
         let neighbours = status.members.neighbours.load_full();
         let requests = plan_round(&status, &neighbours, now >= others_due_at);
         others_due_at = others_due_at.max(now + pause_after(requests.len()));
+
         let mut samples = collect_reports(&status, requests).await;
         let statistics = status.storage.statistics();
         samples.retain(|peer, _| neighbours.contains(peer));
@@ -50,6 +51,7 @@ pub(in crate::node) async fn run(status: Arc<StatusState>) {
             detector.sample_peers(samples);
             detector.sample_disk((statistics.syncs, statistics.total_sync), status.storage.committer_stuck_for());
         }
+
         assess_and_record(&status);
     }
 }
@@ -59,16 +61,21 @@ fn plan_round(status: &StatusState, neighbours: &[NodeId], may_ask_others: bool)
     let peers = retain_present_peers(status);
     // Where all nodes are neighbours, they see a change without being notified.
     let fingerprint = (peers.len() > neighbours.len()).then(|| report::local_fingerprint(status));
+
     let exchange = status.exchange.lock();
     // This renews the fields that the fingerprint leaves out.
     let oldest = exchange.least_recently_asked();
-    let request = |peer: NodeId| {
-        let needs_notice = fingerprint.is_some_and(|it| exchange.is_outdated_at(peer, it));
+
+    let mut requests = Vec::new();
+    for peer in peers {
+        let needs_notice = fingerprint.is_some_and(|fingerprint| exchange.is_outdated_at(peer, fingerprint));
         let has_reason = needs_notice || !exchange.has_report(peer) || oldest == Some(peer);
-        let request = if needs_notice { PeerRequest::ReportChanged } else { PeerRequest::Report };
-        (neighbours.contains(&peer) || (may_ask_others && has_reason)).then_some((peer, request))
-    };
-    peers.into_iter().filter_map(request).collect()
+        if neighbours.contains(&peer) || (may_ask_others && has_reason) {
+            let request = if needs_notice { PeerRequest::ReportChanged } else { PeerRequest::Report };
+            requests.push((peer, request));
+        }
+    }
+    requests
 }
 
 fn pause_after(requests: usize) -> Duration {
@@ -79,10 +86,11 @@ fn pause_after(requests: usize) -> Duration {
 /// refuses writes until it learns that they have space.
 pub(in crate::node) async fn follow_peers(status: Arc<StatusState>) {
     loop {
-        let (mut peers, full) = (status.exchange.lock().take_changed(), status.replica.full_peers());
-        peers.extend(&full);
+        let mut peers = status.exchange.lock().take_changed();
+        let full_peers = status.replica.full_peers();
+        peers.extend(&full_peers);
         collect_reports(&status, plain_requests(peers)).await;
-        clock::sleep(FOLLOW_INTERVAL.max(pause_after(full.len()))).await;
+        clock::sleep(FOLLOW_INTERVAL.max(pause_after(full_peers.len()))).await;
     }
 }
 
@@ -112,15 +120,19 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     let view = view::build_cluster_view(status);
     let mut facts = view.facts();
     let own = report::local_report(status);
-    let last = status.exchange.lock();
+
+    let exchange = status.exchange.lock();
     for (node, member) in view.nodes.iter().zip(&mut facts.members) {
         if node.id == status.id {
             member.contact = Contact::Reported(Box::new(own.clone()));
-        } else if let Some(contact) = last.contact(node.id).filter(|_| node.connected) {
+        } else if node.connected
+            && let Some(contact) = exchange.contact(node.id)
+        {
             member.contact = contact.clone();
         }
     }
-    drop(last);
+    drop(exchange);
+
     let mut slowness: BTreeMap<_, _> =
         status.reported_slowness.lock().iter().map(|(peer, slowness)| (peer.to_string(), slowness.clone())).collect();
     slowness.insert(status.id.to_string(), status.detector.lock().slowness());

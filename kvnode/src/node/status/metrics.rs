@@ -28,7 +28,7 @@ pub(in crate::node) fn register(status: &Arc<StatusState>, metrics: &Metrics) {
 fn samples(status: &StatusState) -> Vec<MetricSample> {
     let mut samples = store_samples(&status.storage.statistics());
     samples.extend(gossip_samples(&status.members.gossip.counters()));
-    samples.extend(status.peers.statistics().iter().filter(|one| !is_removed(status, one)).flat_map(peer_samples));
+    samples.extend(status.peers.statistics().iter().filter(|peer| !is_removed(status, peer)).flat_map(peer_samples));
     samples.extend(traffic_samples("tcp", &status.members.local.traffic.received));
     samples.extend(traffic_samples("udp", status.members.gossip.received_by_zone()));
     samples.extend(clock_samples(status));
@@ -73,17 +73,19 @@ fn is_removed(status: &StatusState, peer: &PeerStatistics) -> bool {
 fn clock_samples(status: &StatusState) -> Vec<MetricSample> {
     let members = status.members.gossip.members();
     let clocks = clocks::clock_views(&status.members);
-    let known = members.iter().map(|record| &record.member);
-    let known = known.filter_map(|member| Some((member.name.as_str(), *clocks.get(&member.id)?)));
-    let samples = known.flat_map(|(name, clock)| {
-        let (ahead, help) = (clock.ahead_micros as f64 / 1e6, "Seconds a node's wall clock is ahead of this one's");
-        let wrong = "1 if a node's clock disagrees with most other nodes; it then refuses writes with a ttl";
-        [
-            MetricSample::gauge("clock_ahead_seconds", help, ahead).with("peer", name),
-            MetricSample::gauge("clock_wrong", wrong, f64::from(u8::from(clock.wrong))).with("peer", name),
-        ]
-    });
-    samples.collect()
+    let ahead_help = "Seconds a node's wall clock is ahead of this one's";
+    let wrong_help = "1 if a node's clock disagrees with most other nodes; it then refuses writes with a ttl";
+
+    let mut samples = Vec::new();
+    for member in members.iter().map(|record| &record.member) {
+        let Some(clock) = clocks.get(&member.id) else { continue };
+        let name = member.name.as_str();
+        let ahead_seconds = clock.ahead_micros as f64 / 1e6;
+        let is_wrong = f64::from(u8::from(clock.wrong));
+        samples.push(MetricSample::gauge("clock_ahead_seconds", ahead_help, ahead_seconds).with("peer", name));
+        samples.push(MetricSample::gauge("clock_wrong", wrong_help, is_wrong).with("peer", name));
+    }
+    samples
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a count beyond 2^53 may be rounded")]
@@ -120,19 +122,20 @@ fn store_samples(statistics: &Statistics) -> Vec<MetricSample> {
 }
 
 fn gossip_samples(traffic: &GossipTraffic) -> Vec<MetricSample> {
-    let (dropped, help) = ("gossip_packets_dropped", "Datagrams received and dropped, by reason");
-    let drop_of = |reason, count| MetricSample::counter(dropped, help, to_f64(count)).with("reason", reason);
+    let help = "Datagrams received and dropped, by reason";
+    let dropped =
+        |reason, count| MetricSample::counter("gossip_packets_dropped", help, to_f64(count)).with("reason", reason);
     let outcomes = "gossip_suspicions";
     let outcome_help = "Suspicions, by outcome";
     let members = &traffic.membership;
     vec![
         MetricSample::counter("gossip_packets_sent", "Datagrams sent", to_f64(traffic.sent)),
         MetricSample::counter("gossip_packets_received", "Datagrams received, good or bad", to_f64(traffic.received)),
-        drop_of("malformed", traffic.malformed),
-        drop_of("unknown_key", traffic.unknown_key),
-        drop_of("forged", traffic.forged),
-        drop_of("undecodable", traffic.undecodable),
-        drop_of("foreign_cluster", members.foreign),
+        dropped("malformed", traffic.malformed),
+        dropped("unknown_key", traffic.unknown_key),
+        dropped("forged", traffic.forged),
+        dropped("undecodable", traffic.undecodable),
+        dropped("foreign_cluster", members.foreign),
         MetricSample::counter(outcomes, outcome_help, to_f64(members.suspected)).with("outcome", "begun"),
         MetricSample::counter(outcomes, outcome_help, to_f64(members.refuted)).with("outcome", "refuted"),
         MetricSample::counter(outcomes, outcome_help, to_f64(members.died)).with("outcome", "confirmed"),
@@ -172,12 +175,12 @@ fn peer_samples(statistics: &PeerStatistics) -> Vec<MetricSample> {
 
     if let Some(latency) = statistics.latency {
         let help = "Recent read latency, by quantile";
-        let of = |quantile, value: Duration| {
+        let latency_gauge = |quantile, value: Duration| {
             MetricSample::gauge("peer_latency_seconds", help, value.as_secs_f64())
                 .with("peer", name)
                 .with("quantile", quantile)
         };
-        samples.extend([of("mean", latency.mean), of("0.95", latency.p95)]);
+        samples.extend([latency_gauge("mean", latency.mean), latency_gauge("0.95", latency.p95)]);
     }
     samples
 }

@@ -65,6 +65,7 @@ impl ReportMessage {
 
     /// Hashes all that can change a health condition. It leaves out the fields that change in a healthy cluster too.
     fn into_fingerprint(self, has_trusted_clock: bool) -> u64 {
+        // Of the epoch, only whether the node has one counts.
         let epoch = self.report.epoch.min(1);
         let report = NodeReport { uptime_seconds: 0, epoch, keys: 0, store_bytes: 0, disk: None, ..self.report };
         let credentials = CredentialReport { unchanged_seconds: 0, ..self.credentials };

@@ -71,9 +71,10 @@ pub(super) struct SlownessDetector {
 impl SlownessDetector {
     /// Takes the number and total duration of all finished syncs, and the age of the running one.
     pub(super) fn sample_disk(&mut self, syncs: (u64, Duration), running: Option<Duration>) {
-        let before = std::mem::replace(&mut self.syncs, syncs);
-        let count = u32::try_from(syncs.0.saturating_sub(before.0)).unwrap_or(u32::MAX);
-        let mean = syncs.1.saturating_sub(before.1).checked_div(count);
+        let (total_count, total_duration) = syncs;
+        let (count_before, duration_before) = std::mem::replace(&mut self.syncs, syncs);
+        let count = u32::try_from(total_count.saturating_sub(count_before)).unwrap_or(u32::MAX);
+        let mean = total_duration.saturating_sub(duration_before).checked_div(count);
         self.disk.add(mean.max(running) >= Some(SLOW_SYNC), DISK_RULE);
     }
 
@@ -91,6 +92,8 @@ impl SlownessDetector {
             history.fastest = Some(fastest);
             delays.push((peer, latency.saturating_sub(fastest)));
         }
+
+        // A delay that all peers share is probably this node's own.
         let common_delay = delays.iter().map(|(_, delay)| *delay).min().unwrap_or_default();
         for (peer, delay) in delays {
             let bad_to_raise = PEER_RULE.bad_to_raise.max(OUTLIER_FACTOR * self.median_late_replies_without(peer));

@@ -30,35 +30,48 @@ pub(super) struct TransferSample {
 }
 
 struct TransferTimer {
-    first: (TransferSample, Instant),
-    last: (TransferSample, Instant),
+    first: TransferSample,
+    started_at: Instant,
+    last: TransferSample,
+    progressed_at: Instant,
 }
 
 impl StallTimers {
     /// Returns the seconds since the last progress and, once a partition has finished, the estimated seconds left.
     pub(super) fn transfer(&mut self, sample: TransferSample, now: Instant) -> (u64, Option<u64>) {
-        self.transfer.take_if(|timer| timer.first.0.task != sample.task);
-        let timer = self.transfer.get_or_insert(TransferTimer { first: (sample, now), last: (sample, now) });
-        if timer.last.0 != sample {
-            timer.last = (sample, now);
+        self.transfer.take_if(|timer| timer.first.task != sample.task);
+        let new_timer = TransferTimer { first: sample, started_at: now, last: sample, progressed_at: now };
+        let timer = self.transfer.get_or_insert(new_timer);
+        if timer.last != sample {
+            timer.last = sample;
+            timer.progressed_at = now;
         }
-        let finished = timer.first.0.pending.saturating_sub(sample.pending);
-        let elapsed = now.saturating_duration_since(timer.first.1).as_millis();
-        let remaining = (elapsed * sample.pending as u128).checked_div(finished as u128);
-        (seconds_between(timer.last.1, now), remaining.and_then(|millis| u64::try_from(millis.div_ceil(1000)).ok()))
+
+        let finished = timer.first.pending.saturating_sub(sample.pending);
+        let elapsed_millis = now.saturating_duration_since(timer.started_at).as_millis();
+        let remaining_millis = (elapsed_millis * sample.pending as u128).checked_div(finished as u128);
+        let remaining_seconds = remaining_millis.and_then(|millis| u64::try_from(millis.div_ceil(1000)).ok());
+        (seconds_between(timer.progressed_at, now), remaining_seconds)
     }
 
     /// Returns the seconds for which this node has stayed at `own` although a peer has a later epoch.
     pub(super) fn epoch_lag(&mut self, own: EpochNumber, is_behind: bool, now: Instant) -> u64 {
-        self.lag = is_behind.then(|| self.lag.filter(|(epoch, _)| *epoch == own).unwrap_or((own, now)));
+        if !is_behind {
+            self.lag = None;
+        } else if self.lag.is_none_or(|(epoch, _)| epoch != own) {
+            self.lag = Some((own, now));
+        }
         self.lag.map_or(0, |(_, since)| seconds_between(since, now))
     }
 
     /// Returns the seconds since each backlog last shrank. The timers of omitted peers are reset.
     pub(super) fn backlogs(&mut self, sizes: &[(NodeId, u64)], now: Instant) -> BTreeMap<NodeId, u64> {
         let next = |&(target, size): &(NodeId, u64)| {
-            let standing = self.backlogs.get(&target).filter(|(before, _)| size >= *before);
-            (target, (size, standing.map_or(now, |(_, since)| *since)))
+            let shrank_at = match self.backlogs.get(&target) {
+                Some(&(size_before, shrank_at)) if size >= size_before => shrank_at,
+                _ => now,
+            };
+            (target, (size, shrank_at))
         };
         self.backlogs = sizes.iter().map(next).collect();
         self.backlogs.iter().map(|(target, (_, since))| (*target, seconds_between(*since, now))).collect()

@@ -104,7 +104,7 @@ fn replicas_by_partition(ring: &RingEpoch) -> Vec<Vec<NodeId>> {
 
 fn change_under_way(ring: &RingEpoch) -> Option<RingChangeView> {
     let change = ring.change()?;
-    let on_its_way = |number| {
+    let partition_move = |number| {
         let partition = PartitionId(number);
         let moving = ring.move_of(PartitionId(number))?;
         let from = ring.replicas(partition).nth(usize::from(moving.position))?;
@@ -115,7 +115,7 @@ fn change_under_way(ring: &RingEpoch) -> Option<RingChangeView> {
         author: change.author.clone(),
         at_micros: change.at_micros,
         rebuilding: change.rebuilding.iter().map(|rebuild| rebuild.node).collect(),
-        moving: (0..ring.partitioner().count()).filter_map(on_its_way).collect(),
+        moving: (0..ring.partitioner().count()).filter_map(partition_move).collect(),
         held: change.rebalance.as_ref().is_some_and(|rebalance| rebalance.is_held),
         leaving: leaving.map(|node| node.id).collect(),
     })
@@ -175,15 +175,19 @@ fn rebuild_progress(status: &StatusState) -> Option<CopyProgress> {
 
 /// Describes a quarantined store that is not yet rebuilt, and what its loss means for quorums.
 pub(super) fn quarantine_notice(status: &StatusState) -> Option<String> {
-    let rebuilt = status.replica.is_in_ring() && rebuild_progress(status).is_none();
-    let quarantined = status.storage.quarantined().filter(|_| !rebuilt)?;
-    let means = status.ring_state.former.load().as_ref().and_then(|ring| describe_redundancy(status, ring));
-    let means = means.map(|means| format!("; {means}")).unwrap_or_default();
+    let is_rebuilt = status.replica.is_in_ring() && rebuild_progress(status).is_none();
+    if is_rebuilt {
+        return None;
+    }
+    let quarantined = status.storage.quarantined()?;
+
+    let redundancy = status.ring_state.former.load().as_ref().and_then(|ring| describe_redundancy(status, ring));
+    let redundancy = redundancy.map(|text| format!("; {text}")).unwrap_or_default();
     let at = &quarantined.at;
     let reason = &quarantined.reason;
     Some(format!(
         "the store was quarantined at {at} ({reason}); until it is rebuilt, this node holds no data and does not \
-         count towards quorums{means}"
+         count towards quorums{redundancy}"
     ))
 }
 
@@ -194,23 +198,24 @@ fn describe_redundancy(status: &StatusState, ring: &RingEpoch) -> Option<String>
     let present = |id: NodeId| members.iter().any(|record| record.member.id == id && record.state.is_present());
     let partitions = (0..ring.partitioner().count()).map(|number| {
         let replicas: Vec<NodeId> = ring.replicas(PartitionId(number)).map(|node| node.id).collect();
-        let left = replicas.iter().filter(|id| **id != lost && present(**id)).count();
-        (replicas.contains(&lost), left)
+        let survivors = replicas.iter().filter(|id| **id != lost && present(**id)).count();
+        (replicas.contains(&lost), survivors)
     });
     format_redundancy(ring.replica_count(), partitions)
 }
 
+/// Each of `partitions` says whether it lost a replica with this node, and how many of its replicas survive.
 fn format_redundancy(replicas: usize, partitions: impl Iterator<Item = (bool, usize)>) -> Option<String> {
-    let left: Vec<usize> = partitions.filter_map(|(concerned, left)| concerned.then_some(left)).collect();
-    let count = left.len();
-    let fewest = *left.iter().min()?;
+    let survivors: Vec<usize> = partitions.filter(|(is_affected, _)| *is_affected).map(|(_, count)| count).collect();
+    let count = survivors.len();
+    let fewest = *survivors.iter().min()?;
     let spare = fewest.checked_sub(Consistency::Quorum.required(replicas));
-    let next = match spare {
+    let consequence = match spare {
         None => "their reads and writes fail".to_owned(),
         Some(0) => "one more failure makes them unavailable".to_owned(),
         Some(spare) => format!("{} more failures make them unavailable", spare + 1),
     };
-    Some(format!("{fewest} of {replicas} replicas are left for {count} partitions, and {next}"))
+    Some(format!("{fewest} of {replicas} replicas are left for {count} partitions, and {consequence}"))
 }
 
 /// Returns the duration of the running sync, if it has reached [`COMMITTER_STUCK`].
@@ -234,10 +239,10 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
     let ring = status.replica.ring();
     let no_ring = "no ring yet; form it with kvctl cluster up, or with kvnode --bootstrap";
     let not_member = "this node is in no partition's replica set";
-    let waits = "this node cannot serve until its store is rebuilt; if the rebuild does not start: kvctl ring \
+    let awaits_rebuild = "this node cannot serve until its store is rebuilt; if the rebuild does not start: kvctl ring \
         force-recover --dry-run";
     let ring_failure = match ring.as_ref() {
-        None if status.ring_state.former.load().is_some() => Some(waits.to_owned()),
+        None if status.ring_state.former.load().is_some() => Some(awaits_rebuild.to_owned()),
         None if status.storage.quarantined().is_some() => {
             Some("this node cannot serve until its store is rebuilt".to_owned())
         }
@@ -252,9 +257,10 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
         .then(|| "draining: the node finishes its current requests and asks for no new ones".to_owned());
 
     // A stopped engine also fails `store`, because a probe may exclude `disk`.
-    let down = status.storage.is_out_of_space().then(|| "the engine ran out of space and serves no reads".to_owned());
-    let is_full = status.storage.disk_full() || down.is_some();
-    let full = is_full.then(|| "the disk is below its free-space floor".to_owned());
+    let engine_failure =
+        status.storage.is_out_of_space().then(|| "the engine ran out of space and serves no reads".to_owned());
+    let is_full = status.storage.disk_full() || engine_failure.is_some();
+    let disk_failure = is_full.then(|| "the disk is below its free-space floor".to_owned());
 
     let rebuild = rebuild_progress(status).map(|CopyProgress { done, all, .. }| {
         format!("its data was lost; {done} of {all} partitions are rebuilt from the other nodes")
@@ -263,9 +269,9 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
 
     let mut checks = liveness(status);
     checks.extend([
-        ProbeCheck { name: "store", failure: quarantine_notice(status).or(down).or(failing.store) },
+        ProbeCheck { name: "store", failure: quarantine_notice(status).or(engine_failure).or(failing.store) },
         ProbeCheck { name: "ring", failure: ring_failure },
-        ProbeCheck { name: "disk", failure: full },
+        ProbeCheck { name: "disk", failure: disk_failure },
         ProbeCheck { name: "draining", failure: draining },
         ProbeCheck { name: "rebuild", failure: rebuild },
     ]);

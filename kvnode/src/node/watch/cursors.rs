@@ -37,7 +37,7 @@ impl CursorPacer {
 
     /// Returns when the withheld cursor may be sent; `None` if there is none.
     pub(super) fn due_at(&self) -> Option<Instant> {
-        self.paused_until.filter(|_| self.withheld.is_some())
+        if self.withheld.is_some() { self.paused_until } else { None }
     }
 
     /// Returns the withheld cursor, for the end of the stream.

@@ -17,7 +17,7 @@ use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::record::{Content, Record, Value, version_of};
-use protocol::stamp::CLOCK_BOUND;
+use protocol::stamp::{CLOCK_BOUND, Stamp};
 use protocol::watch::ObservedVersion;
 use protocol::watch::confirmation::{ConfirmedPage, Required};
 use protocol::watch::expiries::TrackedExpiry;
@@ -63,13 +63,16 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const FEED_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 type FinishedPoll = (Poll, Option<ConfirmedPage>);
-type FinishedRead = (KeyRead, Option<Option<Record>>);
+type FinishedRead = (KeyRead, Result<Option<Record>, ReadFailed>);
+
+/// A read failed or was abandoned. The follower retries it later.
+struct ReadFailed;
 
 /// Follows the feeds whenever there are watchers, until shutdown.
 pub(in crate::node) async fn run(hub: Arc<WatchHub>) {
     loop {
-        let rest = clock::monotonic_now() + FEED_IDLE_CHECK_INTERVAL;
-        if clock::until(rest, hub.subscriptions.wait_for_watcher()).await.is_some() {
+        let check_at = clock::monotonic_now() + FEED_IDLE_CHECK_INTERVAL;
+        if clock::until(check_at, hub.subscriptions.wait_for_watcher()).await.is_some() {
             let mut following = FollowSession::new(Arc::clone(&hub));
             following.run().await;
         }
@@ -89,7 +92,7 @@ struct FollowSession {
     supplied: HashMap<Key, (NodeId, Record)>,
     refresh_at: Instant,
     /// The last time that there was a watcher.
-    needed: Instant,
+    needed_at: Instant,
     /// `None` while only the replicas of single keys are followed.
     all_feeds: Option<AllFeedsPeriod>,
     was_draining: bool,
@@ -99,15 +102,17 @@ struct FollowSession {
 struct AllFeedsPeriod {
     /// Until this time the hub opens only if all first polls have ended, because a feed that joins later is a gap.
     awaits_all_until: Instant,
-    /// The last time that there was such a watcher. `heard` is the last time that the feeds covered all writes.
-    needed: Instant,
-    heard: Instant,
+    /// The last time that there was such a watcher.
+    needed_at: Instant,
+    /// The last time that the feeds covered all writes.
+    covered_at: Instant,
 }
 
 impl AllFeedsPeriod {
     /// Opens the hub once the feeds cover all writes. Resets or closes the watches of prefixes if they no longer do.
     fn check_coverage(&mut self, hub: &WatchHub, follower: &mut FeedFollower, began: Instant) {
-        let (now, was_open) = (hub.now(), *hub.is_open.borrow());
+        let now = hub.now();
+        let was_open = *hub.is_open.borrow();
         let awaits_more = began < self.awaits_all_until && follower.sources.awaits_first_poll();
         let is_covered = !awaits_more && follower.sources.is_covered();
         if is_covered && !was_open {
@@ -126,9 +131,9 @@ impl AllFeedsPeriod {
         }
 
         if is_covered {
-            self.heard = began;
+            self.covered_at = began;
         }
-        let lost_coverage = began.saturating_duration_since(self.heard) >= COVERAGE_TIMEOUT;
+        let lost_coverage = began.saturating_duration_since(self.covered_at) >= COVERAGE_TIMEOUT;
         if lost_coverage {
             hub.subscriptions.close(Subscription::follows_all_feeds);
         }
@@ -151,7 +156,7 @@ impl FollowSession {
             reads: FuturesUnordered::new(),
             supplied: HashMap::new(),
             refresh_at: began,
-            needed: began,
+            needed_at: began,
             all_feeds: None,
             was_draining: false,
         }
@@ -167,9 +172,10 @@ impl FollowSession {
                 let opens_at = self.all_feeds.as_ref().map(|period| period.awaits_all_until).filter(|at| began < *at);
                 self.refresh_at = opens_at.unwrap_or(began + REFRESH_INTERVAL);
             }
-            if began.saturating_duration_since(self.needed) >= IDLE_TIMEOUT && self.try_close() {
+            if began.saturating_duration_since(self.needed_at) >= IDLE_TIMEOUT && self.try_close() {
                 return;
             }
+
             self.start_polls(began);
             let next = self.read_keys();
             tokio::select! {
@@ -199,20 +205,21 @@ impl FollowSession {
     fn refresh(&mut self, began: Instant) {
         let hub = &self.hub;
         if hub.watchers() > 0 {
-            self.needed = began;
+            self.needed_at = began;
         }
 
         let Some(ring) = hub.replica.ring() else { return };
         let mut follower = hub.follower.lock();
         if follower.has_prefixes() {
-            let new = AllFeedsPeriod { awaits_all_until: began + FIRST_POLL_WAIT, needed: began, heard: began };
-            self.all_feeds.get_or_insert(new).needed = began;
-        } else if self.all_feeds.take_if(|period| period.needed + IDLE_TIMEOUT <= began).is_some() {
+            let new = AllFeedsPeriod { awaits_all_until: began + FIRST_POLL_WAIT, needed_at: began, covered_at: began };
+            self.all_feeds.get_or_insert(new).needed_at = began;
+        } else if self.all_feeds.take_if(|period| period.needed_at + IDLE_TIMEOUT <= began).is_some() {
             // A watcher adds its scope under the lock before it checks `is_open`.
             hub.is_open.send_replace(false);
         }
 
-        if follower.follow(self.all_feeds.is_some().then(|| present_members(hub)), &ring, hub.now()) {
+        let all_members = self.all_feeds.is_some().then(|| present_members(hub));
+        if follower.follow(all_members, &ring, hub.now()) {
             hub.subscriptions.wake_all();
             hub.feeds_changed.notify_waiters();
             self.paces.clear();
@@ -243,8 +250,9 @@ impl FollowSession {
         for node in due {
             self.next_poll.remove(&node);
             let hub = Arc::clone(&self.hub);
+            let can_filter = true;
             // Without a poll, the next refresh tries again.
-            let Some(poll) = hub.follower.lock().begin_poll(node, true) else { continue };
+            let Some(poll) = hub.follower.lock().begin_poll(node, can_filter) else { continue };
             self.polls.push(Box::pin(async move {
                 let page = send_poll(&hub, &poll).await;
                 (poll, page)
@@ -298,11 +306,13 @@ impl FollowSession {
         };
         follower.confirmed_page(poll, (&page, confirmed), is_watched, now);
         self.publish(follower);
+
         for (index, record) in records.into_iter().take(MAX_SUPPLIED_RECORDS - self.supplied.len()) {
             if let Some(hint) = page.hints.get(usize::from(index)).filter(|hint| follower.is_pending(&hint.key)) {
                 self.supplied.insert(hint.key.clone(), (poll.node, record));
             }
         }
+
         if !poll.may_wait {
             // This page is a backlog, which says nothing about the load.
             return Duration::ZERO;
@@ -321,39 +331,38 @@ impl FollowSession {
             // Decided under the lock, so that no watcher joins or finishes a read of its own in between.
             let stamp = follower.confirmed_stamp(&read, required_confirmations(&hub, &read.key, supplier));
             self.reads.push(Box::pin(async move {
-                let confirmed = stamp.and_then(|stamp| match supplied {
-                    Some(record) => confirmation::is_current(&hub.replica, record.version(), stamp).then_some(record),
-                    None => confirmation::read_confirmed_record(&hub.replica, &read.key, stamp),
-                });
-                let found = match confirmed {
-                    Some(record) => Some(Some(record)),
-                    None if read.of_all => read_all_replicas(&hub, &read).await,
-                    None => look_up(&hub, &read.key, Consistency::Quorum).await.ok(),
-                };
+                let found = fetch_record(&hub, &read, stamp, supplied).await;
                 (read, found)
             }));
         }
 
-        let more = follower.next_at().filter(|_| self.reads.len() < MAX_READS);
-        let more = more.map(|at| self.hub.started_at + at.since_start());
-        let asked = self.next_poll.values().min().copied();
-        more.into_iter().chain(asked).fold(self.refresh_at, Instant::min)
+        let mut wake_at = self.next_poll.values().copied().fold(self.refresh_at, Instant::min);
+        if self.reads.len() < MAX_READS
+            && let Some(next_read_at) = follower.next_at()
+        {
+            wake_at = wake_at.min(self.hub.started_at + next_read_at.since_start());
+        }
+        wake_at
     }
 
-    fn on_read(&mut self, read: &KeyRead, found: Option<Option<Record>>) {
+    fn on_read(&mut self, read: &KeyRead, found: Result<Option<Record>, ReadFailed>) {
         let hub = &self.hub;
-        let mut change = found.map(|record| to_watched_change(&self.hub, &read.key, record));
+        let mut change = found.ok().map(|record| to_watched_change(&self.hub, &read.key, record));
         let mut follower = hub.follower.lock();
         if let Some(expiry) = change.as_ref().and_then(effective_expiry) {
             follower.track_value(&read.key, expiry);
-        } else if let Some((change, expiry)) = change.as_mut().zip(follower.passed_expiry(&read.key)) {
+        } else if let Some(change) = &mut change
+            && let Some(expiry) = follower.passed_expiry(&read.key)
+        {
             mark_expired_if_erased(change, expiry);
         }
+
         let is_news = follower.read(read, change.as_ref().map(|change| change.seen), self.hub.now());
         // Offer under the lock, before a watcher can see that the read has finished.
-        if let Some(change) = change.filter(|_| is_news) {
+        if is_news && let Some(change) = change {
             hub.subscriptions.offer(&change, read.number);
         }
+
         if !follower.is_pending(&read.key) {
             self.supplied.remove(&read.key);
         }
@@ -378,16 +387,34 @@ fn required_confirmations(hub: &WatchHub, key: &Key, supplier: Option<NodeId>) -
     Required { supplier: supplier.unwrap_or(hub.id), after_poll, needs_quorum: Safeguard::ReportedByQuorum.is_on() }
 }
 
-/// Reads a key from all replicas; `None` on failure. One of them may be slow, so the read is abandoned as soon as it
-/// delays a change or a new watcher. The follower retries it later.
-async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Option<Option<Record>> {
+/// Returns the supplied or the local record if it has the confirmed stamp, and otherwise reads the replicas.
+async fn fetch_record(
+    hub: &Arc<WatchHub>,
+    read: &KeyRead,
+    confirmed_stamp: Option<Stamp>,
+    supplied: Option<Record>,
+) -> Result<Option<Record>, ReadFailed> {
+    let confirmed = confirmed_stamp.and_then(|stamp| match supplied {
+        Some(record) => confirmation::is_current(&hub.replica, record.version(), stamp).then_some(record),
+        None => confirmation::read_confirmed_record(&hub.replica, &read.key, stamp),
+    });
+    match confirmed {
+        Some(record) => Ok(Some(record)),
+        None if read.of_all => read_all_replicas(hub, read).await,
+        None => look_up(hub, &read.key, Consistency::Quorum).await.map_err(|_| ReadFailed),
+    }
+}
+
+/// Reads a key from all replicas. One of them may be slow, so the read is abandoned as soon as it delays a change or a
+/// new watcher.
+async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Result<Option<Record>, ReadFailed> {
     let mut reading = pin!(look_up(hub, &read.key, Consistency::All));
     loop {
         if let Some(result) = clock::until(clock::monotonic_now() + STRAGGLER_WAIT, reading.as_mut()).await {
-            return result.ok();
+            return result.map_err(|_| ReadFailed);
         }
         if read.number <= hub.awaited_read.load(Ordering::Relaxed) || hub.follower.lock().delays_changes(read) {
-            return None;
+            return Err(ReadFailed);
         }
     }
 }
@@ -449,11 +476,11 @@ pub(super) fn to_watched_change(hub: &WatchHub, key: &Key, record: Option<Record
     let version = version_of(record.as_ref());
     let is_live = clocks::is_live(&hub.members, version);
     let seen = ObservedVersion { stamp: version.stamp, ended: version.is_value && !is_live };
-    let value = record.filter(|_| is_live).and_then(|record| match record.content {
+    let value = match record.map(|record| record.content) {
         // A copy, because a slice would keep a peer's whole message in memory.
-        Content::Value(value) => Some(Value { bytes: Bytes::copy_from_slice(&value.bytes), ..value }),
-        Content::Tombstone => None,
-    });
+        Some(Content::Value(value)) if is_live => Some(Value { bytes: Bytes::copy_from_slice(&value.bytes), ..value }),
+        _ => None,
+    };
     let expires_at = version.expires_at;
     let text = OnceLock::new();
     WatchedChange { key: key.detached(), seen, value, expires_at, text, _ticket: None }

@@ -45,21 +45,22 @@ pub(super) type ChangePage = (Vec<WatchedChange>, Option<Bytes>);
 pub(super) async fn read_page(hub: &Arc<WatchHub>, range: &ListingRange<'_>) -> Option<ChangePage> {
     let ring = hub.replica.ring()?;
     let (plan, round) = scan(hub, &ring, range).await?;
-    let mut found = Vec::new();
+
+    let mut changes = Vec::new();
     let mut bytes = 0;
-    for (key, held) in round.records {
+    for (key, merged) in round.records {
         if bytes >= PAGE_BYTES {
-            return Some((found, Some(key.detached().to_bytes())));
+            return Some((changes, Some(key.detached().to_bytes())));
         }
-        let change = if needs_read(&key, &held, &plan, &ring) {
+        let change = if needs_read(&key, &merged, &plan, &ring) {
             Some(look_up(hub, &key).await?)
         } else {
-            range.change_to_report(hub, &key, held.record)
+            range.change_to_report(hub, &key, merged.record)
         };
         bytes += change.as_ref().map_or(0, WatchedChange::footprint);
-        found.extend(change);
+        changes.extend(change);
     }
-    Some((found, round.next))
+    Some((changes, round.next))
 }
 
 /// Scans a quorum. A replica with a slow disk may lack many writes; the others then show which are on a quorum.
@@ -76,9 +77,10 @@ async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -
             request,
         )
     };
+
     let began = clock::monotonic_now();
     let (plan, round) = read(Consistency::Quorum, began + PAGE_TIMEOUT).await.ok()?;
-    if round.records.iter().filter(|(key, held)| needs_read(key, held, &plan, ring)).count() <= MAX_SINGLE_READS {
+    if round.records.iter().filter(|(key, merged)| needs_read(key, merged, &plan, ring)).count() <= MAX_SINGLE_READS {
         return Some((plan, round));
     }
     let deadline = clock::monotonic_now() + began.elapsed() + 2 * follow::STRAGGLER_WAIT;
@@ -86,8 +88,8 @@ async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -
 }
 
 /// Whether the scans fail to prove that the newest record of a key is on a quorum.
-fn needs_read(key: &Key, held: &MergedRecord, plan: &ScanPlan, ring: &RingEpoch) -> bool {
-    let holders = held.holders.newest;
+fn needs_read(key: &Key, merged: &MergedRecord, plan: &ScanPlan, ring: &RingEpoch) -> bool {
+    let holders = merged.holders.newest;
     // The two nodes of a moving replica count as one.
     listing::is_missing_on_some_replica(holders, plan, ring, key)
         && (holders < Consistency::Quorum.required(ring.replica_count())

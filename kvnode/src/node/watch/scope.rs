@@ -19,7 +19,7 @@ use crate::runtime::clock;
 /// Returns the key of a watch of one key.
 pub(super) fn watched_key(query: &WatchQuery) -> Option<Key> {
     let is_single = query.end.strip_suffix(&[0]) == Some(&query.prefix[..]);
-    Key::parse(query.prefix.clone()).ok().filter(|_| is_single)
+    if is_single { Key::parse(query.prefix.clone()).ok() } else { None }
 }
 
 pub(super) fn choose(query: &WatchQuery) -> WatchScope {

@@ -94,7 +94,8 @@ impl Subscriptions {
     pub(super) fn subscribe(
         &self,
         viewer: Viewer<Arc<WatchedChange>>,
-        (scope, end): (WatchScope, Bytes),
+        scope: WatchScope,
+        end: Bytes,
         account: Arc<TokenAccount>,
         joined_during_drain: bool,
     ) -> Option<(Arc<Subscription>, SlotHandle)> {
@@ -119,9 +120,11 @@ impl Subscriptions {
 
         let mut seats = self.seats.lock();
         let (seat, displaced) = seats.take(subscription.account.id(), Arc::clone(&subscription))?;
-        for Subscription { account, .. } in displaced.as_deref().into_iter().chain([&*subscription]) {
-            account.set_watchers(seats.held_by(account.id()));
+        let update_count = |account: &TokenAccount| account.set_watchers(seats.held_by(account.id()));
+        if let Some(displaced) = &displaced {
+            update_count(&displaced.account);
         }
+        update_count(&subscription.account);
         drop(seats);
 
         if let Some(displaced) = displaced {
@@ -181,16 +184,17 @@ impl Subscriptions {
 
     /// Queues a change for all watchers of its key.
     pub(super) fn offer(&self, change: &WatchedChange, read: u64) {
-        let mut paid: BTreeMap<u64, Option<Arc<WatchedChange>>> = BTreeMap::new();
+        // The watchers of a token share one copy of the change. It is `None` if the token has no memory for it.
+        let mut copy_by_account: BTreeMap<u64, Option<Arc<WatchedChange>>> = BTreeMap::new();
         let by_prefix = self.by_prefix.read();
         let watching = prefixes_of(&by_prefix, change.key.as_bytes()).flatten();
         for subscription in watching.filter(|subscription| subscription.watches(&change.key)) {
-            let paid = paid.entry(subscription.account.id()).or_insert_with(|| {
+            let copy = copy_by_account.entry(subscription.account.id()).or_insert_with(|| {
                 let mut ticket = AdmissionTicket::for_watch(Arc::clone(&subscription.account));
                 ticket.try_hold(change.footprint()).then(|| change.charged_to(&Arc::new(ticket)))
             });
-            subscription.update(|viewer| match paid {
-                Some(paid) => viewer.offer(ViewerChange { read, ..to_viewer_change(paid) }),
+            subscription.update(|viewer| match copy {
+                Some(copy) => viewer.offer(ViewerChange { read, ..to_viewer_change(copy) }),
                 None => viewer.offer_key(change.key.clone(), change.seen, read),
             });
             subscription.woken.notify_one();
@@ -221,17 +225,18 @@ impl Subscriptions {
 
 /// Returns the entries whose keys are prefixes of `key`, longest first. It takes a few seeks, whatever the map's size.
 fn prefixes_of<'a, T>(map: &'a BTreeMap<Bytes, T>, key: &'a [u8]) -> impl Iterator<Item = &'a T> {
-    let mut rest = Some(key);
+    let mut longest_possible = Some(key);
     std::iter::from_fn(move || {
         loop {
-            let longest = rest?;
+            let longest = longest_possible?;
             let (candidate, entry) = map.range::<[u8], _>((Bound::Unbounded, Bound::Included(longest))).next_back()?;
-            let shared = candidate.iter().zip(longest).take_while(|(one, other)| one == other).count();
-            if shared == candidate.len() {
-                rest = shared.checked_sub(1).map(|shorter| &key[..shorter]);
+            let common_length = candidate.iter().zip(longest).take_while(|(a, b)| a == b).count();
+            if common_length == candidate.len() {
+                longest_possible = common_length.checked_sub(1).map(|shorter| &key[..shorter]);
                 return Some(entry);
             }
-            rest = Some(&key[..shared]);
+            // A longer prefix of the key would sort after the candidate, and the seek would have found it.
+            longest_possible = Some(&key[..common_length]);
         }
     })
 }

@@ -100,7 +100,7 @@ pub(in crate::node) async fn watch(
     }
 
     let viewer = Viewer::new(prefix, !is_listing);
-    let taken = hub.subscriptions.subscribe(viewer, (scope, end), account, hub.members.is_draining());
+    let taken = hub.subscriptions.subscribe(viewer, scope, end, account, hub.members.is_draining());
     let (subscription, seat) = taken.ok_or(WatchError::TooMany)?;
     if hub.follower.lock().add_scope(&subscription.scope) {
         hub.polls_due.notify_one();
@@ -111,9 +111,17 @@ pub(in crate::node) async fn watch(
         _ => clocks::now_micros(&hub.members),
     };
     let hub = Arc::clone(hub);
-    let (retry_step, cursors, key_feeds) = Default::default();
-    let mut watcher =
-        Watcher { hub, subscription, seat, expired_since, retry_step, owes_cursor: true, cursors, key_view, key_feeds };
+    let mut watcher = Watcher {
+        hub,
+        subscription,
+        seat,
+        expired_since,
+        retry_step: None,
+        owes_cursor: true,
+        cursors: CursorPacer::default(),
+        key_view,
+        key_feeds: None,
+    };
 
     let deadline = clock::monotonic_now() + OPEN_TIMEOUT;
     if !scope::wait_for_feeds(&watcher.hub, &watcher.subscription.scope, deadline).await {
@@ -137,8 +145,8 @@ impl Watcher {
     async fn begin(&mut self, start: &WatchStart) {
         let hub = &self.hub;
         // Reads in flight may be older than what the client has seen, possibly on another node, so wait for them.
-        let (joined, reading) = self.rejoin();
-        while !hub.follower.lock().has_ended(joined) {
+        let (last_read, keys_in_flight) = self.rejoin();
+        while !hub.follower.lock().has_ended(last_read) {
             clock::sleep(JOIN_POLL_INTERVAL).await;
         }
 
@@ -154,7 +162,7 @@ impl Watcher {
             return;
         }
 
-        let reading = reading.into_iter().filter(|key| self.subscription.watches(key));
+        let keys_in_flight = keys_in_flight.into_iter().filter(|key| self.subscription.watches(key));
         let changed = match start {
             WatchStart::Present => return,
             WatchStart::Now => Some(BTreeSet::new()),
@@ -162,7 +170,7 @@ impl Watcher {
             WatchStart::Cursor(cursor) => resume::keys_changed_since(hub, cursor, &self.subscription).await,
         };
         self.subscription.update(|viewer| match changed {
-            Some(keys) => viewer.catch_up(keys.into_iter().chain(reading)),
+            Some(keys) => viewer.catch_up(keys.into_iter().chain(keys_in_flight)),
             None => viewer.overrun(),
         });
     }
@@ -191,12 +199,12 @@ impl Watcher {
     /// Joins the follower again, now that its feeds cover all watched writes.
     fn rejoin(&self) -> (u64, Vec<Key>) {
         let follower = self.hub.follower.lock();
-        let (joined, reading) = follower.join();
-        self.subscription.viewer.lock().join(joined);
+        let (last_read, keys_in_flight) = follower.join();
+        self.subscription.viewer.lock().join(last_read);
         self.subscription.has_joined.store(true, Ordering::Relaxed);
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
-        self.hub.awaited_read.store(joined, Ordering::Relaxed);
-        (joined, reading)
+        self.hub.awaited_read.store(last_read, Ordering::Relaxed);
+        (last_read, keys_in_flight)
     }
 
     /// Returns the next notice; `None` if the client must switch to another node.
@@ -213,12 +221,16 @@ impl Watcher {
             match step {
                 ViewerStep::Reset => {
                     self.cursors = CursorPacer::default();
-                    self.key_view.iter_mut().for_each(KeyView::reset);
+                    if let Some(view) = &mut self.key_view {
+                        view.reset();
+                    }
                     return Some(WatchNotice::Reset);
                 }
                 ViewerStep::Complete => {
                     self.owes_cursor = true;
-                    self.key_view.iter_mut().for_each(KeyView::complete);
+                    if let Some(view) = &mut self.key_view {
+                        view.complete();
+                    }
                     return Some(WatchNotice::Complete);
                 }
                 ViewerStep::Tell { what, is_all } => {
@@ -261,7 +273,11 @@ impl Watcher {
     /// Returns the cursor to send now, if any. `feed_cursor` is set if the client has all changes before it.
     fn next_cursor(&mut self, feed_cursor: Option<Arc<WatchCursor>>) -> Option<Arc<WatchCursor>> {
         let key_cursor = self.key_view.as_ref().and_then(|view| view.cursor(clocks::now_micros(&self.hub.members)));
-        let cursor = key_cursor.map(Arc::new).or(feed_cursor.filter(|_| self.key_feeds.is_none()));
+        let cursor = match key_cursor {
+            Some(cursor) => Some(Arc::new(cursor)),
+            None if self.key_feeds.is_none() => feed_cursor,
+            None => None,
+        };
         let cursor = cursor.and_then(|cursor| self.cursors.admit(cursor, clock::monotonic_now()));
         self.owes_cursor = cursor.is_none();
         cursor
@@ -276,7 +292,7 @@ impl Watcher {
         if verdict == KeyFeedsVerdict::Read && Safeguard::ReadAfterFeedGap.is_on() {
             self.retry_step.get_or_insert_with(|| ViewerStep::Read(key.clone()));
         }
-        (verdict != KeyFeedsVerdict::Unreachable).then_some(())
+        if verdict == KeyFeedsVerdict::Unreachable { None } else { Some(()) }
     }
 
     /// Runs a read step. Returns false if too few nodes reply, or if no memory is available before the next heartbeat.
@@ -285,11 +301,8 @@ impl Watcher {
         let found = match (step, &self.subscription.scope) {
             (ViewerStep::List { start, is_quiet }, WatchScope::Prefix(_)) => {
                 let expired_since = is_quiet.then_some(self.expired_since);
-                initial_values::read_page(
-                    &self.hub,
-                    &ListingRange { start: start.clone(), end: &self.subscription.end, expired_since },
-                )
-                .await
+                let range = ListingRange { start: start.clone(), end: &self.subscription.end, expired_since };
+                initial_values::read_page(&self.hub, &range).await
             }
             (ViewerStep::Read(key), _) | (_, WatchScope::Key(key)) => {
                 initial_values::look_up(&self.hub, key).await.map(|change| (vec![change], None))

@@ -25,36 +25,37 @@ struct LastReply {
 /// The time of each member's last data-plane reply.
 #[derive(Default)]
 pub(super) struct LivenessEvidence {
-    signs: ArcSwap<HashMap<NodeId, Arc<LastReply>>>,
+    last_replies: ArcSwap<HashMap<NodeId, Arc<LastReply>>>,
 }
 
 impl LivenessEvidence {
     /// Records a reply. Non-members are ignored.
     pub(super) fn record(&self, node: NodeId, now: MonotonicTime) {
-        if let Some(sign) = self.signs.load().get(&node) {
+        if let Some(last_reply) = self.last_replies.load().get(&node) {
             let now = milliseconds(now) + 1;
-            if now >= sign.heard.load(Ordering::Relaxed) + RESOLUTION_MS {
-                sign.heard.store(now, Ordering::Relaxed);
+            if now >= last_reply.heard.load(Ordering::Relaxed) + RESOLUTION_MS {
+                last_reply.heard.store(now, Ordering::Relaxed);
             }
         }
     }
 
     /// Returns the timestamps that changed since the last call.
     pub(super) fn collect(&self) -> Vec<(NodeId, MonotonicTime)> {
-        let fresh = |(node, sign): (&NodeId, &Arc<LastReply>)| {
-            let heard = sign.heard.load(Ordering::Relaxed);
-            let new = heard != sign.collected.swap(heard, Ordering::Relaxed);
-            new.then(|| (*node, MonotonicTime::from_start(Duration::from_millis(heard.saturating_sub(1)))))
+        let fresh = |(node, last_reply): (&NodeId, &Arc<LastReply>)| {
+            let heard = last_reply.heard.load(Ordering::Relaxed);
+            let has_changed = heard != last_reply.collected.swap(heard, Ordering::Relaxed);
+            has_changed.then(|| (*node, MonotonicTime::from_start(Duration::from_millis(heard.saturating_sub(1)))))
         };
-        self.signs.load().iter().filter_map(fresh).collect()
+        self.last_replies.load().iter().filter_map(fresh).collect()
     }
 
     /// Replaces the set of tracked members.
     pub(super) fn set_members(&self, members: impl Iterator<Item = NodeId>) {
-        let old = self.signs.load();
-        let signs: HashMap<_, _> = members.map(|node| (node, old.get(&node).cloned().unwrap_or_default())).collect();
-        if signs.len() != old.len() || !signs.keys().all(|node| old.contains_key(node)) {
-            self.signs.store(Arc::new(signs));
+        let old = self.last_replies.load();
+        let last_replies: HashMap<_, _> =
+            members.map(|node| (node, old.get(&node).cloned().unwrap_or_default())).collect();
+        if last_replies.len() != old.len() || !last_replies.keys().all(|node| old.contains_key(node)) {
+            self.last_replies.store(Arc::new(last_replies));
         }
     }
 }
