@@ -110,26 +110,26 @@ fn check_size(bytes: Vec<u8>, max: usize) -> Result<Vec<u8>, TooLarge> {
 }
 
 fn put_body(bytes: &mut Vec<u8>, body: &PacketBody) {
-    let mut start = |kind: u8, sequence: u64| {
+    let mut put_header = |kind: u8, sequence: u64| {
         bytes.push(kind);
         bytes.extend_from_slice(&sequence.to_be_bytes());
     };
     match *body {
         PacketBody::Gossip => bytes.push(0),
         PacketBody::Ping { sequence, target } => {
-            start(1, sequence);
+            put_header(1, sequence);
             put_node(bytes, target);
         }
         PacketBody::Ack { sequence, about } => {
-            start(2, sequence);
+            put_header(2, sequence);
             put_node(bytes, about);
         }
         PacketBody::PingRequest { sequence, target, address } => {
-            start(3, sequence);
+            put_header(3, sequence);
             put_node(bytes, target);
             put_address(bytes, address);
         }
-        PacketBody::Nack { sequence } => start(4, sequence),
+        PacketBody::Nack { sequence } => put_header(4, sequence),
     }
 }
 

@@ -67,7 +67,8 @@ pub(super) fn get_address(reader: &mut Reader<'_>) -> Result<SocketAddr, DecodeE
 
 fn get_facts(reader: &mut Reader<'_>) -> Result<MemberFacts, DecodeError> {
     let cluster = if reader.bool("cluster")? { Some(ClusterId::from_bits(reader.u128("cluster")?)) } else { None };
-    let (epoch, epoch_hash) = (EpochNumber(reader.u64("epoch")?), reader.array("epoch hash")?);
+    let epoch = EpochNumber(reader.u64("epoch")?);
+    let epoch_hash = reader.array("epoch hash")?;
     Ok(MemberFacts { cluster, epoch, epoch_hash, draining: reader.bool("flags")? })
 }
 

@@ -118,21 +118,38 @@ impl NodeIdClaim {
     }
 
     /// Evaluates a peer's report of other processes with this node's id.
-    pub(super) fn evaluate_report(&self, by: &PeerIdentity, others: &[OtherProcess]) {
+    pub(super) fn evaluate_report(&self, reporter: &PeerIdentity, others: &[OtherProcess]) {
         let serving = self.is_serving();
         let within_timeout = self.began.elapsed() < LIVENESS_PROOF_TIMEOUT;
         let evaluated = others.iter().map(|other| (self.lineage.judge(other, serving, within_timeout), other));
         let worst = evaluated.max_by_key(|(verdict, _)| *verdict);
-        let (verdict, other) = worst.map_or((IdClaimVerdict::Clear, None), |(verdict, other)| (verdict, Some(other)));
-        if verdict == IdClaimVerdict::Doubt {
-            self.doubts.lock().insert(by.id);
+
+        if matches!(worst, Some((IdClaimVerdict::Doubt, _))) {
+            self.doubts.lock().insert(reporter.id);
         } else {
-            self.doubts.lock().remove(&by.id);
+            self.doubts.lock().remove(&reporter.id);
         }
-        let Some(other) = other.filter(|_| verdict > IdClaimVerdict::Doubt) else { return };
-        let behind = verdict == IdClaimVerdict::Behind;
-        let conflict = NodeIdConflict { behind, other: other.process, reported_by: by.name.clone() };
-        self.conflict.send_if_modified(|first| first.is_none() && first.replace(conflict).is_none());
+
+        if let Some((verdict, other)) = worst
+            && verdict > IdClaimVerdict::Doubt
+        {
+            let behind = verdict == IdClaimVerdict::Behind;
+            self.keep_first_conflict(NodeIdConflict {
+                behind,
+                other: other.process,
+                reported_by: reporter.name.clone(),
+            });
+        }
+    }
+
+    fn keep_first_conflict(&self, conflict: NodeIdConflict) {
+        self.conflict.send_if_modified(|kept| {
+            let is_first = kept.is_none();
+            if is_first {
+                *kept = Some(conflict);
+            }
+            is_first
+        });
     }
 
     /// Describes this process to another one that dialed it with the same node id.

@@ -46,9 +46,9 @@ impl ClockReference {
     /// Returns the microseconds until `clock` has certainly reached `wall_micros`; negative if it already has.
     pub(super) fn until(self, clock: ClockReading, wall_micros: u64, now: Instant) -> i64 {
         let elapsed = i64::try_from(now.saturating_duration_since(self.0).as_micros()).unwrap_or(i64::MAX);
-        let shown = elapsed.saturating_add(clock.ahead);
-        let left = i64::try_from(wall_micros).unwrap_or(i64::MAX).saturating_sub(shown);
-        left.saturating_add(i64::try_from(clock.uncertainty).unwrap_or(i64::MAX))
+        let clock_micros = elapsed.saturating_add(clock.ahead);
+        let remaining = i64::try_from(wall_micros).unwrap_or(i64::MAX).saturating_sub(clock_micros);
+        remaining.saturating_add(i64::try_from(clock.uncertainty).unwrap_or(i64::MAX))
     }
 
     /// Returns the time from `now` to the next multiple of `period`; never zero.
@@ -76,9 +76,9 @@ pub(super) struct PeerClockEstimate {
 impl PeerClockEstimate {
     pub(super) fn record(&mut self, reading: ClockReading, now: Instant) {
         self.last_round_trip = Some(Duration::from_micros(reading.uncertainty) * 2);
-        let young = self.kept.filter(|(_, at)| now.saturating_duration_since(*at) < MAX_READING_AGE);
-        let better = young.is_none_or(|(before, _)| before.or_newer(reading) == reading);
-        if better {
+        let recent = self.kept.filter(|(_, at)| now.saturating_duration_since(*at) < MAX_READING_AGE);
+        let is_better = recent.is_none_or(|(before, _)| before.or_newer(reading) == reading);
+        if is_better {
             self.kept = Some((reading, now));
         }
     }

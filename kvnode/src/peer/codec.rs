@@ -157,8 +157,10 @@ fn put_frame(
 
     let result = body(out).and_then(|()| {
         let length = out.len() - start - LENGTH_BYTES;
-        let fits = u32::try_from(length).ok().filter(|_| length <= MAX_FRAME_BYTES);
-        fits.ok_or(TooLarge { what: "message" })
+        match u32::try_from(length) {
+            Ok(field) if length <= MAX_FRAME_BYTES => Ok(field),
+            _ => Err(TooLarge { what: "message" }),
+        }
     });
 
     match result {

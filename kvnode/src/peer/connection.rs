@@ -104,11 +104,11 @@ pub(super) trait ConnectionHandler<S> {
     /// Counts the frames and bytes of one read.
     fn count_received(&self, frames: usize, bytes: usize);
     /// Called after all frames of one poll.
-    fn on_frames_done(&mut self, port: &SendQueue<S>, now: Instant);
+    fn on_frames_done(&mut self, send_queue: &SendQueue<S>, now: Instant);
     /// Whether to stop reading for back-pressure. Called under the lock.
     fn paused(&self, queue: &SendQueueState<S>) -> bool;
     /// Handles the timer, and returns the delay until the next tick. An error closes the connection.
-    fn tick(&mut self, port: &SendQueue<S>, progress: ConnectionActivity) -> Result<Duration, CloseReason>;
+    fn tick(&mut self, send_queue: &SendQueue<S>, progress: ConnectionActivity) -> Result<Duration, CloseReason>;
     /// Returns the longest tick interval while frames are being sent; `None` leaves it to [`ConnectionHandler::tick`].
     fn busy_tick(&self) -> Option<Duration>;
 }
@@ -157,7 +157,7 @@ impl From<io::Error> for CloseReason {
 pub(super) async fn drive<T, S, H>(
     stream: T,
     purpose: ConnectionPurpose,
-    port: &SendQueue<S>,
+    send_queue: &SendQueue<S>,
     handler: &mut H,
 ) -> CloseReason
 where
@@ -165,13 +165,13 @@ where
     H: ConnectionHandler<S>,
 {
     if purpose == ConnectionPurpose::Bulk {
-        drive_stream(SlicedStream::new(stream), port, handler).await
+        drive_stream(SlicedStream::new(stream), send_queue, handler).await
     } else {
-        drive_stream(stream, port, handler).await
+        drive_stream(stream, send_queue, handler).await
     }
 }
 
-async fn drive_stream<T, S, H>(stream: T, port: &SendQueue<S>, handler: &mut H) -> CloseReason
+async fn drive_stream<T, S, H>(stream: T, send_queue: &SendQueue<S>, handler: &mut H) -> CloseReason
 where
     T: AsyncRead + AsyncWrite + Unpin,
     H: ConnectionHandler<S>,
@@ -179,7 +179,7 @@ where
     let now = clock::monotonic_now();
     let mut driver = ConnectionDriver {
         stream,
-        port,
+        send_queue,
         handler,
         incoming: BytesMut::new(),
         writing: BytesMut::new(),
@@ -196,7 +196,7 @@ where
 
 struct ConnectionDriver<'a, T, S, H> {
     stream: T,
-    port: &'a SendQueue<S>,
+    send_queue: &'a SendQueue<S>,
     handler: &'a mut H,
     incoming: BytesMut,
     writing: BytesMut,
@@ -243,9 +243,9 @@ where
     }
 
     fn turn(&mut self, cx: &mut Context<'_>) -> Result<IoStep, CloseReason> {
-        self.port.waker.register(cx.waker());
+        self.send_queue.waker.register(cx.waker());
         let paused = {
-            let mut queue = self.port.queue.lock();
+            let mut queue = self.send_queue.queue.lock();
             queue.sleep = WakeState::Awake;
             queue.wake_requested = false;
             if queue.stop {
@@ -253,6 +253,7 @@ where
             }
             self.handler.paused(&queue)
         };
+
         let now = clock::monotonic_now();
         self.tick(cx, now)?;
         let read = if paused { IoStep::Waits } else { self.read(cx, now)? };
@@ -266,7 +267,7 @@ where
 
     /// Marks the task as asleep. Returns false if work was queued or back-pressure changed during this poll.
     fn sleep(&mut self, was_paused: bool) -> bool {
-        let mut queue = self.port.queue.lock();
+        let mut queue = self.send_queue.queue.lock();
         let all_written = self.written == self.writing.len();
         let pending = queue.wake_requested || queue.stop || (all_written && !queue.outgoing.is_empty());
         if pending || self.handler.paused(&queue) != was_paused {
@@ -279,7 +280,7 @@ where
     fn tick(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<(), CloseReason> {
         while self.timer.as_mut().poll(cx).is_ready() {
             let progress = ConnectionActivity { now, received: self.received, blocked_since: self.blocked_since };
-            let next = self.handler.tick(self.port, progress)?;
+            let next = self.handler.tick(self.send_queue, progress)?;
             self.timer_is_busy = self.handler.busy_tick().is_some_and(|busy| next <= busy);
             self.timer = Box::pin(clock::sleep_until(now + next));
         }
@@ -316,7 +317,7 @@ where
             }
             self.handler.count_received(frames, length);
 
-            if self.handler.paused(&self.port.queue.lock()) {
+            if self.handler.paused(&self.send_queue.queue.lock()) {
                 break Ok(IoStep::More);
             }
         };
@@ -324,7 +325,7 @@ where
         // Also if the connection has ended: a peer that stops sends its last replies just before it closes.
         if total > 0 {
             self.received = now;
-            self.handler.on_frames_done(self.port, now);
+            self.handler.on_frames_done(self.send_queue, now);
         }
         result
     }
@@ -359,7 +360,8 @@ where
         if self.writing.capacity() > KEPT_BUFFER_BYTES {
             self.writing = BytesMut::new();
         }
-        let mut queue = self.port.queue.lock();
+
+        let mut queue = self.send_queue.queue.lock();
         if queue.outgoing.is_empty() {
             return Refill::Nothing;
         }
@@ -370,6 +372,7 @@ where
         self.coalesced = false;
         std::mem::swap(&mut self.writing, &mut queue.outgoing);
         drop(queue);
+
         if self.handler.busy_tick().is_some() && !self.timer_is_busy {
             // The handler chooses the next tick, so that all connections can share one wake-up.
             self.timer = Box::pin(std::future::ready(()));

@@ -67,10 +67,10 @@ impl TlsSession {
     /// Whether the peer's certificate and proofs would still pass with the current CAs and keyring. Expiry does not
     /// count, because closing a working connection for it would only widen an outage.
     pub(super) fn is_still_trusted(&self, tls: &PeerTls, local: &LocalIdentity) -> bool {
-        let has_key = local
-            .trust()
-            .zip(self.proofs.get())
-            .is_none_or(|(trust, (side, proofs))| trust.keyring().verifies(proofs, side.nonce(&self.binding)));
+        let has_key = match (local.trust(), self.proofs.get()) {
+            (Some(trust), Some((side, proofs))) => trust.keyring().verifies(proofs, side.nonce(&self.binding)),
+            _ => true,
+        };
         has_key && tls.trusts(&self.chain, self.established)
     }
 }
@@ -78,8 +78,14 @@ impl TlsSession {
 impl LocalIdentity {
     #[must_use]
     pub fn new(identity: PeerIdentity, cluster: Option<ClusterId>) -> Self {
-        let (wire_versions, traffic) = Default::default();
-        Self { identity, cluster: Mutex::new(cluster), claim: None, trust: None, wire_versions, traffic }
+        Self {
+            identity,
+            cluster: Mutex::new(cluster),
+            claim: None,
+            trust: None,
+            wire_versions: Mutex::default(),
+            traffic: ConnectionTraffic::default(),
+        }
     }
 
     /// Adds a claim: handshakes then identify this process, and it serves only once the claim is verified.
@@ -145,34 +151,42 @@ impl LocalIdentity {
     /// Returns the reason to refuse the peer at `side`, if there is one.
     fn refusal_reason(
         &self,
-        theirs: &Hello,
+        hello: &Hello,
         proofs: &[KeyProof],
         session: &TlsSession,
         side: HandshakeSide,
     ) -> Option<HelloRefusal> {
-        let mine = &self.identity;
-        let other = &theirs.identity;
-        if !is_valid_for_name(&session.chain[0], &other.name) {
+        let own = &self.identity;
+        let peer = &hello.identity;
+        if !is_valid_for_name(&session.chain[0], &peer.name) {
             return Some(HelloRefusal::Name);
         }
-        if let Some((mine, _)) = self.cluster().zip(theirs.cluster).filter(|(mine, theirs)| mine != theirs) {
-            return Some(HelloRefusal::Cluster { theirs: mine });
+        // A refusal is worded for the peer, so its `theirs` describes this node.
+        if let Some(own_cluster) = self.cluster()
+            && hello.cluster.is_some_and(|cluster| cluster != own_cluster)
+        {
+            return Some(HelloRefusal::Cluster { theirs: own_cluster });
         }
-        if wire::negotiate_version(&theirs.versions).is_none() {
+        if wire::negotiate_version(&hello.versions).is_none() {
             return Some(HelloRefusal::Version { versions: wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION });
         }
 
         let nonce = side.nonce(&session.binding);
         let now = clock::monotonic_now();
-        if let Some(Err(refusal)) = self.trust().map(|trust| trust.admit(other.id, proofs, nonce, now)) {
+        if let Some(trust) = self.trust()
+            && let Err(refusal) = trust.admit(peer.id, proofs, nonce, now)
+        {
             return Some(refusal);
         }
 
         // The key proofs are checked first, so that only a node of this cluster is treated as a duplicate.
-        if other.id == mine.id {
+        if peer.id == own.id {
             return Some(HelloRefusal::SameNode { holder: self.claim.as_ref().map(NodeIdClaim::as_other) });
         }
-        (other.name == mine.name).then_some(HelloRefusal::NameTaken { theirs: mine.id })
+        if peer.name == own.name {
+            return Some(HelloRefusal::NameTaken { theirs: own.id });
+        }
+        None
     }
 }
 
@@ -263,7 +277,9 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
                 return Err(Malformed { what: "wire version" }.into());
             }
 
-            if let Some(claim) = local.claim.as_ref().filter(|_| hello.process.is_some()) {
+            if hello.process.is_some()
+                && let Some(claim) = &local.claim
+            {
                 claim.evaluate_report(&hello.identity, &others);
             }
             session.proofs.get_or_init(|| (HandshakeSide::Acceptor, proofs));
@@ -287,10 +303,10 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     local: &Arc<LocalIdentity>,
     session: &TlsSession,
 ) -> Result<AcceptedPeer, HandshakeError> {
-    let (theirs, proofs) = wire::decode_hello_with_proofs(receive(stream).await?)?;
-    let own = local.hello(theirs.purpose);
-    let version = wire::negotiate_version(&theirs.versions);
-    let objection = local.refusal_reason(&theirs, &proofs, session, HandshakeSide::Dialer);
+    let (peer_hello, proofs) = wire::decode_hello_with_proofs(receive(stream).await?)?;
+    let own_hello = local.hello(peer_hello.purpose);
+    let version = wire::negotiate_version(&peer_hello.versions);
+    let objection = local.refusal_reason(&peer_hello, &proofs, session, HandshakeSide::Dialer);
 
     let encode = |out: &mut BytesMut, welcome: &Welcome| {
         wire::encode_welcome(out, welcome);
@@ -300,16 +316,16 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     if let Some(refusal) = objection {
         send(stream, |out| encode(out, &Welcome::Refused(refusal.clone()))).await?;
         stream.shutdown().await?;
-        return Err(HandshakeError::objection(theirs, refusal));
+        return Err(HandshakeError::objection(peer_hello, refusal));
     }
 
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
-    let (presence, others) = ProcessRegistration::register(local, theirs.identity.id, theirs.process).unzip();
+    let (presence, others) = ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process).unzip();
     let version = version.unwrap_or(wire::WIRE_VERSION);
     let others = others.unwrap_or_default();
-    let welcome = Welcome::Accepted { version, hello: own, others };
+    let welcome = Welcome::Accepted { version, hello: own_hello, others };
     send(stream, |out| encode(out, &welcome)).await?;
-    Ok(AcceptedPeer { identity: theirs.identity, purpose: theirs.purpose, presence })
+    Ok(AcceptedPeer { identity: peer_hello.identity, purpose: peer_hello.purpose, presence })
 }
 
 async fn send<T: AsyncWrite + Unpin>(stream: &mut T, encode: impl FnOnce(&mut BytesMut)) -> io::Result<()> {

@@ -60,14 +60,15 @@ impl LatencyRecorder {
     }
 
     fn estimate(&mut self) {
-        let desired = self.total - self.total / 20;
+        let p95_rank = self.total - self.total / 20;
         let mut seen = 0;
-        let reached = self.buckets.iter().position(|count| {
+        let p95_bucket = self.buckets.iter().position(|count| {
             seen += count;
-            seen >= desired
+            seen >= p95_rank
         });
-        self.p95_micros = reached.map(upper_bound);
+        self.p95_micros = p95_bucket.map(upper_bound);
         self.since_estimate = 0;
+
         if self.total >= 2 * WINDOW_SAMPLES {
             self.buckets.iter_mut().for_each(|count| *count /= 2);
             self.total = self.buckets.iter().sum();
@@ -78,16 +79,16 @@ impl LatencyRecorder {
 /// Returns the bucket index: the position of the highest set bit, followed by the next [`SUB_BITS`] bits.
 fn bucket_index(micros: u32) -> usize {
     let exponent = micros.ilog2();
-    let below = if exponent >= SUB_BITS { micros >> (exponent - SUB_BITS) } else { micros << (SUB_BITS - exponent) };
-    let index = (exponent << SUB_BITS) | (below & ((1 << SUB_BITS) - 1));
+    let mantissa = if exponent >= SUB_BITS { micros >> (exponent - SUB_BITS) } else { micros << (SUB_BITS - exponent) };
+    let index = (exponent << SUB_BITS) | (mantissa & ((1 << SUB_BITS) - 1));
     usize::try_from(index).unwrap_or(BUCKETS).min(BUCKETS - 1)
 }
 
 fn upper_bound(bucket: usize) -> u64 {
     let bucket = u64::try_from(bucket).unwrap_or(u64::MAX) + 1;
     let exponent = bucket >> SUB_BITS;
-    let below = bucket & ((1 << SUB_BITS) - 1);
-    ((1 << SUB_BITS | below) << exponent) >> SUB_BITS
+    let mantissa = bucket & ((1 << SUB_BITS) - 1);
+    ((1 << SUB_BITS | mantissa) << exponent) >> SUB_BITS
 }
 
 // Names of release 0.3.0.

@@ -98,9 +98,14 @@ struct ServerShared<S> {
     counters: Counters,
     clock_reference: ClockReference,
     /// The send queue of each connection.
-    ports: Mutex<Vec<Weak<SendQueue<ReplyState>>>>,
-    /// When a refusal may be logged next, and how many went unlogged.
-    log: Mutex<(Instant, u64)>,
+    send_queues: Mutex<Vec<Weak<SendQueue<ReplyState>>>>,
+    refusal_log: Mutex<RefusalLogLimit>,
+}
+
+/// Limits how often refused connections are logged.
+struct RefusalLogLimit {
+    next_line_at: Instant,
+    unlogged: u64,
 }
 
 #[derive(Default)]
@@ -158,8 +163,8 @@ impl<S: PeerService> PeerServer<S> {
             unproven: Arc::default(),
             counters: Counters::default(),
             clock_reference: ClockReference::new(),
-            ports: Mutex::default(),
-            log: Mutex::new((clock::monotonic_now(), 0)),
+            send_queues: Mutex::default(),
+            refusal_log: Mutex::new(RefusalLogLimit { next_line_at: clock::monotonic_now(), unlogged: 0 }),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -179,22 +184,23 @@ impl<S: PeerService> PeerServer<S> {
 
     /// Waits until peers have stopped sending requests and all replies are sent. Returns false at `deadline`.
     pub async fn quiet(&self, deadline: Instant) -> bool {
-        let mut before = None;
+        // The number of requests at the previous check, unless replies were pending then.
+        let mut requests_when_idle = None;
         loop {
-            let ports: Vec<_> = self.shared.ports.lock().iter().filter_map(Weak::upgrade).collect();
-            let owes = |port: &Arc<SendQueue<ReplyState>>| {
-                port.with(|queue| queue.state.has_pending_replies() || !queue.outgoing.is_empty())
+            let send_queues: Vec<_> = self.shared.send_queues.lock().iter().filter_map(Weak::upgrade).collect();
+            let owes_replies = |send_queue: &Arc<SendQueue<ReplyState>>| {
+                send_queue.with(|queue| queue.state.has_pending_replies() || !queue.outgoing.is_empty())
             };
             let requests = self.shared.counters.requests.load(Ordering::Relaxed);
-            let now = (!ports.iter().any(owes)).then_some(requests);
+            let is_idle = !send_queues.iter().any(owes_replies);
             // No reply was pending at the previous check and no request has arrived since, so all replies are sent.
-            if ports.is_empty() || (now.is_some() && now == before) {
+            if send_queues.is_empty() || (is_idle && requests_when_idle == Some(requests)) {
                 return true;
             }
             if clock::monotonic_now() >= deadline {
                 return false;
             }
-            before = now;
+            requests_when_idle = is_idle.then_some(requests);
             clock::sleep(QUIET_PERIOD).await;
         }
     }
@@ -234,14 +240,14 @@ impl<S: PeerService> ServerShared<S> {
         let deadline = clock::monotonic_now() + HANDSHAKE_TIMEOUT;
         let generation = self.tls.generation();
         let handshake = self.handshake(stream);
-        let (greeted, session, stream) =
+        let (accepted, session, stream) =
             match clock::until(deadline, handshake).await.unwrap_or(Err(AcceptError::TimedOut)) {
                 Ok(proven) => proven,
                 Err(refused) => return self.log_refusal(remote, &refused),
             };
 
-        let AcceptedPeer { identity, purpose, presence } = greeted;
-        let Some(_place) = ConnectionSlot::take(&self.connections, MAX_CONNECTIONS) else {
+        let AcceptedPeer { identity, purpose, presence } = accepted;
+        let Some(_slot) = ConnectionSlot::take(&self.connections, MAX_CONNECTIONS) else {
             increment_counter(&self.counters.over_limit);
             return self.log_refusal(remote, &AcceptError::OverLimit);
         };
@@ -249,14 +255,15 @@ impl<S: PeerService> ServerShared<S> {
         increment_counter(&self.counters.accepted);
         tracing::debug!(peer = %identity.name, %remote, ?purpose, "accepted a peer connection");
 
-        let port = Arc::new(SendQueue::new(ReplyState { in_flight: 0, ended: false }));
-        self.register_queue(&port);
-        let mut handler = ServerHandler { shared: Arc::clone(&self), port: Arc::clone(&port), identity, presence };
+        let send_queue = Arc::new(SendQueue::new(ReplyState { in_flight: 0, ended: false }));
+        self.register_queue(&send_queue);
+        let mut handler =
+            ServerHandler { shared: Arc::clone(&self), send_queue: Arc::clone(&send_queue), identity, presence };
         let end = {
-            let _ending = EndOnDrop(&port);
+            let _ending = EndOnDrop(&send_queue);
             tokio::select! {
                 biased;
-                end = connection::drive(stream, purpose, &port, &mut handler) => end,
+                end = connection::drive(stream, purpose, &send_queue, &mut handler) => end,
                 () = self.await_distrust(&session, generation) => CloseReason::Distrusted,
             }
         };
@@ -282,10 +289,10 @@ impl<S: PeerService> ServerShared<S> {
         }
     }
 
-    fn register_queue(&self, port: &Arc<SendQueue<ReplyState>>) {
-        let mut ports = self.ports.lock();
-        ports.retain(|port| port.strong_count() > 0);
-        ports.push(Arc::downgrade(port));
+    fn register_queue(&self, send_queue: &Arc<SendQueue<ReplyState>>) {
+        let mut send_queues = self.send_queues.lock();
+        send_queues.retain(|send_queue| send_queue.strong_count() > 0);
+        send_queues.push(Arc::downgrade(send_queue));
     }
 
     async fn handshake(
@@ -298,22 +305,21 @@ impl<S: PeerService> ServerShared<S> {
         let session =
             TlsSession::new(tls.peer_certificates(), tls.export_keying_material([0; _], EXPORTER_LABEL, None));
         let session = session.map_err(AcceptError::Tls)?;
-        let greeted = handshake::accept(&mut stream, &self.local, &session).await?;
-        Ok((greeted, session, stream))
+        let accepted = handshake::accept(&mut stream, &self.local, &session).await?;
+        Ok((accepted, session, stream))
     }
 
     fn log_refusal(&self, remote: SocketAddr, refused: &AcceptError) {
         increment_counter(&self.counters.refused);
         let now = clock::monotonic_now();
         let unlogged = {
-            let mut log = self.log.lock();
-            if now < log.0 {
-                log.1 += 1;
+            let mut limit = self.refusal_log.lock();
+            if now < limit.next_line_at {
+                limit.unlogged += 1;
                 return;
             }
-            let unlogged = log.1;
-            *log = (now + LOG_INTERVAL, 0);
-            unlogged
+            limit.next_line_at = now + LOG_INTERVAL;
+            std::mem::take(&mut limit.unlogged)
         };
         tracing::warn!(%remote, reason = %refused, unlogged, "refused a peer connection");
     }
@@ -346,7 +352,7 @@ impl Drop for EndOnDrop<'_> {
 
 /// The handle for replying to one request. Dropping it unused frees its in-flight slot, and the caller times out.
 struct ReplyHandle {
-    port: Arc<SendQueue<ReplyState>>,
+    send_queue: Arc<SendQueue<ReplyState>>,
     id: u64,
     used: bool,
 }
@@ -354,7 +360,7 @@ struct ReplyHandle {
 impl ReplyHandle {
     fn send(mut self, reply: &PeerReply) {
         self.used = true;
-        self.port.with(|queue| {
+        self.send_queue.with(|queue| {
             release_in_flight_slot(queue);
             if queue.state.ended {
                 return;
@@ -371,7 +377,7 @@ impl ReplyHandle {
 impl Drop for ReplyHandle {
     fn drop(&mut self) {
         if !self.used {
-            self.port.with(release_in_flight_slot);
+            self.send_queue.with(release_in_flight_slot);
         }
     }
 }
@@ -412,9 +418,9 @@ fn refusal_replacing_reply(reply: &PeerReply, refusal: ReplicaRefusal) -> PeerRe
     match reply {
         PeerReply::Register(_) => PeerReply::Register(ReplicaReply::Refused(refusal)),
         PeerReply::Many(replies) => {
-            let small =
+            let without_content =
                 |reply: &ReplicaReply| if has_content(reply) { ReplicaReply::Refused(refusal) } else { reply.clone() };
-            PeerReply::Many(replies.iter().map(|reply| reply.as_ref().map(small)).collect())
+            PeerReply::Many(replies.iter().map(|reply| reply.as_ref().map(without_content)).collect())
         }
         PeerReply::Forward(_) => PeerReply::Forward(ForwardReply::Failed(OperationFailure {
             kind: FailureKind::Overloaded,
@@ -466,7 +472,7 @@ fn needs_verified_id(request: &PeerRequest) -> bool {
 /// The server's end of a connection.
 struct ServerHandler<S> {
     shared: Arc<ServerShared<S>>,
-    port: Arc<SendQueue<ReplyState>>,
+    send_queue: Arc<SendQueue<ReplyState>>,
     identity: PeerIdentity,
     presence: Option<ProcessRegistration>,
 }
@@ -479,7 +485,7 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
                 if let Some(presence) = &mut self.presence {
                     presence.record_ping(id);
                 }
-                self.port.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));
+                self.send_queue.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));
                 return Ok(());
             }
             Frame::Reply { .. } | Frame::Pong { .. } => return Err(Malformed { what: "frame kind" }),
@@ -487,8 +493,8 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
 
         let request = wire::decode_request(body)?;
         // The handle frees this slot when it is used or dropped, also for the refusals below.
-        self.port.with(|queue| queue.state.in_flight += 1);
-        let reply_handle = ReplyHandle { port: Arc::clone(&self.port), id, used: false };
+        self.send_queue.with(|queue| queue.state.in_flight += 1);
+        let reply_handle = ReplyHandle { send_queue: Arc::clone(&self.send_queue), id, used: false };
 
         if remaining.is_zero() {
             increment_counter(&self.shared.counters.expired);
@@ -514,20 +520,24 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
         self.shared.local.traffic.record(self.identity.id, frames, bytes);
     }
 
-    fn on_frames_done(&mut self, _port: &SendQueue<ReplyState>, _now: Instant) {}
+    fn on_frames_done(&mut self, _send_queue: &SendQueue<ReplyState>, _now: Instant) {}
 
     fn paused(&self, queue: &SendQueueState<ReplyState>) -> bool {
         queue.state.in_flight >= MAX_IN_FLIGHT || queue.outgoing.len() >= PAUSE_BYTES
     }
 
-    fn tick(&mut self, _port: &SendQueue<ReplyState>, progress: ConnectionActivity) -> Result<Duration, CloseReason> {
+    fn tick(
+        &mut self,
+        _send_queue: &SendQueue<ReplyState>,
+        progress: ConnectionActivity,
+    ) -> Result<Duration, CloseReason> {
         let ConnectionActivity { now, received, blocked_since } = progress;
         if blocked_since.is_some_and(|since| now - since >= STALL_TIMEOUT) {
             return Err(CloseReason::Stalled);
         }
         let silent = now - received;
         // While reading is paused, silence does not mean that the peer is gone.
-        let paused = self.port.with(|queue| self.paused(queue));
+        let paused = self.send_queue.with(|queue| self.paused(queue));
         // All connections check at the same moments, so that more peers do not mean more wake-ups.
         let next = self.shared.clock_reference.until_multiple_of(TIMEOUT_CHECK_INTERVAL, now);
         if silent >= IDLE_TIMEOUT && !paused { Err(CloseReason::Silent(silent)) } else { Ok(next) }
@@ -552,10 +562,10 @@ mod tests {
 
     /// Sends a reply while the send queue is full, and returns what the caller would receive.
     fn sent_when_full(reply: &PeerReply) -> PeerReply {
-        let port = Arc::new(SendQueue::new(ReplyState { in_flight: 1, ended: false }));
-        port.with(|queue| queue.outgoing.resize(MAX_QUEUED_BYTES, 0));
-        ReplyHandle { port: Arc::clone(&port), id: 1, used: false }.send(reply);
-        let mut sent: BytesMut = port.with(|queue| queue.outgoing.split_off(MAX_QUEUED_BYTES));
+        let send_queue = Arc::new(SendQueue::new(ReplyState { in_flight: 1, ended: false }));
+        send_queue.with(|queue| queue.outgoing.resize(MAX_QUEUED_BYTES, 0));
+        ReplyHandle { send_queue: Arc::clone(&send_queue), id: 1, used: false }.send(reply);
+        let mut sent: BytesMut = send_queue.with(|queue| queue.outgoing.split_off(MAX_QUEUED_BYTES));
         match codec::take_frame(&mut sent) {
             Ok(Some(Frame::Reply { body, .. })) => wire::decode_reply(body).expect("our own bytes"),
             other => panic!("{other:?}"),

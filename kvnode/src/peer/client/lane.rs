@@ -63,8 +63,13 @@ struct LaneState {
 }
 
 fn new_queue(phase: LanePhase) -> Arc<SendQueue<LaneState>> {
-    let (pending, pings, last_ping) = Default::default();
-    Arc::new(SendQueue::new(LaneState { phase, pending, pings, last_ping, last_call: clock::monotonic_now() }))
+    Arc::new(SendQueue::new(LaneState {
+        phase,
+        pending: PendingCalls::default(),
+        pings: VecDeque::new(),
+        last_ping: None,
+        last_call: clock::monotonic_now(),
+    }))
 }
 
 /// A connection that has passed the handshake.
@@ -75,19 +80,19 @@ struct DialedConnection {
 }
 
 pub(super) struct Lane {
-    facts: Arc<PeerShared>,
+    peer: Arc<PeerShared>,
     shared: Arc<PoolShared>,
     purpose: ConnectionPurpose,
-    port: ArcSwap<SendQueue<LaneState>>,
+    send_queue: ArcSwap<SendQueue<LaneState>>,
     /// Wakes the lane's task for an early reconnect, a first bulk call, or closing.
     wake: Notify,
 }
 
 impl Lane {
-    pub(super) fn start(facts: Arc<PeerShared>, purpose: ConnectionPurpose, shared: Arc<PoolShared>) -> Arc<Self> {
+    pub(super) fn start(peer: Arc<PeerShared>, purpose: ConnectionPurpose, shared: Arc<PoolShared>) -> Arc<Self> {
         let phase = if purpose == ConnectionPurpose::Bulk { LanePhase::Dormant } else { LanePhase::Down };
-        let port = ArcSwap::new(new_queue(phase));
-        let lane = Arc::new(Self { facts, shared, purpose, port, wake: Notify::new() });
+        let send_queue = ArcSwap::new(new_queue(phase));
+        let lane = Arc::new(Self { peer, shared, purpose, send_queue, wake: Notify::new() });
         let running = CloseOnDrop(Arc::clone(&lane));
         lane.shared.tasks.spawn("peer connection", async move { running.0.run().await });
         lane
@@ -96,7 +101,11 @@ impl Lane {
     /// Runs `work` once, under the lock of the current connection's queue.
     fn with_queue<R>(&self, mut work: impl FnMut(&mut SendQueueState<LaneState>) -> R) -> R {
         loop {
-            let result = self.port.load().with(|queue| (queue.state.phase != LanePhase::Retired).then(|| work(queue)));
+            // The queue may be retired between loading and locking it. The next load finds its replacement.
+            let result = self.send_queue.load().with(|queue| match queue.state.phase {
+                LanePhase::Retired => None,
+                _ => Some(work(queue)),
+            });
             if let Some(result) = result {
                 return result;
             }
@@ -134,16 +143,18 @@ impl Lane {
         let now = clock::monotonic_now();
         let mut call = Some(PendingCall { sink, deadline, sent: now, timed: is_read(request) });
         let result = self.with_queue(|queue| self.enqueue(queue, request, class, now, &mut call));
-        match (result, call) {
-            (Ok(open), _) => {
-                increment_counter(&self.facts.counters.calls);
-                if open {
+        debug_assert_eq!(result.is_ok(), call.is_none(), "a call is either queued or failed, so that it always ends");
+
+        match result {
+            Ok(must_connect) => {
+                increment_counter(&self.peer.counters.calls);
+                if must_connect {
                     self.wake.notify_one();
                 }
             }
-            (Err(error), call) => {
+            Err(error) => {
                 if error == CallError::QueueFull {
-                    increment_counter(&self.facts.counters.queue_full);
+                    increment_counter(&self.peer.counters.queue_full);
                 }
                 if let Some(call) = call {
                     (call.sink)(Err(error));
@@ -188,22 +199,22 @@ impl Lane {
 
         queue.state.last_call = now;
         let id = queue.state.pending.next_id();
-        let queued = queue.outgoing.len();
+        let frame_start = queue.outgoing.len();
         codec::put_request(&mut queue.outgoing, id, remaining, class, request).map_err(|_| CallError::TooLarge)?;
         // The size of a call is known only once it is encoded, so a large one is taken out again.
-        if is_full && queue.outgoing.len() - queued > SMALL_CALL_BYTES {
-            queue.outgoing.truncate(queued);
+        if is_full && queue.outgoing.len() - frame_start > SMALL_CALL_BYTES {
+            queue.outgoing.truncate(frame_start);
             return Err(CallError::QueueFull);
         }
 
         if let Some(call) = call.take() {
             queue.state.pending.insert(call);
         }
-        let open = queue.state.phase == LanePhase::Dormant;
-        if open {
+        let must_connect = queue.state.phase == LanePhase::Dormant;
+        if must_connect {
             queue.state.phase = LanePhase::Opening;
         }
-        Ok(open)
+        Ok(must_connect)
     }
 
     /// Switches to `phase`, unless the lane is closed, and fails all pending calls.
@@ -218,7 +229,7 @@ impl Lane {
             queue.state.pending.take_all()
         });
         if error == CallError::Broken {
-            add_to_counter(&self.facts.counters.broken, calls.len());
+            add_to_counter(&self.peer.counters.broken, calls.len());
         }
         for call in calls {
             (call.sink)(Err(error));
@@ -279,8 +290,8 @@ impl Lane {
     }
 
     async fn connect(&self) -> Result<DialedConnection, DialError> {
-        increment_counter(&self.facts.counters.attempts);
-        let target = &self.facts.address;
+        increment_counter(&self.peer.counters.attempts);
+        let target = &self.peer.address;
         let generation = self.shared.tls.generation();
         let config = self.shared.tls.dial_named();
         let name = server_name(&target.name);
@@ -298,12 +309,12 @@ impl Lane {
     }
 
     /// Logs a connection failure, unless its reason is the same as last time.
-    fn log_dial_error(&self, error: &DialError, before: &mut String) {
+    fn log_dial_error(&self, error: &DialError, last_reason: &mut String) {
         let reason = error.to_string();
-        if *before != reason {
-            let PeerShared { address, .. } = &*self.facts;
+        if *last_reason != reason {
+            let PeerShared { address, .. } = &*self.peer;
             tracing::warn!(peer = %address.name, address = address.address, reason, "cannot reach a peer; retrying");
-            *before = reason;
+            *last_reason = reason;
         }
     }
 
@@ -320,14 +331,14 @@ impl Lane {
         }
 
         let up = UpGuard::new(self);
-        increment_counter(&self.facts.counters.connects);
-        tracing::info!(peer = %self.facts.address.name, purpose = ?self.purpose, "connected");
+        increment_counter(&self.peer.counters.connects);
+        tracing::info!(peer = %self.peer.address.name, purpose = ?self.purpose, "connected");
 
         let end = self.drive(dialed).await;
         if let CloseReason::Malformed(_) = end {
-            increment_counter(&self.facts.counters.malformed);
+            increment_counter(&self.peer.counters.malformed);
         }
-        tracing::info!(peer = %self.facts.address.name, purpose = ?self.purpose, reason = %end, "disconnected");
+        tracing::info!(peer = %self.peer.address.name, purpose = ?self.purpose, reason = %end, "disconnected");
 
         // An unused lane is dormant already, and may have queued calls for its next connection.
         if !matches!(end, CloseReason::Unused) {
@@ -344,15 +355,18 @@ impl Lane {
             let DialedConnection { stream, session, mut generation } = dialed;
             let mut caller = ClientHandler::new(self);
             let purpose = self.purpose;
-            let port = self.port.load_full();
-            let mut running = Box::pin(async move { connection::drive(stream, purpose, &port, &mut caller).await });
+            let send_queue = self.send_queue.load_full();
+            let mut running =
+                Box::pin(async move { connection::drive(stream, purpose, &send_queue, &mut caller).await });
             let replacement = tokio::select! {
                 biased;
                 end = &mut running => return end,
                 replacement = self.dial_replacement(&session, &mut generation) => replacement,
             };
+
             let Some(replacement) = replacement else { return CloseReason::Distrusted };
             let Some(retired) = self.retire_queue() else { return CloseReason::Stopped };
+            // The old connection stays open for its pending calls, and counts as outdated until then.
             self.shared.tasks.spawn("replaced peer connection", async move {
                 let _generation = generation;
                 tokio::select! {
@@ -385,10 +399,11 @@ impl Lane {
     /// Directs new calls to a new queue, and returns the old one. Returns `None` if the lane was closed.
     fn retire_queue(&self) -> Option<RetiredQueue> {
         self.with_queue(|queue| {
-            (queue.state.phase == LanePhase::Up).then(|| {
-                queue.state.phase = LanePhase::Retired;
-                RetiredQueue(self.port.swap(new_queue(LanePhase::Up)))
-            })
+            if queue.state.phase != LanePhase::Up {
+                return None;
+            }
+            queue.state.phase = LanePhase::Retired;
+            Some(RetiredQueue(self.send_queue.swap(new_queue(LanePhase::Up))))
         })
     }
 }
@@ -429,8 +444,8 @@ struct UpGuard<'a> {
 
 impl<'a> UpGuard<'a> {
     fn new(lane: &'a Lane) -> Self {
-        if lane.purpose == ConnectionPurpose::Clients && lane.facts.up.fetch_add(1, Ordering::AcqRel) == 0 {
-            lane.shared.report(PeerEvent::Connected(lane.facts.address.id));
+        if lane.purpose == ConnectionPurpose::Clients && lane.peer.up.fetch_add(1, Ordering::AcqRel) == 0 {
+            lane.shared.report(PeerEvent::Connected(lane.peer.address.id));
         }
         Self { lane }
     }
@@ -439,8 +454,8 @@ impl<'a> UpGuard<'a> {
 impl Drop for UpGuard<'_> {
     fn drop(&mut self) {
         let lane = self.lane;
-        if lane.purpose == ConnectionPurpose::Clients && lane.facts.up.fetch_sub(1, Ordering::AcqRel) == 1 {
-            lane.shared.report(PeerEvent::Lost(lane.facts.address.id));
+        if lane.purpose == ConnectionPurpose::Clients && lane.peer.up.fetch_sub(1, Ordering::AcqRel) == 1 {
+            lane.shared.report(PeerEvent::Lost(lane.peer.address.id));
         }
     }
 }

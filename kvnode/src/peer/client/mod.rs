@@ -251,10 +251,12 @@ impl PeerPool {
             let kept = before.get(&id).filter(|peer| peer.facts.address == address).cloned();
             after.insert(id, kept.unwrap_or_else(|| PeerLanes::start(address, &self.shared)));
         }
-        let kept =
-            |id: &NodeId, peer: &PeerLanes| after.get(id).is_some_and(|now| Arc::ptr_eq(&now.facts, &peer.facts));
+
+        let is_kept = |id: &NodeId, peer: &PeerLanes| {
+            after.get(id).is_some_and(|current| Arc::ptr_eq(&current.facts, &peer.facts))
+        };
         let dropped: Vec<PeerLanes> =
-            before.iter().filter(|(id, peer)| !kept(id, peer)).map(|(_, peer)| peer.clone()).collect();
+            before.iter().filter(|(id, peer)| !is_kept(id, peer)).map(|(_, peer)| peer.clone()).collect();
         self.shared.peer_count.store(after.len(), Ordering::Relaxed);
         self.peers.store(Arc::new(after));
         dropped.iter().flat_map(PeerLanes::all_lanes).for_each(|lane| lane.close());
@@ -264,7 +266,8 @@ impl PeerPool {
     pub(crate) fn set_monitored(&self, monitored: &[NodeId]) {
         for (id, peer) in self.peers.load().iter() {
             let is_monitored = monitored.contains(id);
-            if !peer.facts.is_monitored.swap(is_monitored, Ordering::Relaxed) && is_monitored {
+            let was_monitored = peer.facts.is_monitored.swap(is_monitored, Ordering::Relaxed);
+            if is_monitored && !was_monitored {
                 peer.lanes.iter().for_each(|lane| lane.ping_now());
             }
         }
@@ -351,9 +354,9 @@ impl PeerPool {
     /// Returns the time until a peer's clock has certainly reached `wall_micros`, or `None` if its clock is unknown.
     #[must_use]
     pub fn time_until(&self, peer: NodeId, wall_micros: u64) -> Option<Duration> {
-        let shown = self.peers.load().get(&peer)?.facts.wall_clock.lock().reading()?;
-        let left = self.shared.clock_reference.until(shown, wall_micros, clock::monotonic_now());
-        Some(Duration::from_micros(u64::try_from(left).unwrap_or(0)))
+        let reading = self.peers.load().get(&peer)?.facts.wall_clock.lock().reading()?;
+        let remaining_micros = self.shared.clock_reference.until(reading, wall_micros, clock::monotonic_now());
+        Some(Duration::from_micros(u64::try_from(remaining_micros).unwrap_or(0)))
     }
 
     /// Returns readings of this node's wall clock and those of connected peers, against one monotonic reference.

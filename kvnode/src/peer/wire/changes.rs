@@ -12,7 +12,7 @@ use protocol::watch::{FeedEntry, FeedPosition};
 use super::record::{
     MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_record, decode_stamp, put_key, put_record, put_stamp,
 };
-use super::{Malformed, Reader, TooLarge, put_u16_length};
+use super::{Malformed, Reader, TooLarge, put_bounded_count, put_u16_length};
 
 const NOW: u8 = 0;
 const POSITION: u8 = 1;
@@ -54,11 +54,10 @@ fn decode_position(reader: &mut Reader) -> Result<FeedPosition, Malformed> {
 }
 
 pub(super) fn put_page(out: &mut BytesMut, page: &FeedPage) -> Result<(), TooLarge> {
-    let count = u16::try_from(page.hints.len()).ok().filter(|_| page.hints.len() <= MAX_PAGE_ENTRIES);
     out.put_u64(page.after);
     put_position(out, page.first);
     out.put_u8(u8::from(page.continues));
-    out.put_u16(count.ok_or(TooLarge { what: "feed page" })?);
+    put_bounded_count(out, page.hints.len(), MAX_PAGE_ENTRIES, "feed page")?;
     page.hints.iter().try_for_each(|hint| {
         put_stamp(out, hint.stamp);
         put_key(out, &hint.key)

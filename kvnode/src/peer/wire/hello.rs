@@ -166,7 +166,8 @@ fn decode_welcome_fields(reader: &mut Reader) -> Result<Welcome, Malformed> {
         ACCEPTED => {
             let version = reader.u16("wire version")?;
             let hello = decode_body(reader)?;
-            let others = hello.process.and_then(|_| decode_other_processes(reader).ok()).unwrap_or_default();
+            let others =
+                if hello.process.is_some() { decode_other_processes(reader).unwrap_or_default() } else { Vec::new() };
             Ok(Welcome::Accepted { version, hello, others })
         }
         REFUSED => decode_refusal(reader).map(Welcome::Refused),

@@ -77,6 +77,15 @@ pub struct TooLarge {
     pub what: &'static str,
 }
 
+/// Appends the `u16` length of a list that may have at most `max` items.
+fn put_bounded_count(out: &mut BytesMut, count: usize, max: usize, what: &'static str) -> Result<(), TooLarge> {
+    if count > max {
+        return Err(TooLarge { what });
+    }
+    out.put_u16(u16::try_from(count).map_err(|_| TooLarge { what })?);
+    Ok(())
+}
+
 fn put_u8_length(out: &mut BytesMut, bytes: &[u8], what: &'static str) -> Result<(), TooLarge> {
     out.put_u8(u8::try_from(bytes.len()).map_err(|_| TooLarge { what })?);
     out.put_slice(bytes);

@@ -16,7 +16,7 @@ use super::record::{
     MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_name, decode_optional_record, decode_record, decode_stamp,
     decode_version, put_key, put_name, put_optional_record, put_record, put_stamp, put_version,
 };
-use super::{Malformed, Reader, TooLarge, decode_all};
+use super::{Malformed, Reader, TooLarge, decode_all, put_bounded_count};
 use crate::peer::{FailureKind, ForwardReply, MAX_SHARED_REQUESTS, OperationFailure, PeerReply};
 
 const RECORD: u8 = 1;
@@ -152,9 +152,8 @@ fn decode_register(reader: &mut Reader, tag: u8) -> Result<ReplicaReply, Malform
 }
 
 fn put_reply_batch(out: &mut BytesMut, replies: &[Option<ReplicaReply>]) -> Result<(), TooLarge> {
-    let count = u16::try_from(replies.len()).ok().filter(|_| replies.len() <= MAX_SHARED_REQUESTS);
     out.put_u8(MANY);
-    out.put_u16(count.ok_or(TooLarge { what: "list of replies" })?);
+    put_bounded_count(out, replies.len(), MAX_SHARED_REQUESTS, "list of replies")?;
     for reply in replies {
         match reply {
             Some(reply) => put_register(out, reply)?,

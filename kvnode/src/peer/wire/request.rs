@@ -16,7 +16,7 @@ use super::record::{
     MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_optional_value, decode_record, put_key, put_optional_value,
     put_record,
 };
-use super::{Malformed, Reader, TooLarge, decode_all, put_u16_length};
+use super::{Malformed, Reader, TooLarge, decode_all, put_bounded_count, put_u16_length};
 use crate::peer::{ForwardedOperation, MAX_SHARED_REQUESTS, MAX_WRITE_MANY, PeerRequest, ScanRequest};
 
 const READ: u8 = 1;
@@ -208,9 +208,8 @@ fn decode_register(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, Replica
 }
 
 fn put_request_batch(out: &mut BytesMut, requests: &[(EpochNumber, ReplicaRequest)]) -> Result<(), TooLarge> {
-    let count = u16::try_from(requests.len()).ok().filter(|_| requests.len() <= MAX_SHARED_REQUESTS);
     out.put_u8(MANY);
-    out.put_u16(count.ok_or(TooLarge { what: "list of requests" })?);
+    put_bounded_count(out, requests.len(), MAX_SHARED_REQUESTS, "list of requests")?;
     requests.iter().try_for_each(|(epoch, request)| put_register(out, *epoch, request))
 }
 
@@ -272,10 +271,9 @@ fn put_write_many(
     epoch: EpochNumber,
     records: &[(PartitionId, Key, Record)],
 ) -> Result<(), TooLarge> {
-    let count = u16::try_from(records.len()).ok().filter(|_| records.len() <= MAX_WRITE_MANY);
     out.put_u8(WRITE_MANY);
     out.put_u64(epoch.0);
-    out.put_u16(count.ok_or(TooLarge { what: "list of records" })?);
+    put_bounded_count(out, records.len(), MAX_WRITE_MANY, "list of records")?;
     for (partition, key, record) in records {
         out.put_u16(partition.0);
         put_key(out, key)?;

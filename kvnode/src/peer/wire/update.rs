@@ -35,6 +35,12 @@ const REPLACE: u8 = 4;
 /// Releases up to 0.5.0 reply to this with `StoreFailed`, as to any body that they cannot decode, and keep the connection.
 const WRITE: u8 = 5;
 
+// The encoded sizes of list items.
+const MIN_NAME_BYTES: usize = 2;
+const SLOT_BYTES: usize = 16;
+const PAIR_BYTES: usize = 16;
+const MARK_BYTES: usize = 12;
+
 /// A write that goes through its key's queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueuedWrite {
@@ -119,19 +125,21 @@ impl UpdateMessage {
                 put_count(out, acked.len())?;
                 acked.iter().try_for_each(|name| put_name(out, name))?;
             }
-            Self::Learn(news) => {
-                out.put_u8(if news.mark.is_some() { MARKED_LEARN } else { LEARN });
-                out.put_u64(news.lineage);
-                put_pair(out, news.covers);
-                put_entries(out, &news.entries)?;
-                news.mark.into_iter().for_each(|mark| out.put_u32(mark));
+            Self::Learn(evicted) => {
+                out.put_u8(if evicted.mark.is_some() { MARKED_LEARN } else { LEARN });
+                out.put_u64(evicted.lineage);
+                put_pair(out, evicted.covers);
+                put_entries(out, &evicted.entries)?;
+                if let Some(mark) = evicted.mark {
+                    out.put_u32(mark);
+                }
             }
-            Self::Recall(sought) => {
+            Self::Recall(query) => {
                 out.put_u8(RECALL);
-                out.put_u64(sought.lineage);
-                put_pair(out, sought.range);
-                put_count(out, sought.slots.len())?;
-                sought.slots.iter().for_each(|slot| out.put_u128(*slot));
+                out.put_u64(query.lineage);
+                put_pair(out, query.range);
+                put_count(out, query.slots.len())?;
+                query.slots.iter().for_each(|slot| out.put_u128(*slot));
             }
             Self::Recalled(recalled) => {
                 out.put_u8(if recalled.marks.is_empty() { RECALLED } else { MARKED_RECALLED });
@@ -168,14 +176,14 @@ impl UpdateMessage {
             tag @ (DONE | CONTENDED_DONE) => {
                 let verdict = UpdateResult::decode(&mut &reader.take(UpdateResult::BYTES, what)?[..])
                     .ok_or(Malformed { what })?;
-                let acked = decode_list(reader, 2, decode_name)?;
+                let acked = decode_list(reader, MIN_NAME_BYTES, decode_name)?;
                 Ok(if tag == DONE { Self::Done(verdict, acked) } else { Self::ContendedDone(verdict, acked) })
             }
             tag @ (LEARN | MARKED_LEARN) => {
                 let lineage = reader.u64(what)?;
                 let covers = decode_pair(reader)?;
                 let entries = decode_entries(reader)?;
-                let mark = (tag == MARKED_LEARN).then(|| reader.u32(what)).transpose()?;
+                let mark = if tag == MARKED_LEARN { Some(reader.u32(what)?) } else { None };
                 Ok(Self::Learn(EvictedResults { lineage, covers, entries, mark }))
             }
             RECALL => {
@@ -184,14 +192,14 @@ impl UpdateMessage {
                 Ok(Self::Recall(ResultQuery {
                     lineage,
                     range,
-                    slots: decode_list(reader, 16, |reader| reader.u128(what))?,
+                    slots: decode_list(reader, SLOT_BYTES, |reader| reader.u128(what))?,
                 }))
             }
             tag @ (RECALLED | MARKED_RECALLED) => {
-                let covered = decode_list(reader, 16, decode_pair)?;
+                let covered = decode_list(reader, PAIR_BYTES, decode_pair)?;
                 let entries = decode_entries(reader)?;
                 let mark = |reader: &mut Reader| Ok((reader.u64(what)?, reader.u32(what)?));
-                let marks = if tag == MARKED_RECALLED { decode_list(reader, 12, mark)? } else { Vec::new() };
+                let marks = if tag == MARKED_RECALLED { decode_list(reader, MARK_BYTES, mark)? } else { Vec::new() };
                 Ok(Self::Recalled(CachedResults { covered, entries, marks }))
             }
             _ => Err(Malformed { what }),
@@ -278,7 +286,10 @@ fn put_request_name(out: &mut BytesMut, name: Option<UpdateId>) {
 
 fn decode_update_id(reader: &mut Reader) -> Result<Option<UpdateId>, Malformed> {
     let what = "idempotency key";
-    reader.bool(what)?.then(|| Ok(UpdateId { slot: reader.u128(what)?, sequence: reader.u64(what)? })).transpose()
+    if !reader.bool(what)? {
+        return Ok(None);
+    }
+    Ok(Some(UpdateId { slot: reader.u128(what)?, sequence: reader.u64(what)? }))
 }
 
 fn put_pair(out: &mut BytesMut, (first, second): (u64, u64)) {
@@ -297,11 +308,11 @@ fn put_count(out: &mut BytesMut, count: usize) -> Result<(), TooLarge> {
 
 fn decode_list<T>(
     reader: &mut Reader,
-    least: usize,
-    item: impl FnMut(&mut Reader) -> Result<T, Malformed>,
+    min_item_bytes: usize,
+    decode_item: impl FnMut(&mut Reader) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
     let count = usize::from(reader.u16("list")?);
-    reader.items(count, least, "list", item)
+    reader.items(count, min_item_bytes, "list", decode_item)
 }
 
 fn put_entries(out: &mut BytesMut, entries: &[HistoryEntry]) -> Result<(), TooLarge> {

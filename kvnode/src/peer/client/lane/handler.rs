@@ -23,6 +23,8 @@ const UNUSED_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pings of unmonitored peers wait for a multiple of this, so that several share a wake-up.
 const IDLE_PING_ALIGNMENT: Duration = Duration::from_secs(1);
 
+/// A bulk connection may be silent for this many times as long, because one large frame can be slow to transfer.
+const BULK_SILENCE_FACTOR: u32 = 5;
 /// Maximum number of outstanding pings.
 const MAX_PINGS: usize = 16;
 
@@ -48,7 +50,7 @@ fn make_dormant_if_unused(queue: &mut SendQueueState<LaneState>, now: Instant) -
 }
 
 pub(super) struct ClientHandler {
-    facts: Arc<PeerShared>,
+    peer: Arc<PeerShared>,
     shared: Arc<PoolShared>,
     /// Whether to ping periodically, even while the connection is busy.
     pings_periodically: bool,
@@ -65,29 +67,31 @@ pub(super) struct ClientHandler {
 impl ClientHandler {
     pub(super) fn new(lane: &Lane) -> Self {
         let is_bulk = lane.purpose == ConnectionPurpose::Bulk;
+        let silence = lane.shared.limits.silence;
         Self {
-            facts: Arc::clone(&lane.facts),
+            peer: Arc::clone(&lane.peer),
             shared: Arc::clone(&lane.shared),
             pings_periodically: lane.pings_periodically(),
             closes_when_unused: is_bulk,
             pongs: Vec::new(),
-            silence: if is_bulk { 5 } else { 1 } * lane.shared.limits.silence,
+            silence: if is_bulk { BULK_SILENCE_FACTOR * silence } else { silence },
             replies: Vec::new(),
             waiting_since: None,
         }
     }
 
-    fn end_expired(&self, port: &SendQueue<LaneState>, now: Instant) -> bool {
-        let (expired, busy) =
-            port.with(|queue| (queue.state.pending.take_expired(now), !queue.state.pending.is_empty()));
-        add_to_counter(&self.facts.counters.timed_out, expired.len());
+    /// Fails the calls that have passed their deadline. Returns whether others are still pending.
+    fn end_expired(&self, send_queue: &SendQueue<LaneState>, now: Instant) -> bool {
+        let (expired, has_pending) =
+            send_queue.with(|queue| (queue.state.pending.take_expired(now), !queue.state.pending.is_empty()));
+        add_to_counter(&self.peer.counters.timed_out, expired.len());
         for call in expired {
             if call.timed {
-                self.facts.latency.lock().record(now - call.sent);
+                self.peer.latency.lock().record(now - call.sent);
             }
             (call.sink)(Err(CallError::TimedOut));
         }
-        busy
+        has_pending
     }
 }
 
@@ -102,23 +106,25 @@ impl ConnectionHandler<LaneState> for ClientHandler {
     }
 
     fn count_received(&self, frames: usize, bytes: usize) {
-        self.shared.local.traffic.record(self.facts.address.id, frames, bytes);
+        self.shared.local.traffic.record(self.peer.address.id, frames, bytes);
     }
 
-    fn on_frames_done(&mut self, port: &SendQueue<LaneState>, now: Instant) {
+    fn on_frames_done(&mut self, send_queue: &SendQueue<LaneState>, now: Instant) {
         if !self.pongs.is_empty() {
-            self.note_clock(port);
+            self.note_clock(send_queue);
         }
         if self.replies.is_empty() {
             return;
         }
-        add_to_counter(&self.facts.counters.replies, self.replies.len());
+
+        add_to_counter(&self.peer.counters.replies, self.replies.len());
         let take = |queue: &mut SendQueueState<LaneState>| {
             let replies = self.replies.drain(..);
             replies.filter_map(|(id, reply)| Some((queue.state.pending.take(id)?, reply))).collect::<Vec<_>>()
         };
-        let done = port.with(take);
-        let mut latency = self.facts.latency.lock();
+        let done = send_queue.with(take);
+
+        let mut latency = self.peer.latency.lock();
         done.iter().filter(|(call, _)| call.timed).for_each(|(call, _)| latency.record(now - call.sent));
         drop(latency);
         for (call, reply) in done {
@@ -131,17 +137,21 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         false
     }
 
-    fn tick(&mut self, port: &SendQueue<LaneState>, progress: ConnectionActivity) -> Result<Duration, CloseReason> {
+    fn tick(
+        &mut self,
+        send_queue: &SendQueue<LaneState>,
+        progress: ConnectionActivity,
+    ) -> Result<Duration, CloseReason> {
         let ConnectionActivity { now, received, blocked_since } = progress;
         // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
         let sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
-        let busy = self.end_expired(port, now) || blocked_since.is_some();
+        let busy = self.end_expired(send_queue, now) || blocked_since.is_some();
 
-        if self.closes_when_unused && port.with(|queue| make_dormant_if_unused(queue, now)) {
+        if self.closes_when_unused && send_queue.with(|queue| make_dormant_if_unused(queue, now)) {
             return Err(CloseReason::Unused);
         }
 
-        let (ping_at, awaits_pong) = port.with(|queue| {
+        let (ping_at, awaits_pong) = send_queue.with(|queue| {
             let ping_at = self.next_ping_at(queue.state.last_ping, progress);
             if now >= ping_at {
                 ping(queue, &self.shared, now);
@@ -162,7 +172,7 @@ impl ConnectionHandler<LaneState> for ClientHandler {
 
         // A slow call is no sign of a dead peer, so a ping gives the peer a chance to respond before the timeout.
         if quiet >= self.silence / 2 && !awaits_pong {
-            port.with(|queue| ping(queue, &self.shared, now));
+            send_queue.with(|queue| ping(queue, &self.shared, now));
         }
         Ok(sweep)
     }
@@ -174,10 +184,14 @@ impl ConnectionHandler<LaneState> for ClientHandler {
 
 impl ClientHandler {
     fn next_ping_at(&self, last_ping: Option<Instant>, activity: ConnectionActivity) -> Instant {
+        if !self.pings_periodically {
+            let last_activity = last_ping.unwrap_or(activity.received).max(activity.received);
+            return last_activity + IDLE_TICK;
+        }
+
         match last_ping {
-            _ if !self.pings_periodically => last_ping.unwrap_or(activity.received).max(activity.received) + IDLE_TICK,
             None => activity.now,
-            Some(last) if self.facts.is_monitored.load(Ordering::Relaxed) => last + CLOCK_PING_INTERVAL,
+            Some(last) if self.peer.is_monitored.load(Ordering::Relaxed) => last + CLOCK_PING_INTERVAL,
             Some(last) => {
                 let due = last + idle_ping_interval(self.shared.peer_count.load(Ordering::Relaxed));
                 due + self.shared.clock_reference.until_multiple_of(IDLE_PING_ALIGNMENT, due)
@@ -186,12 +200,13 @@ impl ClientHandler {
     }
 
     /// Records the peer's wall clock from its pongs.
-    fn note_clock(&mut self, port: &SendQueue<LaneState>) {
+    fn note_clock(&mut self, send_queue: &SendQueue<LaneState>) {
         let now = clock::monotonic_now();
-        for reported in self.pongs.drain(..) {
-            let Some((sent, number)) = port.with(|queue| queue.state.pings.pop_front()) else { continue };
-            if reported != number {
-                self.facts.wall_clock.lock().record(self.shared.clock_reference.reading(reported, sent, now), now);
+        for pong_payload in self.pongs.drain(..) {
+            let Some((sent, ping_payload)) = send_queue.with(|queue| queue.state.pings.pop_front()) else { continue };
+            // A pong that only echoes the ping carries no time.
+            if pong_payload != ping_payload {
+                self.peer.wall_clock.lock().record(self.shared.clock_reference.reading(pong_payload, sent, now), now);
             }
         }
     }
