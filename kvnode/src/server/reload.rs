@@ -84,7 +84,9 @@ impl CredentialReloader {
             refused: BTreeMap::new(),
             lists: BTreeMap::new(),
         };
-        reloader.apply(CredentialSnapshot::read(config, &loaded.files), true, Duration::ZERO);
+        // The files at the start count as intended, as after SIGHUP.
+        let is_requested = true;
+        reloader.apply(CredentialSnapshot::read(config, &loaded.files), is_requested, Duration::ZERO);
         reloader
     }
 
@@ -108,7 +110,8 @@ impl CredentialReloader {
 
             let is_stable = previous.as_ref() == Some(&snapshot);
             if !is_stable {
-                (is_applied, changed_at) = (false, clock::monotonic_now());
+                is_applied = false;
+                changed_at = clock::monotonic_now();
             }
 
             if is_requested || (is_stable && !is_applied) {
@@ -155,9 +158,10 @@ impl CredentialReloader {
             (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_requested, tokens_may_grow))),
         ];
 
-        let before = std::mem::take(&mut self.refused);
-        for (name, reason) in outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))) {
-            if is_requested || !before.contains_key(name) {
+        let refused_before = std::mem::take(&mut self.refused);
+        for (name, outcome) in outcomes {
+            let Err(reason) = outcome else { continue };
+            if is_requested || !refused_before.contains_key(name) {
                 reload_audit::log_refusal(&reason);
             }
             self.refused.insert(name.to_owned(), reason);
@@ -173,7 +177,7 @@ impl CredentialReloader {
     /// so that a revocation still takes effect.
     fn refuse_unrelated(&self, snapshot: &mut CredentialSnapshot) {
         let Ok([ca, certificate, _]) = &snapshot.node else { return };
-        let in_force = &self.node[0];
+        let [in_force, ..] = &self.node;
         let now = (clock::wall_micros() / 1_000_000).cast_signed();
         let is_trusted = || certificates::check_client(in_force.as_bytes(), certificate.as_bytes()).is_ok();
         // An incomplete file gets its own error.
@@ -226,20 +230,21 @@ impl CredentialReloader {
             certificates::check_client(&pem.authority, &pem.certificate).map_err(|error| refuse(&error))?;
         }
 
-        if may_grow && lacks_end(&files[0], &self.node[0]) {
+        let [ca, certificate, _] = &files;
+        let [old_ca, old_certificate, _] = &self.node;
+        if may_grow && lacks_end(ca, old_ca) {
             return Err(unfinished(&self.paths.credentials.ca_file));
         }
 
         self.users.peer_tls.reload(&pem).map_err(|error| refuse(&error))?;
-        let [ca, certificate, _] = &files;
-        if *certificate != self.node[1] {
+        if certificate != old_certificate {
             self.users.api_tls.store(api_tls);
             reload_audit::log_certificate("certificate-change", certificate);
         }
 
-        if *ca != self.node[0] {
-            let keeps = |old: CertificateFacts| CertificateFacts::all(ca).any(|new| new.has_key_of(&old));
-            if !CertificateFacts::all(&self.node[0]).all(keeps) {
+        if ca != old_ca {
+            let is_still_trusted = |old: CertificateFacts| CertificateFacts::all(ca).any(|new| new.has_key_of(&old));
+            if !CertificateFacts::all(old_ca).all(is_still_trusted) {
                 self.users.access.end_connections();
             }
             reload_audit::log_change("ca-change", &format!("trusted CAs: {}", CertificateFacts::all(ca).count()));
@@ -251,12 +256,16 @@ impl CredentialReloader {
 
     fn load_api_certificate(&mut self, files: FileGroup<2>) -> Result<(), String> {
         let files = files?;
-        let is_new = self.api.as_ref().is_none_or(|(in_force, _)| *in_force != files);
-        let Some(paths) = self.config.api_certificate.as_ref().filter(|_| is_new) else { return Ok(()) };
+        if self.api.as_ref().is_some_and(|(in_force, _)| *in_force == files) {
+            return Ok(());
+        }
+        let Some(paths) = &self.config.api_certificate else { return Ok(()) };
+
         let identity = ApiIdentity::parse(&files).map_err(|why| unusable(&paths.cert_file, &why))?;
         if self.api.is_some() && !identity.is_valid_now() {
             return Err(unusable(&paths.cert_file, "it has expired or is not valid yet"));
         }
+
         self.users.api_tls.store(build_api_tls(&self.node, Some(&identity))?);
         if self.api.is_some() {
             reload_audit::log_certificate("api-certificate-change", &files[0]);
@@ -282,7 +291,8 @@ impl CredentialReloader {
             ));
         }
 
-        if may_grow && in_force.ids().last().is_some_and(|last| keyring.ids().all(|id| id != last)) {
+        let lacks_last_key = in_force.ids().last().is_some_and(|last| keyring.ids().all(|id| id != last));
+        if may_grow && lacks_last_key {
             return Err(unfinished(path));
         }
 
@@ -299,6 +309,7 @@ impl CredentialReloader {
         let [text] = file?;
         let path = &self.paths.tokens;
         let new = Tokens::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
+
         if new != self.tokens {
             if !is_requested && (new.entries().is_empty() || is_cut_mid_line(&text, &self.token_text)) {
                 return Err(unusable(
@@ -310,33 +321,41 @@ impl CredentialReloader {
             if may_grow && self.tokens.entries().last().is_some_and(is_missing) {
                 return Err(unfinished(path));
             }
+
             reload_audit::log_tokens(self.tokens.entries(), new.entries());
             self.users.access.replace_tokens(new.clone());
         }
+
         self.commented = self.find_commented_tokens(&text);
-        (self.tokens, self.token_text) = (new, text);
+        self.tokens = new;
+        self.token_text = text;
         Ok(())
     }
 
-    /// kvctl writes such lines itself. In its files, only a line that gains the mark is an attempt to revoke a token.
+    /// Returns the tokens that an operator seems to have commented out in order to revoke them.
+    ///
+    /// kvctl writes commented token lines itself, so in its files only a line that was uncommented before counts.
     fn find_commented_tokens(&self, text: &str) -> BTreeSet<String> {
-        let plain_lines: BTreeSet<&str> = self.token_text.lines().map(str::trim).collect();
-        let plain = self
+        let previous_lines: BTreeSet<&str> = self.token_text.lines().map(str::trim).collect();
+        let uncommented_before = self
             .tokens
             .entries()
             .iter()
-            .filter(|entry| entry.prefix().is_some() && plain_lines.contains(entry.line().as_str()));
-        let plain: BTreeSet<&str> = plain.map(tokens::Entry::owner).collect();
-        let is_by_hand =
-            |name: &&str| !text.contains(tokens::HEADER) || plain.contains(name) || self.commented.contains(*name);
-        let found: BTreeSet<String> = tokens::commented_names(text).filter(is_by_hand).map(str::to_owned).collect();
-        for token in found.difference(&self.commented) {
+            .filter(|entry| entry.prefix().is_some() && previous_lines.contains(entry.line().as_str()));
+        let uncommented_before: BTreeSet<&str> = uncommented_before.map(tokens::Entry::owner).collect();
+
+        let is_by_hand = |name: &&str| {
+            !text.contains(tokens::HEADER) || uncommented_before.contains(name) || self.commented.contains(*name)
+        };
+        let commented: BTreeSet<String> = tokens::commented_names(text).filter(is_by_hand).map(str::to_owned).collect();
+
+        for token in commented.difference(&self.commented) {
             tracing::warn!(
                 token,
                 "a commented-out token with a key prefix is still valid; delete its line to revoke it"
             );
         }
-        found
+        commented
     }
 
     fn report(&self) -> CredentialReport {
@@ -378,13 +397,13 @@ impl CredentialReloader {
     }
 }
 
-/// Whether `text` is the beginning of `whole`, up to the middle of a line. It may parse, and lack a token's limits.
-fn is_cut_mid_line(text: &str, whole: &str) -> bool {
-    !text.ends_with('\n') && whole.strip_prefix(text).is_some_and(|rest| !rest.starts_with(['\r', '\n']))
+/// Whether `text` is the beginning of `previous`, up to the middle of a line. It may parse, and lack a token's limits.
+fn is_cut_mid_line(text: &str, previous: &str) -> bool {
+    !text.ends_with('\n') && previous.strip_prefix(text).is_some_and(|rest| !rest.starts_with(['\r', '\n']))
 }
 
-fn lacks_end(text: &str, whole: &str) -> bool {
-    whole.strip_prefix(text).is_some_and(|rest| !rest.trim().is_empty())
+fn lacks_end(text: &str, previous: &str) -> bool {
+    previous.strip_prefix(text).is_some_and(|rest| !rest.trim().is_empty())
 }
 
 fn unfinished(path: &Path) -> String {

@@ -36,38 +36,36 @@ enum ScrubFinding {
 
 /// Scrubs for ever, or until the store fails.
 pub(super) async fn run(node: Node, storage: Storage, tasks: Tasks) {
-    let mut before = ScrubFinding::Intact;
+    let mut previous_finding = ScrubFinding::Intact;
     let mut backoff = CORRUPTION_CHECK_INTERVAL;
     while storage.failure().is_none() {
         let corrupt_reads = storage.statistics().damaged_reads;
-        let finding =
-            match scrub_once(&storage, &tasks, if corrupt_reads > 0 { URGENT_STEP_PAUSE } else { STEP_PAUSE }).await {
-                Ok(found) => classify(found),
-                // The engine hit an unreadable block and cannot scan past it.
-                Err(ReadError::Damaged) => ScrubFinding::Corrupt,
-                Err(ReadError::Closed) => return,
-                Err(error) => {
-                    tracing::warn!(%error, "the scrub ended early");
-                    clock::sleep(RETRY_AFTER).await;
-                    continue;
-                }
-            };
+        let pause = if corrupt_reads > 0 { URGENT_STEP_PAUSE } else { STEP_PAUSE };
+        let finding = match scrub_once(&storage, &tasks, pause).await {
+            Ok(found) => classify(found),
+            // The engine hit an unreadable block and cannot scan past it.
+            Err(ReadError::Damaged) => ScrubFinding::Corrupt,
+            Err(ReadError::Closed) => return,
+            Err(error) => {
+                tracing::warn!(%error, "the scrub ended early");
+                clock::sleep(RETRY_AFTER).await;
+                continue;
+            }
+        };
 
         node.set_corrupt(finding != ScrubFinding::Intact);
-        // The second element is whether the previous scrub had the same finding, which confirms it.
-        match (finding, std::mem::replace(&mut before, finding) == finding) {
-            (ScrubFinding::Intact, _) => wait_until_due(&storage, corrupt_reads).await,
-            (ScrubFinding::Lost, false) => clock::sleep(RETRY_AFTER).await,
-            (ScrubFinding::Corrupt, false) => clock::sleep(CORRUPTION_CHECK_INTERVAL).await,
-            (ScrubFinding::Lost, true) => {
-                return mark_store_distrusted(
-                    storage,
-                    &tasks,
-                    "two scrubs found that acknowledged records are missing",
-                )
-                .await;
+        let is_confirmed = finding == previous_finding;
+        previous_finding = finding;
+
+        match finding {
+            ScrubFinding::Intact => wait_until_due(&storage, corrupt_reads).await,
+            ScrubFinding::Lost if !is_confirmed => clock::sleep(RETRY_AFTER).await,
+            ScrubFinding::Corrupt if !is_confirmed => clock::sleep(CORRUPTION_CHECK_INTERVAL).await,
+            ScrubFinding::Lost => {
+                let reason = "two scrubs found that acknowledged records are missing";
+                return mark_store_distrusted(storage, &tasks, reason).await;
             }
-            (ScrubFinding::Corrupt, true) => match node.give_up_store().await {
+            ScrubFinding::Corrupt => match node.give_up_store().await {
                 Ok(()) => return mark_store_distrusted(storage, &tasks, "two scrubs found corrupt records").await,
                 Err(reason) => {
                     tracing::error!(%reason, "the store has corrupt records but stays in service for now");

@@ -51,15 +51,18 @@ pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerP
         tried = tried.wrapping_add(contacts.len());
 
         let results = join_all(contacts.iter().map(|address| exchange(&gossip, &peers, *address))).await;
-        failures.extend(
-            contacts.iter().zip(results).filter_map(|(address, result)| Some(format!("{address}: {}", result.err()?))),
-        );
+        for (address, result) in contacts.iter().zip(results) {
+            if let Err(reason) = result {
+                failures.push(format!("{address}: {reason}"));
+            }
+        }
 
         let is_alone = known.len() <= 1;
         if is_alone && contacts.is_empty() && failures.is_empty() {
             failures.push("the name resolves only to this node".to_owned());
         }
-        warnings.record(&name, (!failures.is_empty()).then(|| failures.join("; ")));
+        let failure = if failures.is_empty() { None } else { Some(failures.join("; ")) };
+        warnings.record(&name, failure);
 
         pause = if is_alone { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
         clock::sleep(pause).await;
@@ -125,7 +128,7 @@ impl SeedWarnings {
     /// Records the result of an attempt. Addresses other than seeds are ignored.
     pub(super) fn record(&self, seed: &str, failure: Option<String>) {
         let is_due = self.is_warning_due(seed, failure.is_some(), clock::monotonic_now());
-        if let Some(reason) = failure.filter(|_| is_due) {
+        if is_due && let Some(reason) = failure {
             tracing::warn!(seed, reason, "cannot reach a seed; retrying");
         }
     }

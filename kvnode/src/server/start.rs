@@ -55,14 +55,14 @@ pub(super) struct Listeners {
 impl Listeners {
     pub(super) fn bind(config: &Config) -> Result<Self, Error> {
         let addresses = &config.addresses;
-        let listen = |purpose, flag, address| move |source| Error::Listen { purpose, flag, address, source };
+        let listen_error = |purpose, flag, address| move |source| Error::Listen { purpose, flag, address, source };
         let api = addresses.listen_api;
         let peer = addresses.listen_peer;
         let gossip = addresses.listen_gossip;
         Ok(Self {
-            api: listener::reserve(api).map_err(listen("the API", "api", api))?,
-            peer: listener::bind(peer).map_err(listen("peers", "peer", peer))?,
-            gossip: UdpSocket::bind(gossip).map_err(listen("gossip", "gossip", gossip))?,
+            api: listener::reserve(api).map_err(listen_error("the API", "api", api))?,
+            peer: listener::bind(peer).map_err(listen_error("peers", "peer", peer))?,
+            gossip: UdpSocket::bind(gossip).map_err(listen_error("gossip", "gossip", gossip))?,
         })
     }
 }
@@ -145,9 +145,9 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
     let peers = PeerPool::with_source(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), limits, listening);
     let gossip = start_gossip(&start, &peers)?;
 
-    let reported = gossip.clone();
+    let event_gossip = gossip.clone();
     let replaced = Mutex::new(HashMap::new());
-    peers.on_state_change(Arc::new(move |event| on_peer_event(&reported, &replaced, event)));
+    peers.on_state_change(Arc::new(move |event| on_peer_event(&event_gossip, &replaced, event)));
 
     // The task only holds the subscription, so that it is dropped when the node's tasks shut down.
     let subscription = PeerEventSubscription(peers.clone());
@@ -276,7 +276,8 @@ fn gossip_exchange_via_pool(peers: PeerPool, warnings: Arc<SeedWarnings>) -> gos
                 Ok((_, PeerReply::GossipExchange(reply))) => Some(reply),
                 Ok(_) => None,
                 Err(error) => {
-                    let (mut next_warning, now) = (next_warning.lock(), clock::monotonic_now());
+                    let mut next_warning = next_warning.lock();
+                    let now = clock::monotonic_now();
                     if error.is_foreign() && now >= *next_warning {
                         *next_warning = now + REFUSAL_WARNING_INTERVAL;
                         tracing::warn!(address = contact.as_str(), reason = %error, "cannot join a peer; retrying");

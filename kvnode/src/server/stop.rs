@@ -54,9 +54,12 @@ impl TaskGroups {
         self.ports.shutdown(within(CLOSE_PORTS_TIMEOUT)).await;
 
         node.set_draining(true);
-        let left = self.clients.shutdown(within(drain)).await;
-        if left > 0 {
-            tracing::warn!(connections = left, "the drain timeout expired; closed the remaining connections");
+        let unfinished_connections = self.clients.shutdown(within(drain)).await;
+        if unfinished_connections > 0 {
+            tracing::warn!(
+                connections = unfinished_connections,
+                "the drain timeout expired; closed the remaining connections"
+            );
         }
 
         gossip.leave().await;
@@ -64,9 +67,9 @@ impl TaskGroups {
             tracing::warn!("peers still have requests in flight; closing their connections");
         }
 
-        let left = self.core.shutdown(within(FINISH_TIMEOUT)).await;
-        if left > 0 {
-            tracing::warn!(tasks = left, "background tasks did not stop in time");
+        let unfinished_tasks = self.core.shutdown(within(FINISH_TIMEOUT)).await;
+        if unfinished_tasks > 0 {
+            tracing::warn!(tasks = unfinished_tasks, "background tasks did not stop in time");
         } else {
             // The feed is saved only if every task has ended, because a remaining one could still accept a write.
             node.leave_feed().await;
