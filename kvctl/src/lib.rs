@@ -15,9 +15,6 @@ pub mod context;
 mod data;
 pub mod drill;
 pub mod error;
-#[cfg(test)]
-#[path = "../tests/it/executable.rs"]
-mod executable;
 pub mod exit_code;
 mod interruption;
 mod invocation;

@@ -19,7 +19,7 @@ pub(crate) fn write_daemon_wrapper(path: &Path, release: u32) {
     let daemon = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
     assert!(daemon.is_file(), "there is no {}; build it: cargo build -p kvnode", daemon.display());
     let text = format!("#!/bin/sh\n# release {release}\nexec {} \"$@\"\n", daemon.display());
-    crate::executable::write(path, &text);
+    testkit::executable::write(path, &text);
 }
 
 /// Installs a fake session-manager-plugin in the `plugin` directory.
@@ -28,7 +28,7 @@ pub(crate) fn install_plugin(bed: &AwsTestBed) {
     std::fs::create_dir(bed.file("plugin")).expect("a folder");
     let plugin = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/aws/emulator/session_manager_plugin.py");
     let text = format!("#!/bin/sh\nexec {} -B {plugin} \"$@\"\n", python.display());
-    crate::executable::write(&bed.file("plugin/session-manager-plugin"), &text);
+    testkit::executable::write(&bed.file("plugin/session-manager-plugin"), &text);
 }
 
 /// Routes the cluster's address range to loopback, and returns a lock on it with a test bed. Needs an isolated network

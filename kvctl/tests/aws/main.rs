@@ -18,8 +18,6 @@ mod credential_scenarios;
 mod credentials;
 mod drift;
 mod emulator;
-#[path = "../it/executable.rs"]
-mod executable;
 mod fault_cases;
 mod faults;
 mod foreign;

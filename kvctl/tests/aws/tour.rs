@@ -116,7 +116,7 @@ fn tour_runs_as_printed_where_user_namespaces_are_forbidden() {
         return;
     }
     let home = tempfile::tempdir().expect("a directory");
-    crate::executable::write(&home.path().join("unshare"), "#!/bin/sh\nexit 1\n");
+    testkit::executable::write(&home.path().join("unshare"), "#!/bin/sh\nexit 1\n");
     let greeting = take_tour(home.path(), &tour_steps(""));
     assert!(greeting.contains("no nodes"), "{greeting}");
 }

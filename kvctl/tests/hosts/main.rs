@@ -12,8 +12,6 @@ mod background;
 mod by_hand;
 mod changing;
 mod cluster;
-#[path = "../it/executable.rs"]
-mod executable;
 #[path = "../machine/host.rs"]
 mod host;
 #[path = "../machine/lab.rs"]

@@ -64,7 +64,7 @@ fn configure_ssh(cluster: &HostsCluster) {
     fs::write(&config, text).expect("written");
     fs::create_dir(cluster.file("bin")).expect("made");
     let ssh = run(&["sh", "-c", "command -v ssh"]);
-    crate::executable::write(
+    testkit::executable::write(
         &cluster.file("bin/ssh"),
         format!("#!/bin/sh\nexec {ssh} -F {} \"$@\"\n", path_str(&config)),
     );

@@ -93,7 +93,7 @@ impl<'a> HostsOperator<'a> {
         let mut binary = std::fs::read(self.cluster.file("kvnode")).expect("a program");
         binary.push(b'\n');
         let next = self.cluster.file("next");
-        crate::executable::write(&next, binary);
+        testkit::executable::write(&next, binary);
         let digest = run(&["sha256sum", next.to_str().expect("a plain path")]);
         let digest = digest.split(' ').next().expect("a digest");
         let load = self.start_load(CLIENTS);

@@ -116,7 +116,7 @@ fn a_pending_restart_is_remembered(cluster: &HostsCluster) {
 }
 
 fn upgrade_rolls_back_to_the_running_binary(cluster: &HostsCluster) {
-    crate::executable::write(&cluster.file("broken"), BROKEN_BINARY);
+    testkit::executable::write(&cluster.file("broken"), BROKEN_BINARY);
     let options = format!(
         "--limit a1 -e kvstore_start_patience=20 -e kvstore_program_file={}",
         path_str(&cluster.file("broken"))

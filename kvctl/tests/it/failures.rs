@@ -70,7 +70,7 @@ fn a_missing_daemon_changes_nothing() {
 fn daemon_startup_failure_is_reported_with_its_stderr() {
     let home = TestHome::new();
     let binary = home.path().join("kvnode");
-    crate::executable::write(&binary, "#!/bin/sh\necho cannot read the stars >&2\nexit 3\n");
+    testkit::executable::write(&binary, "#!/bin/sh\necho cannot read the stars >&2\nexit 3\n");
     let run = home.run("cluster up --kvnode ./kvnode --api-port 21080 --peer-port 21946 --gossip-port 21947");
     assert_eq!(run.exit, 14, "{run}");
     assert!(run.stderr.contains("exited right after its start (exit status: 3)"), "{run}");

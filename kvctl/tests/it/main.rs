@@ -10,7 +10,6 @@ mod credential_scenarios;
 mod diagram;
 mod documents;
 mod examples;
-mod executable;
 mod failures;
 mod grammar;
 mod hosts;

@@ -137,7 +137,7 @@ fn expired_waiver_fails_a_change_only_through_its_opening() {
 fn binary_plan_is_shown_in_its_directory() {
     let home = repository();
     write(&home, "net/tfplan", b"PK\x03\x04\xff");
-    crate::executable::write(
+    testkit::executable::write(
         &home.path().join("tf"),
         "#!/bin/sh\n[ \"$1 $2\" = 'show -json' ] && [ -f \"$4\" ] && /bin/cat plan.json\n",
     );
@@ -179,8 +179,8 @@ fn explicit_threshold_applies_to_unknown_rules_of_a_listing() {
 fn binary_plan_is_shown_by_the_tool_that_can_read_it() {
     let home = repository();
     write(&home, "net/tfplan", b"PK\x03\x04\xff");
-    crate::executable::write(&home.path().join("terraform"), "#!/bin/sh\necho another version >&2; exit 1\n");
-    crate::executable::write(&home.path().join("tofu"), "#!/bin/sh\n/bin/cat plan.json\n");
+    testkit::executable::write(&home.path().join("terraform"), "#!/bin/sh\necho another version >&2; exit 1\n");
+    testkit::executable::write(&home.path().join("tofu"), "#!/bin/sh\n/bin/cat plan.json\n");
     let path = home.path().to_string_lossy().into_owned();
     let output = home.run_with(&format!("{CHANGES} net/tfplan"), &[("PATH", &path)]);
     assert_eq!(output.to_string(), home.run(&format!("{CHANGES} net/plan.json")).to_string());

@@ -19,7 +19,7 @@ fn runner_kills_detached_daemons_however_a_test_ends() {
     let program = home.path().join("debug/deps/it-0");
     std::fs::create_dir_all(home.path().join("debug/deps")).expect("a directory");
     let daemon = "setsid -f sh -c 'trap \"\" TERM; echo $$; exec sleep 600 >&-'";
-    crate::executable::write(&program, format!("#!/bin/sh\neval \"$1\"\necho $({daemon})\neval \"$2\"\n"));
+    testkit::executable::write(&program, format!("#!/bin/sh\neval \"$1\"\necho $({daemon})\neval \"$2\"\n"));
     let cases = [
         ("", "exit 3", None, 3),
         ("", "sleep 600", Some(Signal::SIGTERM), 143),

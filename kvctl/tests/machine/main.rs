@@ -9,8 +9,6 @@ mod authority;
 mod cluster;
 mod disk;
 mod emulator;
-#[path = "../it/executable.rs"]
-mod executable;
 mod host;
 mod jobs;
 mod lab;

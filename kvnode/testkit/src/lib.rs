@@ -5,6 +5,8 @@
 //! as skipped instead of passed.
 
 #[doc(hidden)]
+pub mod executable;
+#[doc(hidden)]
 pub mod transcript;
 
 use std::fs::OpenOptions;

@@ -15,6 +15,7 @@ pub struct Step {
 /// Returns the steps of a code block's contents.
 pub fn parse(block: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
+    // The first line is the rest of the opening fence.
     for line in block.lines().skip(1) {
         match line.strip_prefix("$ ") {
             Some(command) => steps.push(Step { command: command.to_owned(), output: Vec::new() }),

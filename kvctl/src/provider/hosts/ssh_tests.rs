@@ -14,7 +14,7 @@ struct FakeSsh {
 fn fake_ssh(script: &str, change: impl FnOnce(&mut HostsSpec)) -> FakeSsh {
     let dir = tempfile::tempdir().expect("a folder");
     let program = dir.path().join(NAME);
-    crate::executable::write(&program, format!("#!/bin/sh\n{script}\n"));
+    testkit::executable::write(&program, format!("#!/bin/sh\n{script}\n"));
     let mut spec = HostsSpec::example(&infra::topology::LocalSpec::default().zones);
     change(&mut spec);
     let hosts = Hosts::parse(spec).expect("possible");

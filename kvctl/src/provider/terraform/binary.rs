@@ -60,11 +60,10 @@ impl TerraformBinary {
         let mut command = binary.command(Path::new("/"));
         command.args(["version", "-json"]);
         let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
-        binary.version = output.map_err(|error| binary.unusable(&error.to_string())).and_then(|output| {
-            let document: Value = serde_json::from_str(&output).unwrap_or_default();
-            let version = document.get("terraform_version").and_then(Value::as_str).map(str::to_owned);
-            version.ok_or_else(|| binary.unusable("it does not report its version"))
-        })?;
+        let output = output.map_err(|error| binary.unusable(&error.to_string()))?;
+        let document: Value = serde_json::from_str(&output).unwrap_or_default();
+        let version = document.get("terraform_version").and_then(Value::as_str).map(str::to_owned);
+        binary.version = version.ok_or_else(|| binary.unusable("it does not report its version"))?;
         if !is_at_least(&binary.version, MIN_VERSION_PARTS) {
             return Err(binary.too_old());
         }
@@ -119,7 +118,7 @@ mod tests {
         let script = r#"[ "$2" = -json ] && echo '{"terraform_version":"1.11.5"}' || echo OpenTofu v1.11.5"#;
         for name in [NAME, OPENTOFU_NAME] {
             let dir = tempfile::tempdir().expect("a directory");
-            crate::executable::write(&dir.path().join(name), format!("#!/bin/sh\n{script}\n"));
+            testkit::executable::write(&dir.path().join(name), format!("#!/bin/sh\n{script}\n"));
             let found = TerraformBinary::find(None, &[dir.path().to_owned()], None).await.expect("found");
             assert!(found.provider.is_opentofu, "{name}");
         }
@@ -131,7 +130,7 @@ mod tests {
         let check = async |script: Option<&str>, expected: &str| {
             let path = dir.path().join("terraform");
             if let Some(script) = script {
-                crate::executable::write(&path, format!("#!/bin/sh\n{script}\n"));
+                testkit::executable::write(&path, format!("#!/bin/sh\n{script}\n"));
             }
             let found = TerraformBinary::find(None, &[dir.path().to_owned()], None).await;
             let reported = found.map_or_else(|error| error.to_string(), |binary| binary.version().to_owned());

@@ -39,7 +39,7 @@ fn every_selector_leaves_the_selected_aws_cluster_untouched() {
     for (program, version) in
         [("terraform", r#"{"terraform_version":"1.11.4"}"#), ("session-manager-plugin", "1.2.764.0")]
     {
-        crate::executable::write(&bed.file("bin").join(program), format!("#!/bin/sh\necho '{version}'\n"));
+        testkit::executable::write(&bed.file("bin").join(program), format!("#!/bin/sh\necho '{version}'\n"));
     }
 
     for selector in [Selector::Name, Selector::File, Selector::Stdin, Selector::Context] {

@@ -7,7 +7,7 @@ fn unusable_terraform_is_reported_before_any_aws_call() {
     let Some(bed) = AwsTestBed::start() else { return };
     let script = |name: &str, text: &str| {
         let path = bed.file(name);
-        crate::executable::write(&path, format!("#!/bin/sh\n{text}\n"));
+        testkit::executable::write(&path, format!("#!/bin/sh\n{text}\n"));
         path
     };
     let old = script("old", r#"echo '{"terraform_version":"1.9.8"}'"#);

@@ -91,7 +91,7 @@ fn upgrade_command(binary: &Path) -> String {
 /// Upgrades from a file that is deleted afterwards, to check that nodes run their own copy.
 fn upgrade_without_failures(local: &LocalTestCluster, load: &BackgroundLoad, binary: &Path) {
     let elsewhere = local.path("kvnode-elsewhere");
-    crate::executable::write(&elsewhere, std::fs::read(binary).expect("a program"));
+    testkit::executable::write(&elsewhere, std::fs::read(binary).expect("a program"));
     roll_without_failures(local, load, &upgrade_command(&elsewhere));
     std::fs::remove_file(&elsewhere).expect("removed");
     assert_nodes_run(local, binary);

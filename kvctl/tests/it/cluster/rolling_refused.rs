@@ -16,7 +16,7 @@ fn write_fake_daemon(local: &LocalTestCluster, name: &str, runs: &str) -> PathBu
     let script = format!(
         "#!/bin/sh\ncase $1 in --version) echo kvnode 9.9.9;; check-config) exit 0;; *) echo no luck >&2; {runs};; esac\n"
     );
-    crate::executable::write(&path, script);
+    testkit::executable::write(&path, script);
     path
 }
 
@@ -84,7 +84,7 @@ fn failing_binary_is_rolled_back(local: &LocalTestCluster, lines: &BTreeMap<Stri
 fn skipped_release_stops_no_node(local: &LocalTestCluster) {
     let before = local.pids();
     let old = local.path("old");
-    crate::executable::write(&old, "#!/bin/sh\necho kvnode 0.1.0\n");
+    testkit::executable::write(&old, "#!/bin/sh\necho kvnode 0.1.0\n");
     let daemon = PathBuf::from(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
     let mark = concat!("<kvnode release ", env!("CARGO_PKG_VERSION"), ">");
     let found = std::process::Command::new("grep").arg("-qaF").arg(mark).arg(daemon).status();

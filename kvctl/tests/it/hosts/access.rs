@@ -73,7 +73,7 @@ fn ssh_configuration_applies_unless_the_file_or_the_cluster_sets_a_login() {
     hosts.exits(0, UP);
 
     let configured = SSH.replace("user root", "user deploy").replace("port 22", "port 2222");
-    crate::executable::write(&hosts.bin_dir().join("ssh"), configured);
+    testkit::executable::write(&hosts.bin_dir().join("ssh"), configured);
     assert_eq!(login("inventory --host a1"), json!(["root", 2222]));
     fs::write(&spec, without_login).expect("written");
     hosts.exits(0, UP);

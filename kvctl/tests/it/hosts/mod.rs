@@ -29,7 +29,7 @@ impl FakeHosts {
         std::fs::create_dir(hosts.bin_dir()).expect("made");
         for (name, text) in [("ssh", SSH), ("ansible-playbook", ANSIBLE)] {
             let path = hosts.bin_dir().join(name);
-            crate::executable::write(&path, text);
+            testkit::executable::write(&path, text);
         }
         let [api, peer, gossip] = free_ports();
         let zones = ["a", "b", "c"]
@@ -173,7 +173,7 @@ fn an_inventory_names_files_and_never_secrets() {
     }
     let script = hosts.exits(0, "inventory --script").replace("HOME", &hosts.home.path().to_string_lossy());
     let program = hosts.bin_dir().join("inventory");
-    crate::executable::write(&program, script);
+    testkit::executable::write(&program, script);
     let reported = std::process::Command::new(&program).arg("--list").output().expect("runs");
     let reported = String::from_utf8_lossy(&reported.stdout).replace(&*hosts.home.path().to_string_lossy(), "HOME");
     assert_eq!(serde_json::from_str::<Value>(&reported).expect("JSON"), inventory);

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::hypervisor::Hypervisor;
 use crate::lab::{BRIDGE_ADDRESS, LabNetwork, wait_until};
-use crate::{emulator, executable, needs};
+use crate::{emulator, needs};
 
 const ENDPOINT: &str = "http://127.0.0.1:5000";
 /// The group id by which the firewall matches the operator's processes.
@@ -66,7 +66,7 @@ impl EmulatedAccount {
         let plugin = tests_directory().join("aws/emulator/session_manager_plugin.py");
         let plugin = format!("#!/bin/sh\nexec setpriv --regid 0 --clear-groups {python:?} -B {plugin:?} \"$@\"\n");
         std::fs::create_dir(directory.join("bin")).expect("a directory");
-        executable::write(&directory.join("bin/session-manager-plugin"), &plugin);
+        testkit::executable::write(&directory.join("bin/session-manager-plugin"), &plugin);
 
         let log = File::create(directory.join("emulator.log")).expect("a log");
         let mut command = Command::new("ip");

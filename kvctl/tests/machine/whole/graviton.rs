@@ -10,7 +10,7 @@ use super::account::{EmulatedAccount, prerequisites_met};
 use super::hypervisor::OVERRIDES;
 use super::run_full_scenario;
 use crate::lab::run;
-use crate::{executable, needs};
+use crate::needs;
 
 const ARM_LIBRARIES: &str = "/usr/aarch64-linux-gnu/lib";
 const QEMU: &str = "/opt/qemu/ld-linux-x86-64.so.2 --library-path /opt/qemu /opt/qemu/qemu-aarch64 -L /opt/qemu";
@@ -25,7 +25,7 @@ pub(super) fn install_qemu(root: &Path) {
         cp -RL \"$qemu\" $(ldd \"$qemu\" | grep -o '/[^ ]*') \"$1\" \"$0\"";
     run(&["sh", "-c", copy, &root.join("opt/qemu").to_string_lossy(), ARM_LIBRARIES]);
     let runuser = format!("#!/bin/sh\nshift 3\nexec /usr/sbin/runuser -u kvnode -- {QEMU} \"$@\"\n");
-    executable::write(&root.join(OVERRIDES).join("runuser"), &runuser);
+    testkit::executable::write(&root.join(OVERRIDES).join("runuser"), &runuser);
     let directory = root.join("etc/systemd/system/kvnode.service.d");
     let unit = format!(
         "[Service]\nMemoryDenyWriteExecute=no\nExecStart=\n\

@@ -61,13 +61,14 @@ impl AnsibleBinary {
         let unusable = |reason: String| Error::Unusable { program: self.path.clone(), reason };
         let mut command = self.command();
         command.arg("--version");
-        let output =
-            clock::until(clock::monotonic_now() + VERSION_TIMEOUT, external_tool::capture(command, MAX_VERSION_BYTES))
-                .await;
-        let output =
-            output.ok_or_else(|| unusable(format!("it printed nothing for {} s", VERSION_TIMEOUT.as_secs())))?;
-        let output = output.map_err(|error| unusable(error.source.to_string()))?;
-        let output = output.ok_or_else(|| unusable("it did not report its version".to_owned()))?;
+        let deadline = clock::monotonic_now() + VERSION_TIMEOUT;
+        let output = match clock::until(deadline, external_tool::capture(command, MAX_VERSION_BYTES)).await {
+            Some(Ok(Some(output))) => output,
+            Some(Ok(None)) => return Err(unusable("it did not report its version".to_owned())),
+            Some(Err(error)) => return Err(unusable(error.source.to_string())),
+            None => return Err(unusable(format!("it printed nothing for {} s", VERSION_TIMEOUT.as_secs()))),
+        };
+
         parse_ansible_version(&String::from_utf8_lossy(&output.stdout)).ok_or_else(|| {
             let stderr = String::from_utf8_lossy(&output.stderr);
             let last = stderr.lines().last().unwrap_or("it did not report its version");
@@ -104,7 +105,7 @@ mod tests {
         let check = async |script: Option<&str>, expected: &str| {
             let path = dir.path().join(NAME);
             if let Some(script) = script {
-                crate::executable::write(&path, format!("#!/bin/sh\n{script}\n"));
+                testkit::executable::write(&path, format!("#!/bin/sh\n{script}\n"));
             }
             let found = AnsibleBinary::find(None, &[dir.path().to_owned()]).await;
             let reported = found.map_or_else(|error| error.to_string(), |binary| binary.version().to_owned());

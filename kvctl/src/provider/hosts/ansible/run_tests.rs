@@ -8,7 +8,7 @@ async fn run(script: &str, limit: Duration) -> (Result<PlaybookResult, String>, 
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("ansible-playbook");
     let script = format!("#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'x [core 2.19.0]'; exit; fi\n{script}\n");
-    crate::executable::write(&path, script);
+    testkit::executable::write(&path, script);
     let program = AnsibleBinary::find(Some(&path), &[]).await.expect("found");
     let state = ClusterDir::new(&dir.path().join("state"), &"prod".parse().expect("a name"));
     let workspace = AnsibleWorkspace::prepare(&state, program, &json!({"all": {}})).expect("prepared");

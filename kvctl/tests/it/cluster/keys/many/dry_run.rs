@@ -33,7 +33,7 @@ fn dry_runs_check_the_cluster_limit_and_the_token() {
     let local = LocalTestCluster::new();
     let kvnode = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
     let script = format!("#!/bin/sh\nexec '{}' \"$@\" --max-value-size 300B\n", kvnode.display());
-    crate::executable::write(&local.path("kvnode"), script);
+    testkit::executable::write(&local.path("kvnode"), script);
     local.succeeds(&format!("{} --kvnode ./kvnode", local.first_up()));
     let items = [("a", 100), ("b", 101), ("c", 900)]
         .map(|(key, triples)| json!({"key": key, "etag": "", "value": "AAAA".repeat(triples)}));
