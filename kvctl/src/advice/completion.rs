@@ -23,28 +23,28 @@ pub enum CompletionKind {
 /// Returns the kind of name that the last word needs, and the `--context` among the others. Returns `None` if static
 /// completion suffices.
 pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Option<(CompletionKind, Option<String>)> {
-    let (last, before) = args.split_last()?;
+    let (partial_word, preceding) = args.split_last()?;
 
-    let mut node = grammar;
+    let mut command = grammar;
     let mut path = Vec::new();
     let mut context = None;
     let mut positionals: Vec<&Arg> = Vec::new();
-    let mut before = before.iter();
-    while let Some(word) = before.next() {
-        if let Some(option) = find_option(node, word) {
+    let mut preceding = preceding.iter();
+    while let Some(word) = preceding.next() {
+        if let Some(option) = find_option(command, word) {
             if !option.get_action().takes_values() {
                 continue;
             }
             let attached = word.split_once('=').map(|(_, value)| value);
             // If no value follows, the option's value is the word being completed.
-            let Some(value) = attached.or_else(|| before.next().map(String::as_str)) else {
+            let Some(value) = attached.or_else(|| preceding.next().map(String::as_str)) else {
                 return Some((kind_of_argument(&path, option)?, context));
             };
             if option.get_id() == "context" {
                 context = Some(value.to_owned());
             }
-        } else if let Some(subcommand) = node.find_subcommand(word) {
-            node = subcommand;
+        } else if let Some(subcommand) = command.find_subcommand(word) {
+            command = subcommand;
             path.push(subcommand.get_name());
             positionals = subcommand.get_positionals().collect();
         } else if !word.starts_with('-') && !positionals.is_empty() {
@@ -52,15 +52,15 @@ pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Optio
         }
     }
 
-    if last.starts_with('-') {
+    if partial_word.starts_with('-') {
         return None;
     }
     Some((kind_of_argument(&path, positionals.first()?)?, context))
 }
 
-fn find_option<'a>(node: &'a Command, word: &str) -> Option<&'a Arg> {
+fn find_option<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
     let name = word.split('=').next()?;
-    node.get_arguments().find(|argument| match name.strip_prefix("--") {
+    command.get_arguments().find(|argument| match name.strip_prefix("--") {
         Some(long) => argument.get_long() == Some(long),
         None => name
             .strip_prefix('-')
@@ -70,8 +70,8 @@ fn find_option<'a>(node: &'a Command, word: &str) -> Option<&'a Arg> {
 
 fn kind_of_argument(path: &[&str], argument: &Arg) -> Option<CompletionKind> {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
-    let value = argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str);
-    match (path, value?) {
+    let value_name = argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str);
+    match (path, value_name?) {
         (["token", "revoke" | "rotate"], _) if argument.is_positional() => Some(CompletionKind::Token),
         (["explain"], "ID") => Some(CompletionKind::Check),
         (["drill", "zone-loss"], "TARGET") => Some(CompletionKind::Zone),

@@ -46,7 +46,7 @@ impl FoundCommand {
     /// Whether this long option is present.
     #[must_use]
     pub fn has(&self, option: &str) -> bool {
-        self.options.iter().any(|one| one == option)
+        self.options.iter().any(|given| given == option)
     }
 
     /// Whether the subcommand accepts this long option.
@@ -60,10 +60,10 @@ impl FoundCommand {
 pub(crate) fn find_commands(grammar: &'static Command, text: &str) -> Vec<FoundCommand> {
     let mut found: Vec<FoundCommand> = Vec::new();
     for (start, _) in text.match_indices("kvctl ") {
-        let inside = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
-        let part_of_a_word = text[..start].chars().next_back().is_some_and(inside);
-        let within_the_last = found.last().is_some_and(|last| last.place.end > start);
-        if !part_of_a_word && !within_the_last {
+        let is_word_character = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
+        let part_of_a_word = text[..start].chars().next_back().is_some_and(is_word_character);
+        let within_previous_command = found.last().is_some_and(|last| last.place.end > start);
+        if !part_of_a_word && !within_previous_command {
             found.extend(CommandScanner::new(grammar, text, start).run());
         }
     }
@@ -75,7 +75,7 @@ struct Word<'a> {
     end: usize,
     quoted: bool,
     /// Whether punctuation follows that ends the command.
-    last: bool,
+    ends_command: bool,
 }
 
 /// Returns the word after a single space. Several spaces end a table column, and therefore the command.
@@ -84,20 +84,24 @@ fn word_at(text: &str, from: usize) -> Option<Word<'_>> {
     let start = from + 1;
     let quote = rest.chars().next().filter(|letter| matches!(letter, '\'' | '"'));
     if let Some(length) = quote.and_then(|quote| rest[1..].find(quote)) {
-        let end = start + length + 2;
-        let last = text[end..].starts_with(COMMAND_TERMINATORS);
-        return Some(Word { text: &rest[1..=length], end, quoted: true, last });
+        let end = start + length + 2; // Includes both quotes.
+        let ends_command = text[end..].starts_with(COMMAND_TERMINATORS);
+        return Some(Word { text: &rest[1..=length], end, quoted: true, ends_command });
     }
-    let whole = rest.split(char::is_whitespace).next()?;
-    let bare = whole.trim_end_matches(COMMAND_TERMINATORS);
-    let last = bare.len() < whole.len();
-    (!bare.is_empty()).then(|| Word { text: bare, end: start + bare.len(), quoted: false, last })
+
+    let with_punctuation = rest.split(char::is_whitespace).next()?;
+    let bare = with_punctuation.trim_end_matches(COMMAND_TERMINATORS);
+    let ends_command = bare.len() < with_punctuation.len();
+    (!bare.is_empty()).then(|| Word { text: bare, end: start + bare.len(), quoted: false, ends_command })
 }
 
 /// Whether a word is unlikely to be prose.
 fn looks_like_an_argument(word: &Word<'_>) -> bool {
-    let odd = |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || "{}/._=-<[".contains(letter);
-    word.quoted || (word.text.chars().any(odd) && word.text.chars().any(char::is_alphanumeric)) || word.text == "{}"
+    let is_rare_in_prose =
+        |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || "{}/._=-<[".contains(letter);
+    word.quoted
+        || (word.text.chars().any(is_rare_in_prose) && word.text.chars().any(char::is_alphanumeric))
+        || word.text == "{}"
 }
 
 fn matches_argument(word: &Word<'_>, argument: &Arg) -> bool {
@@ -134,8 +138,7 @@ impl<'a> CommandScanner<'a> {
 
     fn run(mut self) -> Option<FoundCommand> {
         while let Some(word) = word_at(self.text, self.found.place.end) {
-            let last = word.last;
-            if !self.consume(&word) || last {
+            if !self.consume(&word) || word.ends_command {
                 break;
             }
         }
@@ -184,24 +187,26 @@ impl<'a> CommandScanner<'a> {
     /// Consumes the values of an option. An unknown option consumes none, since the command is invalid anyway.
     fn consume_values(&mut self, word: &Word<'_>) {
         let name = word.text.split('=').next().unwrap_or_default();
-        let is_meant = |argument: &&Arg| match name.strip_prefix("--") {
+        let has_name = |argument: &&Arg| match name.strip_prefix("--") {
             Some(long) => argument.get_long() == Some(long),
             None => argument.get_short() == name.chars().nth(1),
         };
-        let Some(argument) = self.node.get_arguments().find(is_meant) else { return };
+        let Some(argument) = self.node.get_arguments().find(has_name) else { return };
         self.found.options.extend(argument.get_long().map(str::to_owned));
         self.found.names_cluster |= matches!(argument.get_long(), Some("context" | "file"));
-        if word.last || word.text.contains('=') || !argument.get_action().takes_values() {
+
+        if word.ends_command || word.text.contains('=') || !argument.get_action().takes_values() {
             return;
         }
-        let (least, most) = argument.get_num_args().map_or((1, 1), |count| (count.min_values(), count.max_values()));
-        for taken in 0..most {
+        let (min_values, max_values) =
+            argument.get_num_args().map_or((1, 1), |count| (count.min_values(), count.max_values()));
+        for taken in 0..max_values {
             let Some(value) = word_at(self.text, self.found.place.end) else { return };
-            if taken >= least && !looks_like_an_argument(&value) {
+            if taken >= min_values && !looks_like_an_argument(&value) {
                 return;
             }
             self.add(&value);
-            if value.last {
+            if value.ends_command {
                 return;
             }
         }

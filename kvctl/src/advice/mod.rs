@@ -131,21 +131,22 @@ impl HintCompleter {
         for (option, value) in &self.options {
             // A command that names its cluster needs no connection options. `doctor` gets them, because it checks that
             // cluster in addition to all known ones.
-            let is_reached_by =
+            let needs_connection_options =
                 (found.concerns != ClusterSelection::Nothing && !found.names_cluster) || found.path == ["doctor"];
-            if !found.has(option) && (*option == "state-dir" || is_reached_by) {
+            if !found.has(option) && (*option == "state-dir" || needs_connection_options) {
                 output.push_str(&format!(" --{option} {value}"));
             }
         }
 
-        let missing_cluster = cluster.filter(|cluster| !self.already_selects(found, text, contexts, cluster));
         let is_known =
-            |name: &&str| contexts.contexts.contains_key(*name) || contexts.others.iter().any(|one| one == name);
-        let described = self.spec_option.lock().clone().filter(|(option, _)| {
-            cluster.is_some_and(|name| !is_known(&name)) && found.takes(option) && !found.names_cluster
-        });
-        // A file names the cluster.
-        let missing_cluster = missing_cluster.filter(|_| !matches!(described, Some(("file", _))));
+            |name: &str| contexts.contexts.contains_key(name) || contexts.others.iter().any(|other| other == name);
+        let needs_spec = cluster.is_some_and(|name| !is_known(name)) && !found.names_cluster;
+        let spec_option = self.spec_option.lock().clone().filter(|(option, _)| needs_spec && found.takes(option));
+        let missing_cluster = match spec_option {
+            // A file names the cluster.
+            Some(("file", _)) => None,
+            _ => cluster.filter(|cluster| !self.already_selects(found, text, contexts, cluster)),
+        };
 
         // If a context's name differs from its cluster's, only `--context` can select it.
         let same_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
@@ -162,7 +163,7 @@ impl HintCompleter {
             None => output.push_str(&text[program.end..found.place.end]),
         }
 
-        if let Some((option, value)) = described {
+        if let Some((option, value)) = spec_option {
             output.push_str(&format!(" --{option} {value}"));
         }
     }
@@ -183,7 +184,7 @@ impl HintCompleter {
             return true;
         }
         match self.env_context.as_deref().or(contexts.current.as_deref()) {
-            Some(usual) => usual == cluster,
+            Some(selected) => selected == cluster,
             None if contexts.deselected.is_some() => false,
             None => found.concerns == ClusterSelection::Named && cluster == DEFAULT_CLUSTER,
         }

@@ -83,12 +83,16 @@ fn suggest(grammar: &Command, words: &[&str]) -> Vec<String> {
     if let Some((_, command)) = GUESSES.iter().find(|(guess, _)| is_guessed(guess)) {
         return vec![(*command).to_owned()];
     }
+
     let group = words.first().and_then(|first| grammar.find_subcommand(first));
-    let Some(&unknown) = words.get(usize::from(group.is_some())) else { return Vec::new() };
+    let unknown = if group.is_some() { words.get(1) } else { words.first() };
+    let Some(&unknown) = unknown else { return Vec::new() };
     let synonyms = SYNONYMS.iter().filter(|(guesses, _)| guesses.contains(&unknown));
     let synonyms: Vec<&str> = synonyms.flat_map(|(_, names)| names.iter().copied()).collect();
-    let nearby = group.map(|group| find_within(group, &synonyms)).unwrap_or_default();
-    let candidates = [nearby, find_anywhere(grammar, &[unknown]), find_anywhere(grammar, &synonyms)];
+
+    // The closest kind of match that has any result wins.
+    let in_same_group = group.map(|group| find_within(group, &synonyms)).unwrap_or_default();
+    let candidates = [in_same_group, find_anywhere(grammar, &[unknown]), find_anywhere(grammar, &synonyms)];
     candidates.into_iter().find(|commands| !commands.is_empty()).unwrap_or_default()
 }
 

@@ -92,8 +92,8 @@ fn show(session: &Session, rows: &[CertificateExpiry]) -> Result<Exit, CommandEr
         let rows: Vec<[String; 3]> = rows.iter().map(cells).collect();
         session.ui.line(draw_table(["certificate of", "holds", "file"], &rows))?;
     }
-    let soon = rows.iter().any(|row| row.days_left.is_none_or(|days| days < WARN_DAYS));
-    Ok(if soon { Exit::Findings } else { Exit::Ok })
+    let expires_soon = rows.iter().any(|row| row.days_left.is_none_or(|days| days < WARN_DAYS));
+    Ok(if expires_soon { Exit::Findings } else { Exit::Ok })
 }
 
 // Names of release 0.3.0.

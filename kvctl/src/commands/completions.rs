@@ -72,10 +72,10 @@ complete -a '(kvctl __complete -- (commandline -opc)[2..] (commandline -ct) 2>/d
 
 /// Adds dynamic name completion to a generated script. Shells other than bash, zsh and fish get none.
 fn add_dynamic_completion(shell: clap_complete::Shell, text: &str) -> String {
-    let first = |begin: &str, names: &str| text.replacen(begin, &format!("{begin}{names}"), 1);
+    let insert_after = |anchor: &str, hook: &str| text.replacen(anchor, &format!("{anchor}{hook}"), 1);
     match shell {
-        clap_complete::Shell::Bash => first("_kvctl() {\n", BASH_HOOK.trim_start_matches('\n')),
-        clap_complete::Shell::Zsh => first("_kvctl() {\n", ZSH_HOOK.trim_start_matches('\n')),
+        clap_complete::Shell::Bash => insert_after("_kvctl() {\n", BASH_HOOK.trim_start_matches('\n')),
+        clap_complete::Shell::Zsh => insert_after("_kvctl() {\n", ZSH_HOOK.trim_start_matches('\n')),
         clap_complete::Shell::Fish => format!("{text}{FISH_HOOK}"),
         _ => text.to_owned(),
     }
@@ -91,9 +91,9 @@ pub async fn complete(session: &Session, complete: &CompleteArgs) -> Result<Exit
     };
     let mut session = session.clone();
     session.settings.context = context.or(session.settings.context.take());
-    let begin = complete.words.last().map(String::as_str).unwrap_or_default();
+    let partial_word = complete.words.last().map(String::as_str).unwrap_or_default();
     let names = completion_candidates(&session, kind).await.unwrap_or_default();
-    for name in names.iter().filter(|name| name.starts_with(begin)) {
+    for name in names.iter().filter(|name| name.starts_with(partial_word)) {
         session.ui.line(name)?;
     }
     Ok(Exit::Ok)
@@ -106,7 +106,7 @@ async fn completion_candidates(session: &Session, kind: CompletionKind) -> Resul
         CompletionKind::Cluster => {
             contexts.contexts.into_values().map(|context| context.cluster).chain(contexts.others).collect()
         }
-        CompletionKind::Check => explanations().iter().map(|one| one.id.to_owned()).collect(),
+        CompletionKind::Check => explanations().iter().map(|check| check.id.to_owned()).collect(),
         CompletionKind::Token => {
             let cluster = ClusterHandle::of_session(session)?;
             secrets::read_tokens(cluster.dir())?.into_iter().map(|entry| entry.owner().to_owned()).collect()

@@ -32,11 +32,11 @@ pub fn run(session: &Session, explain: &ExplainArgs) -> Result<Exit, CommandErro
 }
 
 fn explain_check(session: &Session, id: &str) -> Result<(), CommandError> {
-    let explanation = explain(id).map_err(|near| {
+    let explanation = explain(id).map_err(|similar_ids| {
         let error = CommandError::usage(format!("unknown check {id}"));
-        match near.is_empty() {
+        match similar_ids.is_empty() {
             true => error.hint("list all checks: kvctl explain"),
-            false => error.hint(format!("did you mean {}? list all checks: kvctl explain", near.join(", "))),
+            false => error.hint(format!("did you mean {}? list all checks: kvctl explain", similar_ids.join(", "))),
         }
     })?;
     match session.settings.output {
@@ -46,19 +46,20 @@ fn explain_check(session: &Session, id: &str) -> Result<(), CommandError> {
     }
 }
 
-fn list_checks(session: &Session, known: &[Explanation]) -> Result<(), CommandError> {
+fn list_checks(session: &Session, checks: &[Explanation]) -> Result<(), CommandError> {
     match session.settings.output {
-        OutputMode::Json => session.ui.json(&known),
-        OutputMode::Jsonl => known.iter().try_for_each(|one| session.ui.json_line(one)),
+        OutputMode::Json => session.ui.json(&checks),
+        OutputMode::Jsonl => checks.iter().try_for_each(|check| session.ui.json_line(check)),
         OutputMode::Table => {
-            let row = |one: &Explanation| {
-                let severity = severity_name(one.severity).to_owned();
-                let topic = one.topic.to_string();
-                [one.id.to_owned(), severity, topic, one.title.to_owned()]
+            let row = |check: &Explanation| {
+                let severity = severity_name(check.severity).to_owned();
+                let topic = check.topic.to_string();
+                [check.id.to_owned(), severity, topic, check.title.to_owned()]
             };
-            let rows: Vec<[String; 4]> = known.iter().map(row).collect();
+            let rows: Vec<[String; 4]> = checks.iter().map(row).collect();
             let headings = ["id", "severity", "topic", "what it checks"];
-            session.ui.line(draw_ranked_table(headings, [0, 3, 1, 2], &rows))
+            let columns_by_priority = [0, 3, 1, 2];
+            session.ui.line(draw_ranked_table(headings, columns_by_priority, &rows))
         }
     }
 }

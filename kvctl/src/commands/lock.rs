@@ -38,8 +38,11 @@ pub struct LockArgs {
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {
-    let ttl = Some(units::parse_duration_arg(text)?).filter(|ttl| (1..=86_400).contains(&ttl.as_secs()));
-    ttl.ok_or_else(|| "a lease lasts from 1s to 1d".to_owned())
+    let ttl = units::parse_duration_arg(text)?;
+    if !(1..=86_400).contains(&ttl.as_secs()) {
+        return Err("a lease lasts from 1s to 1d".to_owned());
+    }
+    Ok(ttl)
 }
 
 pub(super) async fn run(session: &Session, args: &LockArgs) -> Result<u8, CommandError> {

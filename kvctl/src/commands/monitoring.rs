@@ -34,11 +34,11 @@ pub(crate) fn run_on(session: &Session, target: &Target, command: &MonitoringArg
     let quoted_path = |name: &str| shell_quote(&command.folder.join(name).to_string_lossy());
     let mut text = format!("Wrote {} files into {}.", written.files.len(), command.folder.display());
     if !written.token_file.exists() {
-        let _all =
+        let _infallible =
             write!(text, "\n  token       kvctl token create prometheus --role metrics > {}", quoted_path(TOKEN_FILE));
     }
-    let _all = write!(text, "\n  Prometheus  prometheus --config.file {}", quoted_path(CONFIGURATION_FILE));
-    let _all = write!(text, "\n  Grafana     import {}", quoted_path(DASHBOARD_FILE));
+    let _infallible = write!(text, "\n  Prometheus  prometheus --config.file {}", quoted_path(CONFIGURATION_FILE));
+    let _infallible = write!(text, "\n  Grafana     import {}", quoted_path(DASHBOARD_FILE));
     session.ui.outcome(text)?;
     Ok(Exit::Ok)
 }

@@ -47,13 +47,11 @@ fn incomplete_note(down: &[String]) -> String {
     if down.is_empty() {
         return "some replicas could not be read; when all nodes are up, run: kvctl repair".to_owned();
     }
-    format!(
-        "{} down and could not be compared; when all nodes are up, run: kvctl repair",
-        match down {
-            [one] => format!("{one} is"),
-            several => format!("{} are", several.join(", ")),
-        }
-    )
+    let subject = match down {
+        [node] => format!("{node} is"),
+        nodes => format!("{} are", nodes.join(", ")),
+    };
+    format!("{subject} down and could not be compared; when all nodes are up, run: kvctl repair")
 }
 
 // Names of release 0.3.0.

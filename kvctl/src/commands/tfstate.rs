@@ -80,7 +80,8 @@ fn print<T: Serialize, const COLUMNS: usize>(
 }
 
 fn state_row(state: &StateSummary) -> [Option<String>; 8] {
-    let (current, lock) = (state.current.as_ref(), state.lock.as_ref());
+    let current = state.current.as_ref();
+    let lock = state.lock.as_ref();
     let deleted = if current.is_none() && state.saved_versions > 0 { " (deleted)" } else { "" };
     [
         Some(format!("{}{deleted}", state.name)),

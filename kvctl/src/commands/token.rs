@@ -128,10 +128,9 @@ fn now_seconds() -> u64 {
     clock::wall_micros() / 1_000_000
 }
 
-/// Parses `--expires`. Returns `None` if it is absent, and `Some(None)` for `never`.
-fn parse_expires_flag(text: Option<&str>) -> Result<Option<Option<u64>>, CommandError> {
-    let parsed = text.map(|text| parse_expiry(text, now_seconds())).transpose();
-    parsed.map_err(|problem| CommandError::usage(format!("--expires: {problem}")))
+/// Parses the value of `--expires`. Returns `None` for `never`.
+fn parse_expires_flag(text: &str) -> Result<Option<u64>, CommandError> {
+    parse_expiry(text, now_seconds()).map_err(|problem| CommandError::usage(format!("--expires: {problem}")))
 }
 
 #[derive(Serialize)]
@@ -175,14 +174,17 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
     let reveal = &|name: &str, role: Role, token: &Token| show(session, name, role, token);
     match *command {
         Command::Create(TokenCreateArgs { ref name, role, ref prefix, ref expires, rate, pacing, dry_run }) => {
-            let terms =
-                Terms::new(parse_expires_flag(expires.as_deref())?.flatten(), rate).with_pacing(pacing.unwrap_or(true));
+            let expires_at = match expires {
+                Some(text) => parse_expires_flag(text)?,
+                None => None,
+            };
+            let terms = Terms::new(expires_at, rate).with_pacing(pacing.unwrap_or(true));
             let new = NewToken { name: name.clone(), role: role.into(), prefix: prefix.clone(), terms, dry_run };
             tokens::create(session, target, &new, reveal).await?;
         }
         Command::List => list(session, &tokens::list(session, target)?)?,
         Command::Rotate(TokenRotateArgs { ref name, end_old, ref expires, rate, pacing, dry_run }) => {
-            let expires_at = parse_expires_flag(expires.as_deref())?;
+            let expires_at = expires.as_deref().map(parse_expires_flag).transpose()?;
             let rotation = TokenRotation { name: name.clone(), revoke_old: end_old, expires_at, rate, pacing, dry_run };
             rotation::run(session, target, &rotation, reveal).await?;
         }
@@ -205,17 +207,23 @@ fn show(session: &Session, name: &str, role: Role, token: &Token) -> Result<(), 
     Ok(())
 }
 
-fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
+fn note_expiring_tokens(session: &Session, entries: &[Entry]) {
     // A token that was rotated has its replacement already.
     for entry in entries.iter().filter(|entry| !entry.owner().ends_with(".previous")) {
         let name = entry.owner();
         let terms = entry.terms();
         let now = now_seconds();
-        if let Some(at) = terms.expiry_text().filter(|_| terms.is_expired(now) || terms.expires_soon(now)) {
+        if (terms.is_expired(now) || terms.expires_soon(now))
+            && let Some(at) = terms.expiry_text()
+        {
             let verb = if terms.is_expired(now) { "expired" } else { "expires" };
             session.ui.note(format!("the token of {name} {verb} at {at}: kvctl token rotate {name} --expires 90d"));
         }
     }
+}
+
+fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
+    note_expiring_tokens(session, entries);
 
     let rows: Vec<TokenRow> = entries.iter().map(TokenRow::from).collect();
     if session.is_machine_readable() {

@@ -52,14 +52,13 @@ pub(super) async fn run(
         }
 
         let result = Box::pin(command()).await;
-        let is_contended = match &result {
-            Err(error) if error.is_contended() => true,
-            // A roll or a drill may notice the other command's work before its lock. A refusal has changed nothing.
-            _ if result.as_ref().map_or_else(CommandError::exit, |exit| *exit) == Exit::Refused => {
-                dispatch::find_lock_holder(session, cluster).await.is_some()
-            }
-            _ => false,
+        let exit = match &result {
+            Ok(exit) => *exit,
+            Err(error) => error.exit(),
         };
+        // A roll or a drill may notice the other command's work before its lock. A refusal has changed nothing.
+        let is_contended = result.as_ref().is_err_and(CommandError::is_contended)
+            || (exit == Exit::Refused && dispatch::find_lock_holder(session, cluster).await.is_some());
         if !is_contended || remaining().is_zero() || session.interruption.is_requested() {
             return result.map_err(|error| add_hint(error, TIMEOUT_HINT));
         }

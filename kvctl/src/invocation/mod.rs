@@ -78,7 +78,7 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
     let properties = CommandProperties::of(command);
     let shows_waits = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
     warn_of_unused_connection_flags(session, properties.connection_flags);
-    let locked = if properties.effect.takes_lock() { target } else { None };
+    let target_to_lock = if properties.effect.takes_lock() { target } else { None };
     let run = async || commands::run_on(session, target, command).await;
 
     let mut cleanup = None;
@@ -91,7 +91,7 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
         tokio::select! {
             biased;
             () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
-            done = Box::pin(lock_wait::run(session, locked, run)) => done,
+            done = Box::pin(lock_wait::run(session, target_to_lock, run)) => done,
             never = ui::idle_notice::show_when_idle(), if shows_waits => match never {},
             never = acknowledge_interruption(session), if session.settings.terminal => match never {},
         }

@@ -96,6 +96,8 @@ fn report_abandoned(interruption: &Interruption) {
     if interruption.has_cleanup() {
         error = error.hint("the cleanup did not finish; a cluster in AWS may stay locked for others for five minutes");
     }
+
+    // Standard error may block, so another thread prints, and closes the channel when it is done.
     let (printing, printed) = mpsc::sync_channel::<()>(0);
     drop(std::thread::Builder::new().spawn(move || {
         ui::print_error(&error);

@@ -56,12 +56,12 @@ pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, Comm
         session.ui.bytes(text.as_bytes())?;
         return Ok(Exit::Ok);
     }
-    let shown = init.to.display();
+    let path = init.to.display();
     let opened = OpenOptions::new().write(true).create_new(true).open(&init.to);
     let written = opened.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| CommandError::failed(format!("cannot write {shown}")).because(&error))?;
-    let before = dispatch::required_edit(&specification).map(|edit| format!("{edit}, then ")).unwrap_or_default();
-    session.ui.note(format!("wrote {shown}; {before}preview the changes: kvctl cluster plan -f {shown}"));
+    written.map_err(|error| CommandError::failed(format!("cannot write {path}")).because(&error))?;
+    let edit_first = dispatch::required_edit(&specification).map(|edit| format!("{edit}, then ")).unwrap_or_default();
+    session.ui.note(format!("wrote {path}; {edit_first}preview the changes: kvctl cluster plan -f {path}"));
     Ok(Exit::Ok)
 }
 

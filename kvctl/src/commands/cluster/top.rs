@@ -55,14 +55,20 @@ struct TopNodeJson<'a> {
 /// # Errors
 /// The cluster is unknown or unreachable from here, or no node responds to the first poll.
 pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError> {
-    let count = top.count.or((session.settings.output == OutputMode::Json).then_some(1));
+    let count = match top.count {
+        None if session.settings.output == OutputMode::Json => Some(1),
+        count => count,
+    };
+
     top::run(session, &TopOptions { interval: top.interval, count }, &|frame| {
         match frame {
             Ok(frame) => show(session, &frame)?,
             Err((_, error)) if session.is_machine_readable() => return Err(error.into()),
-            Err((cluster, error)) => session.ui.picture(&session.ui.fitted(&session.ui.caller.complete(&format!(
-                "{cluster}: no node responds: {error}\nstart the nodes: kvctl cluster up\nread their logs: kvctl logs"
-            ))))?,
+            Err((cluster, error)) => {
+                let advice = "start the nodes: kvctl cluster up\nread their logs: kvctl logs";
+                let message = session.ui.caller.complete(&format!("{cluster}: no node responds: {error}\n{advice}"));
+                session.ui.picture(&session.ui.fitted(&message))?;
+            }
         }
         session.ui.stop_if_output_closed()
     })
@@ -75,23 +81,26 @@ fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &To
     let nodes: Vec<TopNodeJson<'_>> = nodes.collect();
     let ui = &session.ui;
     if session.is_machine_readable() {
-        let cluster = &assessment.cluster;
-        let judgement = &assessment.evaluation;
-        let details = assessment.details();
-        let verdict = judgement.verdict;
-        let certain = judgement.certain;
-        let reasons = &judgement.reasons;
-        let document = TopJson { cluster, verdict, certain, reasons, details, rates: *rates, nodes };
+        let document = TopJson {
+            cluster: &assessment.cluster,
+            verdict: assessment.evaluation.verdict,
+            certain: assessment.evaluation.certain,
+            reasons: &assessment.evaluation.reasons,
+            details: assessment.details(),
+            rates: *rates,
+            nodes,
+        };
         return if session.settings.output == OutputMode::Jsonl { ui.json_line(&document) } else { ui.json(&document) };
     }
+
     let load = rates.map_or_else(|| "no rates yet".to_owned(), format_rates);
     let mut parts =
         vec![format!("{}\n{load}", assessment.headline(session)), render_nodes(&nodes, ui.terminal_width())];
     parts.push(ui.caller.complete(&assessment.condition_lines().join("\n")));
-    if let Some((picture, epochs)) = ring {
+    if let Some((ring_summary, epochs)) = ring {
         let epochs: Vec<String> =
-            epochs.iter().map(|it| format!("{}  epoch {}: {}", it.at, it.epoch, it.text)).collect();
-        parts.extend([picture.clone(), epochs.join("\n")]);
+            epochs.iter().map(|entry| format!("{}  epoch {}: {}", entry.at, entry.epoch, entry.text)).collect();
+        parts.extend([ring_summary.clone(), epochs.join("\n")]);
     }
     parts.retain(|part| !part.is_empty());
     ui.picture(&ui.fitted(&parts.join("\n\n")))
@@ -127,12 +136,8 @@ fn render_nodes(nodes: &[TopNodeJson<'_>], width: usize) -> String {
 
     let headings = ["zone", "node", "state", "ops/s", "failed/s", "p99", "data", "free", "hints", "since", "version"];
     // A narrow terminal keeps the columns that show the impact on clients.
-    draw_table_with_width(
-        width,
-        headings,
-        [1, 2, 3, 5, 4, 0, 7, 8, 6, 9, 10],
-        &nodes.iter().map(cells).collect::<Vec<_>>(),
-    )
+    let columns_by_priority = [1, 2, 3, 5, 4, 0, 7, 8, 6, 9, 10];
+    draw_table_with_width(width, headings, columns_by_priority, &nodes.iter().map(cells).collect::<Vec<_>>())
 }
 
 /// Formats a number, with one decimal if it is below ten.

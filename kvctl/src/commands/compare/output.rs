@@ -74,18 +74,15 @@ pub(super) fn print_comparison(
             for difference in &comparison.differences {
                 session.ui.json_line(&DifferenceEvent { event: "difference", difference })?;
             }
-            let differences = comparison.differences.len();
-            let undetermined = comparison.undetermined.len();
-            let event = "end";
             session.ui.json_line(&ComparisonEndEvent {
-                event,
+                event: "end",
                 exit_code,
                 outcome,
                 cluster,
                 verdict,
                 same: comparison.same,
-                differences,
-                undetermined,
+                differences: comparison.differences.len(),
+                undetermined: comparison.undetermined.len(),
             })
         }
         OutputMode::Table => print_text(session, cluster, comparison, &verdict),
@@ -114,8 +111,8 @@ fn print_text(
 
     let (first, second) = side_labels(comparison);
     session.ui.note(format!("{cluster}: {first} against {second}"));
-    for left in &comparison.not_compared {
-        session.ui.note(format!("not compared: {}, because {}", left.what, left.why));
+    for skipped in &comparison.not_compared {
+        session.ui.note(format!("not compared: {}, because {}", skipped.what, skipped.why));
     }
     Ok(())
 }

@@ -10,11 +10,19 @@ use crate::exit_code::Exit;
 /// Returns the precondition that the flags specify, if any.
 pub(super) fn from_flags(create: bool, if_match: Option<&str>) -> Option<Precondition> {
     match if_match {
-        None => create.then_some(Precondition::Absent),
-        Some("*") => Some(Precondition::Present),
+        Some(etag) => Some(from_if_match(etag)),
+        None if create => Some(Precondition::Absent),
+        None => None,
+    }
+}
+
+/// Parses the value of `--if-match`.
+pub(super) fn from_if_match(etag: &str) -> Precondition {
+    match etag {
+        "*" => Precondition::Present,
         // The quotes are part of an ETag, but shells strip them.
-        Some(etag) if !etag.contains('"') => Some(Precondition::Is(format!("\"{etag}\""))),
-        Some(etag) => Some(Precondition::Is(etag.to_owned())),
+        _ if !etag.contains('"') => Precondition::Is(format!("\"{etag}\"")),
+        _ => Precondition::Is(etag.to_owned()),
     }
 }
 

@@ -59,9 +59,8 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
 
     let client = delete.carried.client(session)?;
     let options = delete.carried.options();
-    let precondition = condition::from_flags(false, delete.if_match.as_deref());
-    let mode = match precondition {
-        Some(precondition) => deletion::DeleteMode::If(precondition),
+    let mode = match &delete.if_match {
+        Some(etag) => deletion::DeleteMode::If(condition::from_if_match(etag)),
         // JSON output does not say whether the key existed, so it needs no read.
         None if session.is_machine_readable() || session.settings.quiet => deletion::DeleteMode::Blind,
         None => deletion::DeleteMode::Checked,
@@ -69,13 +68,13 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
     let (changed, was_missing) = deletion::delete_key(&client, &key, options, mode).await?;
     let receipt = condition::require_receipt(changed)?;
 
-    let text = WriteReceiptJson::new(&key, receipt);
+    let document = WriteReceiptJson::new(&key, receipt);
     if session.is_machine_readable() {
-        session.ui.json(&text)?;
+        session.ui.json(&document)?;
     } else if was_missing {
-        session.ui.note(format!("{} did not exist", text.key()));
+        session.ui.note(format!("{} did not exist", document.key()));
     } else {
-        session.ui.note(format!("deleted: durable on {}", text.receipt()));
+        session.ui.note(format!("deleted: durable on {}", document.receipt()));
     }
     Ok(Exit::Ok)
 }
@@ -93,8 +92,8 @@ async fn delete_prefix(session: &Session, prefix: &[u8], delete: &DeleteArgs) ->
         session.ui.json(&DeletePrefixJson { prefix: key_text::encode(prefix), deleted: tally.done, kept })?;
     }
     match tally.refusal_examples.first() {
-        Some(named) => Err(CommandError::failed(format!(
-            "the cluster refused to delete {}: {named}",
+        Some(example) => Err(CommandError::failed(format!(
+            "the cluster refused to delete {}: {example}",
             pluralize(tally.refused, "key")
         ))),
         None => undo::check_conflicts(&tally),

@@ -71,7 +71,9 @@ pub(super) async fn run(session: &Session, get: &GetArgs) -> Result<Exit, Comman
     } else {
         session.ui.value(&found.value)?;
         // Scripts get only the value, without the note.
-        if let Some(expiry) = found.expires_at.filter(|_| session.settings.terminal) {
+        if session.settings.terminal
+            && let Some(expiry) = found.expires_at
+        {
             session.ui.note(format!("expires at {expiry}"));
         }
     }

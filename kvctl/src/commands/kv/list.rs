@@ -63,45 +63,51 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     }
 
     let encoding = list.key_encoding.unwrap_or_default();
-    let key = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
-    let is_shown = session.settings.output == OutputMode::Table && std::io::stdout().is_terminal();
+    let decode_argument = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
+    let is_terminal_table = session.settings.output == OutputMode::Table && std::io::stdout().is_terminal();
+    let is_long = list.long || is_terminal_table;
     let query = ListQuery {
-        prefix: key(list.prefix_flag.or(&list.prefix)?)?,
-        start: list.start.as_ref().map(key).transpose()?,
-        end: list.end.as_ref().map(key).transpose()?,
+        prefix: decode_argument(list.prefix_flag.or(&list.prefix)?)?,
+        start: list.start.as_ref().map(decode_argument).transpose()?,
+        end: list.end.as_ref().map(decode_argument).transpose()?,
         limit: list.limit,
         values: list.values,
-        form: (list.long || is_shown).then_some(Form::Details),
+        form: is_long.then_some(Form::Details),
         consistency: Some(list.carried.consistency.into()),
         timeout: Some(list.carried.timeout),
         ..ListQuery::default()
     };
-    let is_long = query.form.is_some();
     let client = list.carried.client(session)?;
 
     let mut entries = Vec::new();
     let mut unprintable = 0_usize;
-    let mut is_first = true;
+    let mut is_first_row = true;
     let mut print = |mut entry: DelimitedEntry| {
         let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) =
             &mut entry;
-        if let Some(requested) = list.key_encoding.filter(|_| session.is_machine_readable()) {
-            unprintable += usize::from(!reencode_key(key, requested)?);
+        if session.is_machine_readable()
+            && let Some(requested) = list.key_encoding
+            && !reencode_key(key, requested)?
+        {
+            unprintable += 1;
         }
         match session.settings.output {
             OutputMode::Json => entries.push(entry),
             OutputMode::Jsonl => session.ui.json_line(&entry)?,
             OutputMode::Table => {
-                if std::mem::take(&mut is_first) && has_sizes(&entry, is_long) {
+                if is_first_row && has_sizes(&entry, is_long) {
                     session.ui.line(row("size", "expires", "key"))?;
                 }
-                unprintable += usize::from(!print_key(session, encoding, &entry, is_long)?);
+                is_first_row = false;
+                if !print_key(session, encoding, &entry, is_long)? {
+                    unprintable += 1;
+                }
             }
         }
         session.ui.stop_if_output_closed()
     };
 
-    match list.delimiter.as_ref().map(key).transpose()? {
+    match list.delimiter.as_ref().map(decode_argument).transpose()? {
         Some(delimiter) => keys::list::run_delimited(&client, query, &delimiter, print).await?,
         None => keys::list::run(&client, query, list.long, |item| print(DelimitedEntry::Key(item))).await?,
     }

@@ -38,7 +38,7 @@ struct RenewJson {
 pub(super) async fn run(session: &Session, renew: &KeyRenewArgs) -> Result<Exit, CommandError> {
     let bytes = renew.key.bytes()?;
     let key = key_text::encode(&bytes);
-    let etag = match condition::from_flags(false, renew.if_match.as_deref()) {
+    let etag = match renew.if_match.as_deref().map(condition::from_if_match) {
         Some(Precondition::Is(etag)) => Some(etag),
         _ => None,
     };

@@ -65,11 +65,11 @@ pub(super) async fn run(session: &Session, watch: &WatchArgs) -> Result<Exit, Co
         return keys::exec::run(session, target, &WatchActions { script, file, changes_only: watch.changes_only })
             .await;
     }
-    let each = async |event: &Event| {
+    let on_event = async |event: &Event| {
         print_event(session, watch.key_encoding, event)?;
         session.ui.stop_if_output_closed()
     };
-    match keys::watch::run(session, target, !watch.changes_only, each).await? {}
+    match keys::watch::run(session, target, !watch.changes_only, on_event).await? {}
 }
 
 fn print_event(session: &Session, encoding: KeyEncoding, event: &Event) -> Result<(), CommandError> {
@@ -106,16 +106,18 @@ fn format_change(name: &str, item: &ListItem, encoding: KeyEncoding) -> Result<S
         let why = if item.expires_at.is_some() { "  (expired)" } else { "" };
         return Ok(format!("{name:<6}  {key}{why}"));
     };
+
     let value = STANDARD.decode(value).map_err(|error| unreadable(&error))?;
-    let text = std::str::from_utf8(&value).ok().filter(|text| !text.chars().any(char::is_control));
-    let shown = text.map_or_else(
-        || format!("({} bytes)", value.len()),
-        |text| match text.char_indices().nth(MAX_PREVIEW_CHARS) {
-            Some((end, _)) => format!("{}… ({} bytes)", &text[..end], value.len()),
-            None => text.to_owned(),
-        },
-    );
-    Ok(format!("{name:<6}  {key}  {shown}"))
+    Ok(format!("{name:<6}  {key}  {}", preview_value(&value)))
+}
+
+fn preview_value(value: &[u8]) -> String {
+    let printable = std::str::from_utf8(value).ok().filter(|text| !text.chars().any(char::is_control));
+    let Some(text) = printable else { return format!("({} bytes)", value.len()) };
+    match text.char_indices().nth(MAX_PREVIEW_CHARS) {
+        Some((end, _)) => format!("{}… ({} bytes)", &text[..end], value.len()),
+        None => text.to_owned(),
+    }
 }
 
 // Names of release 0.3.0.

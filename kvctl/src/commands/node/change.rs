@@ -96,21 +96,21 @@ async fn change(
 ) -> Result<Exit, CommandError> {
     let options = RebalanceOptions { dry_run: flags.dry_run, no_wait: flags.no_wait, timeout: flags.timeout };
     let request = nodes::request_ring_change(session, node, kind, flags.accept_risk, &options);
-    let (change, stage, done) = if flags.dry_run { request.await } else { with_ring_lock(session, request).await }?;
-    match stage {
-        RebalanceStage::Previewed { pending, text } => {
-            print_change(session, &change, false, &text)?;
-            return Ok(if pending { Exit::Findings } else { Exit::Ok });
+    let (change, stage, finished_text) =
+        if flags.dry_run { request.await } else { with_ring_lock(session, request).await }?;
+
+    let text: &str = match &stage {
+        RebalanceStage::Previewed { text, .. } => text,
+        RebalanceStage::Started { .. } => {
+            "The nodes continue in the background; to follow the progress: kvctl ring show"
         }
-        RebalanceStage::Started { done } => print_change(
-            session,
-            &change,
-            done,
-            "The nodes continue in the background; to follow the progress: kvctl ring show",
-        )?,
-        RebalanceStage::Finished => print_change(session, &change, true, &done)?,
-    }
-    Ok(Exit::Ok)
+        RebalanceStage::Finished => &finished_text,
+    };
+    let is_done = matches!(stage, RebalanceStage::Finished | RebalanceStage::Started { done: true });
+    print_change(session, &change, is_done, text)?;
+
+    let is_pending = matches!(stage, RebalanceStage::Previewed { pending: true, .. });
+    Ok(if is_pending { Exit::Findings } else { Exit::Ok })
 }
 
 fn print_change(session: &Session, change: &RingChangeResponse, done: bool, text: &str) -> Result<(), CommandError> {

@@ -33,7 +33,8 @@ pub(super) async fn run(session: &Session) -> Result<Exit, CommandError> {
                 "zone", "node", "state", "in ring", "epoch", "hints", "api", "version", "id", "keys", "free", "engine",
             ];
             let rows: Vec<_> = rows.into_iter().map(row_cells).collect();
-            session.ui.line(draw_ranked_table(headings, [1, 2, 0, 3, 10, 9, 6, 7, 11, 4, 5, 8], &rows))?;
+            let columns_by_priority = [1, 2, 0, 3, 10, 9, 6, 7, 11, 4, 5, 8];
+            session.ui.line(draw_ranked_table(headings, columns_by_priority, &rows))?;
         }
     }
     Ok(Exit::Ok)

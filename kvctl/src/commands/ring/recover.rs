@@ -33,7 +33,8 @@ pub(super) async fn run(session: &Session, args: &ForceRecoverArgs) -> Result<Ex
     }
     if !args.dry_run {
         let what = format!("This permanently discards data that only {} held", recovery.lost.join(", "));
-        session.ui.confirm(&what, &session.context()?.0)?;
+        let (context_name, _) = session.context()?;
+        session.ui.confirm(&what, &context_name)?;
         recovery =
             with_ring_lock_if_free(session, recover::force(session, &client, recovery.lost, args.timeout)).await?;
     }

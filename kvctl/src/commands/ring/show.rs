@@ -34,19 +34,19 @@ pub(super) async fn run(session: &Session, show: &RingShowArgs) -> Result<Exit, 
         session.ui.json(&RingJson { ring: &ring, partitions: &partitions })?;
         return Ok(Exit::Ok);
     }
+
     session.ui.line(ring_summary(&ring, &partitions))?;
     if show.partitions {
-        let rows: Vec<[String; 4]> = partitions
-            .partitions
-            .iter()
-            .map(|one| {
-                let transfer =
-                    ring.change.iter().flat_map(|change| &change.moving).find(|it| it.partition == one.partition);
-                let transfer =
-                    transfer.map(|transfer| format!("{} → {}", transfer.from, transfer.to)).unwrap_or_default();
-                [one.partition.to_string(), one.replicas.join(" "), status_name(one.status).to_owned(), transfer]
-            })
-            .collect();
+        let mut rows = Vec::new();
+        for entry in &partitions.partitions {
+            let mut transfers = ring.change.iter().flat_map(|change| &change.moving);
+            let moving = match transfers.find(|transfer| transfer.partition == entry.partition) {
+                Some(transfer) => format!("{} → {}", transfer.from, transfer.to),
+                None => String::new(),
+            };
+            let status = status_name(entry.status).to_owned();
+            rows.push([entry.partition.to_string(), entry.replicas.join(" "), status, moving]);
+        }
         session.ui.line(draw_table(["partition", "replicas", "status", "moving"], &rows))?;
     }
     Ok(Exit::Ok)

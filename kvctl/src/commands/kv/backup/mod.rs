@@ -106,7 +106,8 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
         warn_after: backup.warn_after,
     };
     let needs_store = backup.keep.is_some() || backup.schedule.is_some();
-    if typos::check_extension(&session.ui, &options, needs_store)? && !options.compress {
+    let name_implies_compression = typos::check_extension(&session.ui, &options, needs_store)?;
+    if name_implies_compression && !options.compress {
         session.ui.note("note: compressing with zstd, as the file name implies");
         options.compress = true;
     }
@@ -114,7 +115,9 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
     if let Some(calendar) = &backup.schedule {
         return schedule(session, backup, &options, calendar);
     }
-    if let Some(written) = backup::write(session, &options).await?.filter(|_| session.is_machine_readable()) {
+    if let Some(written) = backup::write(session, &options).await?
+        && session.is_machine_readable()
+    {
         session.ui.json(&written)?;
     }
     Ok(Exit::Ok)
@@ -138,11 +141,9 @@ async fn list(session: &Session, backup: &BackupArgs) -> Result<(), CommandError
         OutputMode::Table if backups.is_empty() => session.ui.outcome(format!("no backups at {}", backup.to.display())),
         OutputMode::Table => {
             let rows: Vec<_> = backups.iter().map(row).collect();
-            session.ui.line(table::draw_ranked_table(
-                ["FILE", "TAKEN", "KEYS", "SIZE", "NOTES"],
-                [0, 2, 4, 1, 3],
-                &rows,
-            ))
+            let headings = ["FILE", "TAKEN", "KEYS", "SIZE", "NOTES"];
+            let columns_by_priority = [0, 2, 4, 1, 3];
+            session.ui.line(table::draw_ranked_table(headings, columns_by_priority, &rows))
         }
     }
 }

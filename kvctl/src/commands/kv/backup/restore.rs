@@ -88,14 +88,18 @@ pub async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, Comma
 fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&RestorePreview>) -> Result<(), CommandError> {
     let VerifiedBackup { location: file, head, end, selection } = verified;
     if session.is_machine_readable() {
-        let cluster = &head.cluster;
-        let cluster_id = head.id.as_deref();
-        let prefix = &head.prefix;
-        let begun = &head.at;
-        let ended = &end.at;
-        let keys = end.keys;
-        return session.ui.json(&RestorePreviewJson { file, cluster, cluster_id, prefix, begun, ended, keys, preview });
+        return session.ui.json(&RestorePreviewJson {
+            file,
+            cluster: &head.cluster,
+            cluster_id: head.id.as_deref(),
+            prefix: &head.prefix,
+            begun: &head.at,
+            ended: &end.at,
+            keys: end.keys,
+            preview,
+        });
     }
+
     let Some(RestorePreview { created, kept, overwritten, differing, expired }) = preview else {
         return session.ui.line(format!("would store {}", pluralize(selection.keys, "key")));
     };
