@@ -123,13 +123,17 @@ async fn get(client: &Client, key: &[u8]) -> Result<Option<Bytes>, Error> {
 /// The keys of the states under a prefix, each with the numbers of its saved versions in ascending order.
 async fn list_keys(client: &Client, prefix: Vec<u8>) -> Result<BTreeMap<Vec<u8>, Vec<u64>>, Error> {
     let mut query = ListQuery { prefix, limit: Some(kvnode_api::limits::MAX_LIST_KEYS), ..ListQuery::default() };
-    let mut states = BTreeMap::<_, Vec<_>>::new();
+    let mut states = BTreeMap::<Vec<u8>, Vec<u64>>::new();
     let client = client.listing_history(true);
     loop {
         let page = client.list(&query).await?;
         for key in page.items.iter().filter_map(|item| key_text::decode(item.key.as_bytes()).ok()) {
-            let (state, version) = terraform::split_version_key(&key).unzip();
-            states.entry(state.unwrap_or(&key).to_vec()).or_default().extend(version);
+            match terraform::split_version_key(&key) {
+                Some((state, version)) => states.entry(state.to_vec()).or_default().push(version),
+                None => {
+                    states.entry(key.to_vec()).or_default();
+                }
+            }
         }
         query.cursor = page.next;
         if query.cursor.is_none() {
@@ -148,10 +152,13 @@ fn token_prefix(error: &Error) -> Option<Vec<u8>> {
 pub(crate) async fn list(client: &Client, prefix: &[u8]) -> Result<Vec<StateSummary>, Error> {
     let keys = match list_keys(client, prefix.to_vec()).await {
         Ok(keys) => keys,
-        Err(error) => {
-            list_keys(client, token_prefix(&error).filter(|own| own.starts_with(prefix)).ok_or(error)?).await?
-        }
+        // A token that is limited to a narrower prefix may not list this one. Then list what it covers.
+        Err(error) => match token_prefix(&error) {
+            Some(narrower) if narrower.starts_with(prefix) => list_keys(client, narrower).await?,
+            _ => return Err(error),
+        },
     };
+
     let summaries = stream::iter(keys).map(|(key, saved)| async move {
         let value = get(client, &key).await?.unwrap_or_default();
         let current = StateDetails::parse(&value);
@@ -169,15 +176,21 @@ async fn numbered_versions(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Opt
     for _ in 0..MAX_READ_ATTEMPTS {
         let mut saved = list_saved().await.map_err(read_error)?;
         let current = get(client, key).await.map_err(read_error)?.filter(|value| compressed_payload(value).is_some());
+        // A write between the two listings would give the current value the wrong number.
         if list_saved().await.map_err(read_error)?.last() != saved.last() {
             continue;
         }
+
         let Some(current) = current else { return Ok((saved, None)) };
         let Some(&newest) = saved.last() else { return Ok((saved, Some((1, current)))) };
+        let newest_value =
+            get(client, &terraform::version_key(key, newest)).await.map_err(read_error)?.unwrap_or_default();
         // A write that failed half-way has already saved the current version.
-        let value = get(client, &terraform::version_key(key, newest)).await.map_err(read_error)?.unwrap_or_default();
-        let number = saved.pop_if(|_| compressed_payload(&value) == compressed_payload(&current)).unwrap_or(newest + 1);
-        return Ok((saved, Some((number, current))));
+        if compressed_payload(&newest_value) == compressed_payload(&current) {
+            saved.pop();
+            return Ok((saved, Some((newest, current))));
+        }
+        return Ok((saved, Some((newest + 1, current))));
     }
     Err(CommandError::failed(format!("the state {} keeps changing", name_from_key(key)))
         .hint("try again")
@@ -187,12 +200,18 @@ async fn numbered_versions(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Opt
 /// All versions of a state, newest first.
 pub(crate) async fn list_versions(client: &Client, key: &[u8]) -> Result<Vec<StateVersion>, CommandError> {
     let (saved, current) = numbered_versions(client, key).await?;
-    let describe =
-        |version, current, value: &[u8]| Some(StateVersion { version, current, details: StateDetails::parse(value)? });
-    let mut versions = Vec::from_iter(current.and_then(|(number, value)| describe(number, true, &value)));
+
+    let mut versions = Vec::new();
+    if let Some((version, value)) = current
+        && let Some(details) = StateDetails::parse(&value)
+    {
+        versions.push(StateVersion { version, current: true, details });
+    }
     for number in saved.into_iter().rev() {
         let value = get(client, &terraform::version_key(key, number)).await.map_err(read_error)?.unwrap_or_default();
-        versions.extend(describe(number, false, &value));
+        if let Some(details) = StateDetails::parse(&value) {
+            versions.push(StateVersion { version: number, current: false, details });
+        }
     }
     if versions.is_empty() { Err(no_such_state(key)) } else { Ok(versions) }
 }
@@ -209,14 +228,19 @@ pub(crate) async fn read(client: &Client, key: &[u8], version: Option<u64>) -> R
         (_, Some((number, value))) if version.is_none_or(|wanted| wanted == number) => Some(value),
         _ => None,
     };
+
     let failed = |problem: &str| {
         CommandError::failed(format!("the state {name} {problem}"))
             .hint(format!("choose a --version from: kvctl tfstate versions {name}"))
     };
     let missing = version.map_or("was deleted".to_owned(), |number| format!("has no version {number}"));
+    let value = value.ok_or_else(|| failed(&missing))?;
+
     // Reading past the end verifies the checksum.
-    let state = decompress(&value.ok_or_else(|| failed(&missing))?, MAX_STATE_BYTES + 1).ok();
-    state.filter(|state| state.len() <= MAX_STATE_BYTES).ok_or_else(|| failed("is corrupt in this version"))
+    match decompress(&value, MAX_STATE_BYTES + 1) {
+        Ok(state) if state.len() <= MAX_STATE_BYTES => Ok(state),
+        _ => Err(failed("is corrupt in this version")),
+    }
 }
 
 /// Exit code 1 is kept for a state or version that does not exist, as in `kv get`.

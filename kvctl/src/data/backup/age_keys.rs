@@ -15,8 +15,9 @@ const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 
 /// Returns an `--encrypt-to` argument if it is a literal key rather than a file name.
 pub(super) fn literal_key(argument: &Path) -> Option<&str> {
-    let is_key = |text: &&str| ["age1", "ssh-", PRIVATE_KEY_PREFIX].iter().any(|start| text.starts_with(start));
-    argument.to_str().filter(is_key).filter(|_| !argument.exists())
+    let text = argument.to_str()?;
+    let looks_like_key = ["age1", "ssh-", PRIVATE_KEY_PREFIX].iter().any(|start| text.starts_with(start));
+    if looks_like_key && !argument.exists() { Some(text) } else { None }
 }
 
 pub(super) fn load_recipients(arguments: &[PathBuf]) -> Result<Recipients, CommandError> {

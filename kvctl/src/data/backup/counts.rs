@@ -33,9 +33,9 @@ pub(super) async fn write_marker(
 
 /// Deletes the marker of a backup, if it has one.
 pub(super) async fn delete_marker(store: &BackupStore, entry: &BackupEntry) -> Result<(), CommandError> {
-    match entry.contents.filter(|_| may_have_marker(entry)) {
-        Some(contents) => store.delete(&marker_name(&entry.name, contents)).await,
-        None => Ok(()),
+    match entry.contents {
+        Some(contents) if may_have_marker(entry) => store.delete(&marker_name(&entry.name, contents)).await,
+        _ => Ok(()),
     }
 }
 
@@ -63,6 +63,8 @@ pub(super) async fn fill_missing(store: &BackupStore, entries: &mut [BackupEntry
             entry.contents = markers.get(&(entry.micros, entry.series.clone())).copied();
         }
     }
+
+    // A small file is read completely to count its keys.
     let limit = if matches!(store, BackupStore::Bucket { .. }) { MAX_DOWNLOADS } else { entries.len() };
     for entry in entries.iter_mut().filter(|entry| entry.contents.is_none() && entry.bytes <= HEAD_BYTES).take(limit) {
         entry.contents = count_keys(store, &entry.name, identities).await;

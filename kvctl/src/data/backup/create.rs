@@ -74,20 +74,20 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let resumed = target.resumed.take();
     // A resumed backup keeps its original header, and so its start time.
     let head = resumed.as_ref().and_then(|checker| checker.head.clone()).unwrap_or(head);
-    let copy = BackupTransfer { session, options, task: &task, packer, sink: &mut target.sink };
-    let sum = match copy.run(client, &head, resumed).await {
-        Ok(sum) => sum,
+    let transfer = BackupTransfer { session, options, task: &task, packer, sink: &mut target.sink };
+    let checksum = match transfer.run(client, &head, resumed).await {
+        Ok(checksum) => checksum,
         Err(error) => return Err(target.sink.abandon(error).await),
     };
-    let contents = BackupContents { keys: sum.keys, without_quorum: head.without_quorum };
+    let contents = BackupContents { keys: checksum.keys, without_quorum: head.without_quorum };
     if let Err(error) = target.finish(session, contents).await {
         return Err(target.sink.abandon(error).await);
     }
 
-    let BackupDestination { location: place, store, .. } = target;
-    let took = clock::monotonic_now().duration_since(begun).as_secs_f64();
-    let at = place.as_ref().map(|place| format!(": {place}")).unwrap_or_default();
-    task.done(&format!("{} in {took:.1} s{at}", pluralize(sum.keys, "key")));
+    let BackupDestination { location, store, .. } = target;
+    let seconds = clock::monotonic_now().duration_since(begun).as_secs_f64();
+    let location_suffix = location.as_ref().map(|location| format!(": {location}")).unwrap_or_default();
+    task.done(&format!("{} in {seconds:.1} s{location_suffix}", pluralize(checksum.keys, "key")));
 
     // Only a quorum read of all keys counts as the cluster's latest backup.
     if head.without_quorum {
@@ -98,7 +98,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
         session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
     }
 
-    let Some(file) = place else { return Ok(None) };
+    let Some(file) = location else { return Ok(None) };
     if options.prefix.is_empty()
         && !head.without_quorum
         && let Ok(managed) = ClusterHandle::of_session(session)
@@ -112,7 +112,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
             .map_err(|error| error.hint(format!("the new backup is complete: {file}")))?,
         None => Vec::new(),
     };
-    Ok(Some(WrittenBackup { file, keys: sum.keys, sha256: sum.sha256, deleted }))
+    Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
 }
 
 /// Records a complete backup of all keys in the cluster.
@@ -167,9 +167,9 @@ impl BackupTransfer<'_> {
         head: &BackupHeader,
         resumed: Option<backup::BackupVerifier>,
     ) -> Result<ChecksumLine, CommandError> {
-        let (mut writer, mut pending, last) = match resumed {
+        let (mut writer, mut pending, last_key) = match resumed {
             // The earlier run was killed after writing the last line, but before the rename.
-            Some(backup::BackupVerifier { end: Some(sum), .. }) => return Ok(sum),
+            Some(backup::BackupVerifier { end: Some(checksum), .. }) => return Ok(checksum),
             Some(checker) => (BackupWriter::resume(checker.verified.clone()), Vec::new(), checker.verified.last),
             None => {
                 let (writer, first_line) = BackupWriter::begin(head.clone());
@@ -180,7 +180,7 @@ impl BackupTransfer<'_> {
         let query = ListQuery {
             prefix: self.options.prefix.clone(),
             // The first key that can follow the last one.
-            start: (!last.is_empty()).then(|| [backup::decode_key(&last), vec![0]].concat()),
+            start: if last_key.is_empty() { None } else { Some([backup::decode_key(&last_key), vec![0]].concat()) },
             form: Some(Form::Records),
             consistency: Some(self.options.consistency),
             ..ListQuery::default()
@@ -208,10 +208,10 @@ impl BackupTransfer<'_> {
             self.task.waiting(&pluralize(writer.keys(), "key"));
         }
 
-        let (sum, last_line) = writer.end(clock::wall_micros());
+        let (checksum, last_line) = writer.end(clock::wall_micros());
         self.put([pending, last_line].concat()).await?;
         self.sink.write(self.session, &self.packer.finish().map_err(|error| pack_error(&error))?).await?;
-        Ok(sum)
+        Ok(checksum)
     }
 
     async fn put(&mut self, text: Vec<u8>) -> Result<(), CommandError> {

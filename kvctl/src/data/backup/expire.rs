@@ -34,26 +34,29 @@ pub(super) async fn run(
     let new = BackupEntry { contents: Some(contents), ..entries.swap_remove(position) };
 
     entries.retain(|entry| entry.series.cluster == new.series.cluster && entry.series.prefix == new.series.prefix);
-    if let Some(defect) = retention::exclusion_reason(&new).filter(|_| !entries.is_empty()) {
+    if !entries.is_empty()
+        && let Some(defect) = retention::exclusion_reason(&new)
+    {
         session.ui.warn(format!("warning: --keep deletes nothing, because the new backup {defect}"));
         return Ok(Vec::new());
     }
 
-    let (mut own, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.series == new.series);
-    counts::fill_missing(store, &mut own, &identities).await;
-    let plan = retention::plan(&own, &new, keep);
+    let (mut same_series, other_series): (Vec<_>, Vec<_>) =
+        entries.into_iter().partition(|entry| entry.series == new.series);
+    counts::fill_missing(store, &mut same_series, &identities).await;
+    let plan = retention::plan(&same_series, &new, keep);
 
     for drop in &plan.drops {
         let kept = store.display_path(&drop.before.name);
         session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(drop)));
     }
     let now = clock::wall_micros();
-    if let Some(entry) = own.iter().find(|entry| entry.micros > now && choice::is_future_dated(entry, now)) {
+    if let Some(entry) = same_series.iter().find(|entry| entry.micros > now && choice::is_future_dated(entry, now)) {
         let kept = describe_with_size(store, entry);
         session.ui.warn(format!("warning: {kept} is dated in the future; check this machine's clock"));
     }
     for (count, reason) in
-        [(others.len(), "with another cluster id or none"), (plan.uncounted.len(), "whose keys it cannot count")]
+        [(other_series.len(), "with another cluster id or none"), (plan.uncounted.len(), "whose keys it cannot count")]
     {
         if count > 0 {
             session.ui.note(format!("note: --keep leaves {} {reason} for you to delete", pluralize(count, "backup")));

@@ -41,8 +41,9 @@ pub(crate) async fn run(
     identities: &[PathBuf],
 ) -> Result<Vec<ListedBackup>, CommandError> {
     let identities = age_keys::load_identities(identities)?;
-    let (store, only) = open(session, target).await?;
-    let mut catalog = store.catalog(&identities, |file| only.is_none_or(|only| only == file)).await?;
+    let (store, single_file) = open(session, target).await?;
+    let mut catalog =
+        store.catalog(&identities, |file| single_file.is_none_or(|single_file| single_file == file)).await?;
     for file in &catalog.unreadable {
         session.ui.warn(format!("warning: cannot read {}: {}", store.display_path(&file.name), file.error));
     }
@@ -53,7 +54,7 @@ pub(crate) async fn run(
     let newest = choice::newest_per_series(entries).into_iter();
     let drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
 
-    let listed = |entry: &BackupEntry| {
+    let describe = |entry: &BackupEntry| {
         let flags = [
             (entry.is_empty(), "empty"),
             (entry.is_without_quorum(), "no quorum"),
@@ -74,7 +75,7 @@ pub(crate) async fn run(
         }
     };
     // `fill_missing` has sorted the entries newest first.
-    Ok(entries.iter().rev().map(listed).collect())
+    Ok(entries.iter().rev().map(describe).collect())
 }
 
 /// Opens the backup store at `target`. Also returns the file name if `target` names a single backup.

@@ -49,8 +49,14 @@ pub(super) async fn compare(
             _ if bulk::has_expired(&line) => preview.expired += 1,
             None => preview.created += 1,
             Some(item) => {
-                *(if overwrite { &mut preview.overwritten } else { &mut preview.kept }) += 1;
-                preview.differing += u64::from(item.value.as_ref() != Some(&line.value));
+                if overwrite {
+                    preview.overwritten += 1;
+                } else {
+                    preview.kept += 1;
+                }
+                if item.value.as_ref() != Some(&line.value) {
+                    preview.differing += 1;
+                }
             }
         }
     }

@@ -24,9 +24,9 @@ pub(crate) async fn run(
     source: &Path,
     identities: &[PathBuf],
 ) -> Result<Exit, CommandError> {
-    let (cluster, mut restoring) = dispatch::restore_session(session, target)?;
+    let (cluster, mut restore_session) = dispatch::restore_session(session, target)?;
     // Standard output belongs to the report of `up`.
-    restoring.settings.output = OutputMode::Table;
+    restore_session.settings.output = OutputMode::Table;
 
     let options = RestoreOptions {
         from: source.to_owned(),
@@ -37,7 +37,8 @@ pub(crate) async fn run(
         cluster: None,
         identities: identities.to_vec(),
     };
-    let backup = restore::prepare(&restoring, &options, async || Some(BackupSeries::new(&cluster, None, b""))).await;
+    let backup =
+        restore::prepare(&restore_session, &options, async || Some(BackupSeries::new(&cluster, None, b""))).await;
     // `up` has no options that choose among backups.
     let without_options = |text: &str| text.split(", or choose with --").next().unwrap_or(text).to_owned();
     let backup = backup.map_err(|error| error.map_text(without_options))?;
@@ -45,19 +46,20 @@ pub(crate) async fn run(
     let file = quote_path(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
 
-    let exit = Box::pin(dispatch::up(session, target, up)).await?;
+    let up_exit = Box::pin(dispatch::up(session, target, up)).await?;
     if up.dry_run {
         // The restore is a pending change even if `up` has none.
-        return Ok(if exit == Exit::Ok { Exit::Findings } else { exit });
+        return Ok(if up_exit == Exit::Ok { Exit::Findings } else { up_exit });
     }
 
     // `up` may have made the first Ctrl-C a mere request, which the steps before the first write do not check.
     session.interruption.end_at_once();
-    let keys: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
-    let loaded = Box::pin(load(&restoring, &options, backup)).await;
-    let loaded = loaded
-        .map_err(|error| error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{keys}")))?;
-    Ok(if loaded == Exit::Ok { exit } else { loaded })
+    let identity_flags: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
+    let loaded = Box::pin(load(&restore_session, &options, backup)).await;
+    let loaded = loaded.map_err(|error| {
+        error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{identity_flags}"))
+    })?;
+    Ok(if loaded == Exit::Ok { up_exit } else { loaded })
 }
 
 async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBackup) -> Result<Exit, CommandError> {
@@ -69,5 +71,5 @@ async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBacku
     }
     let RestoreOutcome::Restored(counts) = restore::load(session, options, backup).await? else { return Ok(Exit::Ok) };
     session.ui.note(format!("restored {}", pluralize(counts.done, "key")));
-    bulk::report_write_counts(session, &counts, false)
+    bulk::report_write_counts(session, &counts, options.overwrite)
 }

@@ -49,17 +49,23 @@ pub(super) fn keep_if_valuable(ui: &Ui, path: &Path, new_keys: u64) -> Result<()
     let Some(Ok(mut reader)) = open(path)? else { return Ok(()) };
     let (label, reason) = if BackupSeries::of(&reader.head).id.is_none() {
         ("without-id", "it has no cluster id, so it may be the backup of an earlier cluster")
-    } else if (0..=new_keys.saturating_mul(2)).all(|_| matches!(reader.next_key(), Ok(Some(_)))) {
+    } else if has_more_keys_than(&mut reader, new_keys.saturating_mul(2)) {
         ("before-drop", "the new backup has fewer than half of its keys")
     } else {
         return Ok(());
     };
+
+    let timestamp = reader.head.at.replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
     let mut kept = path.as_os_str().to_owned();
-    kept.push(format!(".{label}-{}", reader.head.at.replace(|one: char| !one.is_ascii_alphanumeric(), "")));
+    kept.push(format!(".{label}-{timestamp}"));
     let kept = PathBuf::from(kept);
     link_or_copy(path, &kept).map_err(|error| write_error(&kept, &error))?;
     ui.warn(format!("warning: the previous file is kept as {}: {reason}", kept.display()));
     Ok(())
+}
+
+fn has_more_keys_than(reader: &mut BackupReader<'_>, count: u64) -> bool {
+    (0..=count).all(|_| matches!(reader.next_key(), Ok(Some(_))))
 }
 
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {

@@ -111,7 +111,9 @@ pub(super) struct PreparedBackup {
 }
 
 pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<RestoreOutcome, CommandError> {
-    options.undo_file.as_deref().map(undo::check_path).transpose()?;
+    if let Some(path) = &options.undo_file {
+        undo::check_path(path)?;
+    }
     let prepared = prepare(session, options, async || target_series(session).await).await?;
     load(session, options, prepared).await
 }
@@ -140,19 +142,19 @@ pub(super) async fn load(
     let reader = source.reader(&identities)?;
     let prefix = options.prefix.as_deref().unwrap_or_default();
     let mut entries = BackupEntries { source: &source, identities: &identities, prefix, reader };
-    let common = verified.selection.common_prefix();
+    let common_prefix = verified.selection.common_prefix();
 
     if options.dry_run {
-        let preview = dry_run(session, &mut entries, common, options.overwrite).await?;
+        let preview = dry_run(session, &mut entries, common_prefix, options.overwrite).await?;
         return Ok(RestoreOutcome::Checked(Box::new(verified), preview));
     }
 
     let (cluster, _) = session.context()?;
     let client = bulk::client(session)?;
     let keys = verified.selection.keys;
-    if let Some(common) = common {
-        preflight::check_scope(&client, common).await.map_err(suggest_prefix)?;
-        preflight::check_role(session, &client, false).await?;
+    if let Some(common_prefix) = common_prefix {
+        preflight::check_scope(&client, common_prefix).await.map_err(suggest_prefix)?;
+        preflight::check_role(session, &client, preflight::PreflightMode::RealRun).await?;
     }
 
     if options.overwrite {
@@ -165,27 +167,29 @@ pub(super) async fn load(
     }
 
     // Unlike an import, a restore continues past keys that the cluster refuses: a backup cannot be edited.
-    let loading =
-        LoadOptions { total: keys, prefix: common.unwrap_or(prefix), overwrite: options.overwrite, undo_file };
-    Ok(RestoreOutcome::Restored(bulk::load_entries(session, client, &mut entries, &loading).await?))
+    let load_options =
+        LoadOptions { total: keys, prefix: common_prefix.unwrap_or(prefix), overwrite: options.overwrite, undo_file };
+    Ok(RestoreOutcome::Restored(bulk::load_entries(session, client, &mut entries, &load_options).await?))
 }
 
 async fn dry_run(
     session: &Session,
     entries: &mut dyn EntrySource,
-    common: Option<&[u8]>,
+    common_prefix: Option<&[u8]>,
     overwrite: bool,
 ) -> Result<Option<RestorePreview>, CommandError> {
-    let client = preflight::dry_run_client(session, common).await.map_err(suggest_prefix)?;
-    let refusals = preflight::check_entries(session, client.as_ref(), entries, true).await?;
+    let client = preflight::dry_run_client(session, common_prefix).await.map_err(suggest_prefix)?;
+    let refusals =
+        preflight::check_entries(session, client.as_ref(), entries, preflight::PreflightMode::DryRun).await?;
     if refusals.count > 0 {
         let message = format!("the cluster would refuse to store {}", pluralize(refusals.count, "key"));
         let error = refusals.examples.iter().fold(CommandError::failed(message), CommandError::hint);
         return Err(error.hint("the backup is intact, and a restore would store its other keys"));
     }
+
     let Some(client) = client else { return Ok(None) };
     let task = session.ui.progress().task("comparison with the cluster");
-    let preview = preview::compare(client, common.unwrap_or_default(), overwrite, &task, entries).await;
+    let preview = preview::compare(client, common_prefix.unwrap_or_default(), overwrite, &task, entries).await;
     if let Err(error) = &preview {
         session.ui.warn(format!("warning: the backup was not compared with a cluster: {}", error.message()));
     }
@@ -214,11 +218,11 @@ async fn open(
     identities: &Identities,
     find_target: impl AsyncFnOnce() -> Option<BackupSeries>,
 ) -> Result<(BackupSource, Option<BackupSeries>), CommandError> {
-    let named = |file| BackupSource { file, location: options.from.display().to_string(), expected: None };
+    let single_backup = |file| BackupSource { file, location: options.from.display().to_string(), expected: None };
     let store = match BackupLocation::parse(&options.from)? {
         BackupLocation::Path(path) if path.is_dir() => BackupStore::Directory(path.to_owned()),
         BackupLocation::Path(_) | BackupLocation::Stream => {
-            return Ok((named(bulk::open_seekable(session, &options.from)?), find_target().await));
+            return Ok((single_backup(bulk::open_seekable(session, &options.from)?), find_target().await));
         }
         BackupLocation::S3 { bucket: name, key } => {
             let bucket = BackupBucket::connect(session, name).await?;
@@ -226,7 +230,7 @@ async fn open(
             // Without a trailing slash, the key may name one backup or a directory of them.
             if prefix != key {
                 match store::download(session, &bucket, key).await {
-                    Ok(Some(file)) => return Ok((named(file), find_target().await)),
+                    Ok(Some(file)) => return Ok((single_backup(file), find_target().await)),
                     // A policy for `prefix/*` denies the key `prefix` itself.
                     Err(error) if error.exit() != Exit::Credentials || key.contains(".jsonl") => return Err(error),
                     _ => {}
@@ -237,10 +241,12 @@ async fn open(
     };
 
     let target = find_target().await;
-    let cluster = options.cluster.as_deref();
-    let prefix = options.prefix.as_deref();
-    let entry =
-        select::pick(session, &store, &BackupCriteria { target: target.as_ref(), cluster, prefix }, identities).await?;
+    let criteria = BackupCriteria {
+        target: target.as_ref(),
+        cluster: options.cluster.as_deref(),
+        prefix: options.prefix.as_deref(),
+    };
+    let entry = select::pick(session, &store, &criteria, identities).await?;
     let file = store.open(session, &entry.name).await?;
     Ok((BackupSource { file, location: store.display_path(&entry.name), expected: Some(entry.series) }, target))
 }

@@ -81,6 +81,7 @@ pub(crate) fn run(
         _ => SYSTEM_UNIT_DIR.into(),
     };
 
+    let user_name = user.map_or_else(|| geteuid().to_string(), |user| user.name);
     let safe_cluster = BackupSeries::new(&cluster, None, b"").cluster;
     let job = BackupJob {
         name: unit_name(&directory, &safe_cluster, &to, &options.prefix),
@@ -88,7 +89,7 @@ pub(crate) fn run(
         calendar: calendar.to_owned(),
         command: backup_command_line(session, options, calendar, to)?,
         environment: session.settings.aws.variables(),
-        user: (!is_user_unit).then(|| user.map_or_else(|| geteuid().to_string(), |user| user.name)),
+        user: if is_user_unit { None } else { Some(user_name) },
     };
     let units = job.units(&directory);
 
@@ -113,16 +114,19 @@ pub(crate) fn run(
 /// So the name of an existing timer is reused, even if that spells the target differently.
 fn unit_name(directory: &Path, cluster: &str, to: &OsStr, prefix: &[u8]) -> String {
     let name = |to: &[u8]| format!("kvctl-backup-{cluster}-{}", name::short_hash(&[to, prefix].join(&0)));
-    let real = std::fs::canonicalize(to).map_or_else(|_| to.to_owned(), |path| path.join("").into_os_string());
-    let bare = to.as_bytes().strip_suffix(b"/").unwrap_or(to.as_bytes());
-    let mut spellings = [name(to.as_bytes()), name(bare), name(&[bare, b"/"].concat())].into_iter();
-    spellings.find(|name| directory.join(format!("{name}.timer")).exists()).unwrap_or_else(|| name(real.as_bytes()))
+    let canonical = std::fs::canonicalize(to).map_or_else(|_| to.to_owned(), |path| path.join("").into_os_string());
+    let without_slash = to.as_bytes().strip_suffix(b"/").unwrap_or(to.as_bytes());
+    let mut spellings = [name(to.as_bytes()), name(without_slash), name(&[without_slash, b"/"].concat())].into_iter();
+    spellings
+        .find(|name| directory.join(format!("{name}.timer")).exists())
+        .unwrap_or_else(|| name(canonical.as_bytes()))
 }
 
 /// Returns the value of a setting in the existing unit file, if the new text changes it.
 fn replaced_value(unit: &UnitFile, setting: &str) -> Option<String> {
     let value = |text: &str| text.lines().filter_map(|line| line.strip_prefix(setting)).collect::<Vec<_>>().join(", ");
-    Some(value(&std::fs::read_to_string(&unit.path).ok()?)).filter(|old| *old != value(&unit.text))
+    let old = value(&std::fs::read_to_string(&unit.path).ok()?);
+    if old == value(&unit.text) { None } else { Some(old) }
 }
 
 /// Reports a changed schedule or command. A person is asked first, but configuration management only gets the warning.
@@ -158,17 +162,19 @@ fn check_calendar(session: &Session, calendar: &str) -> Result<(), CommandError>
     if CALENDAR_SHORTHANDS.iter().any(|(name, _)| *name == calendar) {
         return Ok(());
     }
-    let wrong = |message| {
+
+    let usage_error = |message| {
         CommandError::usage(message).hint("use hourly, daily, weekly, monthly, or a time such as 'Mon..Fri 02:30'")
     };
-    let analyze = find_binary(session, "systemd-analyze")
-        .ok_or_else(|| wrong(format!("cannot check the schedule {calendar:?}: systemd-analyze is not installed")))?;
-    let is_plain = calendar.chars().all(|one| one.is_ascii_alphanumeric() || " *,./:~_+-".contains(one));
+    let analyze = find_binary(session, "systemd-analyze").ok_or_else(|| {
+        usage_error(format!("cannot check the schedule {calendar:?}: systemd-analyze is not installed"))
+    })?;
+    let is_plain = calendar.chars().all(|letter| letter.is_ascii_alphanumeric() || " *,./:~_+-".contains(letter));
     let check = || Command::new(analyze).args(["calendar", "--", calendar]).output();
-    match is_plain && check().is_ok_and(|output| output.status.success()) {
-        true => Ok(()),
-        false => Err(wrong(format!("{calendar:?} is not a schedule that systemd accepts"))),
+    if is_plain && check().is_ok_and(|output| output.status.success()) {
+        return Ok(());
     }
+    Err(usage_error(format!("{calendar:?} is not a schedule that systemd accepts")))
 }
 
 fn absolute_path(path: &Path) -> Result<OsString, CommandError> {
@@ -177,12 +183,13 @@ fn absolute_path(path: &Path) -> Result<OsString, CommandError> {
 }
 
 fn absolute_target(to: &Path) -> Result<OsString, CommandError> {
+    let needs_store = true;
     match BackupLocation::parse(to)? {
         BackupLocation::S3 { key, .. } if !name::has_backup_extension(key) => {
             BackupBucket::require_support().map(|()| to.into())
         }
         // The trailing slash marks the path as a directory even if it does not exist yet.
-        BackupLocation::Path(path) if target::is_directory(path, true) => absolute_path(&path.join("")),
+        BackupLocation::Path(path) if target::is_directory(path, needs_store) => absolute_path(&path.join("")),
         _ => Err(target::store_required_error()),
     }
 }
@@ -197,73 +204,88 @@ fn backup_command_line(
     let binary = std::env::current_exe();
     let binary = binary.map_err(|error| CommandError::failed("cannot find the path of kvctl").because(&error))?;
     let mut args: Vec<OsString> = vec![binary.into(), "backup".into()];
-    let mut flag = |name: &str, value: &OsStr| {
+    let mut add_flag = |name: &str, value: &OsStr| {
         args.push(OsString::from_vec([b"--", name.as_bytes(), b"=", value.as_bytes()].concat()));
     };
 
     // The cluster is always named, so that a later change of the current context cannot redirect the service.
-    let reach = &session.settings.reach;
+    let connection = &session.settings.reach;
     let (name, context) = session.context()?;
-    flag("state-dir", session.settings.state_dir.as_os_str());
-    match &reach.ca_file {
-        Some(_) => flag("ca-file", context.ca_file.as_os_str()),
-        None => flag("context", name.as_ref()),
+    add_flag("state-dir", session.settings.state_dir.as_os_str());
+    match &connection.ca_file {
+        Some(_) => add_flag("ca-file", context.ca_file.as_os_str()),
+        None => add_flag("context", name.as_ref()),
     }
-    if reach.ca_file.is_some() || !reach.endpoints.is_empty() {
-        flag("endpoint", context.endpoints.join(",").as_ref());
+    if connection.ca_file.is_some() || !connection.endpoints.is_empty() {
+        add_flag("endpoint", context.endpoints.join(",").as_ref());
     }
-    if let Some(file) = &reach.token_file {
-        flag("token-file", &absolute_path(file)?);
+    if let Some(file) = &connection.token_file {
+        add_flag("token-file", &absolute_path(file)?);
     }
 
     if !options.prefix.is_empty() {
-        flag("prefix", OsStr::from_bytes(&options.prefix));
+        add_flag("prefix", OsStr::from_bytes(&options.prefix));
     }
     match options.consistency {
-        Consistency::One => flag("consistency", "one".as_ref()),
+        Consistency::One => add_flag("consistency", "one".as_ref()),
         Consistency::Quorum => {}
-        Consistency::All => flag("consistency", "all".as_ref()),
+        Consistency::All => add_flag("consistency", "all".as_ref()),
     }
     for key in &options.encrypt_to {
-        flag("encrypt-to", &age_keys::literal_key(key).map_or_else(|| absolute_path(key), |key| Ok(key.into()))?);
+        match age_keys::literal_key(key) {
+            Some(literal) => add_flag("encrypt-to", literal.as_ref()),
+            None => add_flag("encrypt-to", &absolute_path(key)?),
+        }
     }
     if let Some(keep) = options.keep {
-        flag("keep", keep.to_string().as_ref());
+        add_flag("keep", keep.to_string().as_ref());
     }
 
-    let usual = CALENDAR_SHORTHANDS.iter().find(|(name, _)| *name == calendar).map(|(_, age)| (*age).to_owned());
-    if let Some(age) = options.warn_after.map(|age| format!("{}s", age.as_secs())).or(usual) {
-        flag("warn-after", age.as_ref());
+    let default_age = CALENDAR_SHORTHANDS.iter().find(|(name, _)| *name == calendar).map(|(_, age)| (*age).to_owned());
+    if let Some(age) = options.warn_after.map(|age| format!("{}s", age.as_secs())).or(default_age) {
+        add_flag("warn-after", age.as_ref());
     }
 
-    args.extend(options.compress.then(|| "--compress".into()));
+    if options.compress {
+        args.push("--compress".into());
+    }
     args.push(to);
     Ok(args)
 }
 
+/// The setting of a unit in which a word stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UnitSetting {
+    ExecStart,
+    Environment,
+}
+
 /// Quotes one word of a unit. systemd expands `%` everywhere, and `$` in command lines.
-fn quote_unit_word(word: &OsStr, is_command: bool) -> String {
+fn quote_unit_word(word: &OsStr, setting: UnitSetting) -> String {
     let mut text = String::new();
     for byte in word.as_bytes() {
         match byte {
             b'%' => text.push_str("%%"),
-            b'$' if is_command => text.push_str("$$"),
+            b'$' if setting == UnitSetting::ExecStart => text.push_str("$$"),
             b'"' | b'\\' => text.extend(['\\', char::from(*byte)]),
             b' '..=b'~' => text.push(char::from(*byte)),
             _ => text.push_str(&format!("\\x{byte:02x}")),
         }
     }
-    let is_plain = text.chars().all(|one| one.is_ascii_alphanumeric() || "/=-_.,:".contains(one));
+    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "/=-_.,:".contains(letter));
     if is_plain && !text.is_empty() { text } else { format!("\"{text}\"") }
 }
 
 impl BackupJob {
     fn units(&self, directory: &Path) -> BackupUnits {
         let Self { name, cluster, calendar, .. } = self;
-        let command: Vec<String> = self.command.iter().map(|word| quote_unit_word(word, true)).collect();
+        let command: Vec<String> =
+            self.command.iter().map(|word| quote_unit_word(word, UnitSetting::ExecStart)).collect();
         let user = self.user.iter().map(|user| format!("User={user}\n"));
-        let environment =
-            self.environment.iter().map(|variable| format!("Environment={}\n", quote_unit_word(variable, false)));
+        let environment = self
+            .environment
+            .iter()
+            .map(|variable| format!("Environment={}\n", quote_unit_word(variable, UnitSetting::Environment)));
         let service = format!(
             "[Unit]\nDescription=Backup of the kvstore cluster {cluster}\n\
              Wants=network-online.target\nAfter=network-online.target\n\n\
@@ -287,8 +309,10 @@ fn write(directory: &Path, units: &BackupUnits) -> Result<(), CommandError> {
         CommandError::failed(format!("cannot write the units to {}", directory.display())).because(error)
     };
     std::fs::create_dir_all(directory).map_err(|error| failed(&error))?;
-    let mut both = [&units.service, &units.timer].into_iter();
-    both.try_for_each(|unit| write_public(&unit.path, unit.text.as_bytes()).map_err(|error| failed(&error)))
+    for unit in [&units.service, &units.timer] {
+        write_public(&unit.path, unit.text.as_bytes()).map_err(|error| failed(&error))?;
+    }
+    Ok(())
 }
 
 fn activate(session: &Session, name: &str, is_user_unit: bool) -> Result<(), CommandError> {
@@ -326,8 +350,8 @@ mod tests {
             (b"a\"\\\nExecStart=/bin/x\xff", r#""a\"\\\x0aExecStart=/bin/x\xff""#),
             (b";", r#"";""#),
         ] {
-            assert_eq!(quote_unit_word(OsStr::from_bytes(word), true), expected);
+            assert_eq!(quote_unit_word(OsStr::from_bytes(word), UnitSetting::ExecStart), expected);
         }
-        assert_eq!(quote_unit_word("A=$b".as_ref(), false), r#""A=$b""#);
+        assert_eq!(quote_unit_word("A=$b".as_ref(), UnitSetting::Environment), r#""A=$b""#);
     }
 }

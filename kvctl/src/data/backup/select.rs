@@ -33,8 +33,7 @@ pub(super) async fn pick(
     // An unreadable file stops the restore if it is newer than the choice, or if no file is readable.
     let newest_unreadable = catalog.unreadable.iter().max_by_key(|file| file.micros);
     if let Some(file) = newest_unreadable
-        .filter(|file| chosen.is_ok_and(|entry| entry.micros < file.micros))
-        .or(newest_unreadable.filter(|_| catalog.entries.is_empty()))
+        && (catalog.entries.is_empty() || chosen.is_ok_and(|entry| entry.micros < file.micros))
     {
         let error = unusable_error(&store.display_path(&file.name), &file.error);
         return Err(error.hint("it may be the newest backup; to restore another one, name its file"));
@@ -44,12 +43,8 @@ pub(super) async fn pick(
     let newest = choice::newest_per_series(&catalog.entries);
     let (what, advice) = match chosen {
         Ok(entry) => {
-            report_concerns(
-                session,
-                store,
-                entry,
-                &choice::find_restore_concerns(&catalog.entries, entry, wanted, clock::wall_micros()),
-            )?;
+            let concerns = choice::find_restore_concerns(&catalog.entries, entry, wanted, clock::wall_micros());
+            report_concerns(session, store, entry, &concerns)?;
             for other in newest.iter().filter(|other| !other.series.is_same(&entry.series)).take(MAX_LISTED) {
                 session.ui.note(format!("not chosen: {}", choice_line(store, other, identities).await));
             }

@@ -54,13 +54,15 @@ impl<'a> BackupLocation<'a> {
 
 /// Refuses a relative path that looks like a URL, a remote path or an unexpanded home directory.
 fn check_path(text: &str) -> Result<(), CommandError> {
-    let first = text.split('/').next().unwrap_or_default().to_ascii_lowercase();
-    let host = first.split_once(':').map(|(host, _)| host);
+    let first_component = text.split('/').next().unwrap_or_default().to_ascii_lowercase();
+    let host = first_component.split_once(':').map(|(host, _)| host);
     let (problem, fix) = if text.starts_with("s3//") || host.is_some_and(|host| SCHEMES.contains(&host)) {
         ("is not a valid S3 URL", "write s3://BUCKET/PREFIX")
-    } else if first.ends_with(':') || (host.is_some_and(|host| host.contains('@')) && !has_time_of_day(&first)) {
+    } else if first_component.ends_with(':')
+        || (host.is_some_and(|host| host.contains('@')) && !has_time_of_day(&first_component))
+    {
         ("looks like a path on another host", "use - and a pipe through ssh")
-    } else if first == "~" {
+    } else if first_component == "~" {
         ("starts with a ~ that the shell did not expand", "write $HOME instead")
     } else {
         return Ok(());
@@ -70,7 +72,7 @@ fn check_path(text: &str) -> Result<(), CommandError> {
 
 /// Whether the first colon is between two digits, as in `kv@2030-01-31T02:30.jsonl`, and follows no IP address.
 fn has_time_of_day(name: &str) -> bool {
-    let is_digit = |one: char| one.is_ascii_digit();
+    let is_digit = |letter: char| letter.is_ascii_digit();
     let Some((before, after)) = name.split_once(':') else { return false };
     before.ends_with(is_digit) && after.starts_with(is_digit) && before.matches('.').count() < 3
 }
@@ -93,6 +95,13 @@ pub(super) struct UnreadableBackup {
     pub(super) error: backup::Error,
 }
 
+struct StoredFile {
+    name: String,
+    /// The time of the last write, in seconds since 1970.
+    modified: u64,
+    bytes: u64,
+}
+
 #[derive(Default)]
 pub(super) struct BackupCatalog {
     pub(super) entries: Vec<BackupEntry>,
@@ -108,23 +117,27 @@ impl BackupStore {
     /// The path or URL of a file, safe to print.
     pub(super) fn display_path(&self, file: &str) -> String {
         let file: String =
-            file.chars().map(|one| if one.is_control() { char::REPLACEMENT_CHARACTER } else { one }).collect();
+            file.chars().map(|letter| if letter.is_control() { char::REPLACEMENT_CHARACTER } else { letter }).collect();
         match self {
             Self::Directory(path) => path.join(file).display().to_string(),
             Self::Bucket { name, prefix, .. } => format!("s3://{name}/{prefix}{file}"),
         }
     }
 
-    /// The files, each with the time of its last write in seconds since 1970 and its size.
-    async fn files(&self) -> Result<Vec<(String, u64, u64)>, CommandError> {
+    async fn files(&self) -> Result<Vec<StoredFile>, CommandError> {
         match self {
             Self::Directory(path) => list_files(path).map_err(|error| self.read_error("", &error)),
             Self::Bucket { bucket, prefix, .. } => {
-                let all = bucket.list(prefix).await?.into_iter();
-                let named =
-                    all.filter_map(|(key, at, bytes)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), at, bytes)));
-                // Filter by name, because reading an object costs requests and a bucket may hold many others.
-                Ok(named.filter(|(name, ..)| name.contains(".jsonl")).collect())
+                let mut files = Vec::new();
+                for (key, modified, bytes) in bucket.list(prefix).await? {
+                    // Filter by name, because reading an object costs requests and a bucket may hold many others.
+                    if let Some(name) = key.strip_prefix(prefix.as_str())
+                        && name.contains(".jsonl")
+                    {
+                        files.push(StoredFile { name: name.to_owned(), modified, bytes });
+                    }
+                }
+                Ok(files)
             }
         }
     }
@@ -137,7 +150,7 @@ impl BackupStore {
         include: impl Fn(&str) -> bool,
     ) -> Result<BackupCatalog, CommandError> {
         let mut catalog = BackupCatalog::default();
-        for (name, modified, bytes) in self.files().await? {
+        for StoredFile { name, modified, bytes } in self.files().await? {
             if name.ends_with(part_file::PART_SUFFIX) || !include(&name) {
                 continue;
             }
@@ -227,14 +240,20 @@ impl BackupStore {
     }
 }
 
-/// The regular files of a directory, each with the time of its last write in seconds since 1970 and its size.
-fn list_files(directory: &Path) -> io::Result<Vec<(String, u64, u64)>> {
+/// Lists the regular files of a directory.
+fn list_files(directory: &Path) -> io::Result<Vec<StoredFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        let metadata = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file);
-        if let Some((name, metadata)) = entry.file_name().into_string().ok().zip(metadata) {
-            files.push((name, u64::try_from(metadata.mtime()).unwrap_or(0), metadata.len()));
+        if let Ok(metadata) = fs::metadata(entry.path())
+            && metadata.is_file()
+            && let Ok(name) = entry.file_name().into_string()
+        {
+            files.push(StoredFile {
+                name,
+                modified: u64::try_from(metadata.mtime()).unwrap_or(0),
+                bytes: metadata.len(),
+            });
         }
     }
     Ok(files)

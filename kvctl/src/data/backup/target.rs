@@ -65,6 +65,8 @@ impl BackupDestination {
     ) -> Result<Self, CommandError> {
         let not_resumable = || CommandError::usage("only a backup to a file or a directory can be resumed");
         let stream = |sink| Self { sink, location: None, store: None, resumed: None };
+
+        // The order matters: each `_ if` arm refuses its option for all kinds of target below it.
         match BackupLocation::parse(to)? {
             BackupLocation::Path(path) if is_directory(path, request.needs_store) => {
                 open_in_directory(session, path, request)
@@ -115,13 +117,15 @@ impl BackupDestination {
             }
             (BackupSink::Object(upload), None) => upload.finish().await?,
             (BackupSink::Object(upload), Some((store, file))) => {
-                let counted = contents.add_to(file);
+                let name_with_count = contents.add_to(file);
                 // An upload that has sent a part can no longer be renamed. Its count goes into a marker object.
-                let is_renamed =
-                    matches!(store, BackupStore::Bucket { prefix, .. } if upload.rename(&format!("{prefix}{counted}")));
+                let is_renamed = match store {
+                    BackupStore::Bucket { prefix, .. } => upload.rename(&format!("{prefix}{name_with_count}")),
+                    BackupStore::Directory(_) => false,
+                };
                 upload.finish().await?;
                 if is_renamed {
-                    *file = counted;
+                    *file = name_with_count;
                 } else if let Err(error) = counts::write_marker(store, file, contents).await {
                     session.ui.warn(format!("warning: the key count was not recorded: {}", error.message()));
                 }
@@ -217,7 +221,7 @@ impl BackupSink {
             }
             Self::Object(upload) => match upload.abort().await {
                 Ok(()) => error,
-                Err(left) => error.hint(format!("the parts that were sent remain: {}", left.message())),
+                Err(abort_error) => error.hint(format!("the parts that were sent remain: {}", abort_error.message())),
             },
             _ => error,
         }

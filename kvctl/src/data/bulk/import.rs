@@ -39,14 +39,16 @@ pub(crate) enum ImportOutcome {
 pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<ImportOutcome, CommandError> {
     let ImportOptions { from, format, values, add_prefix, .. } = options;
     let undo_file = options.undo_file.as_deref();
-    undo_file.map(undo::check_path).transpose()?;
+    if let Some(path) = undo_file {
+        undo::check_path(path)?;
+    }
 
     let file_name = from.file_name().unwrap_or_default().to_string_lossy();
-    let reading = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
+    let convert_options = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
     let source = open_stream(from)?;
     let file = temp_file(session)?;
-    let report =
-        import::convert(source, &reading, &mut BufWriter::new(&file)).map_err(|error| import_error(from, &error))?;
+    let report = import::convert(source, &convert_options, &mut BufWriter::new(&file))
+        .map_err(|error| import_error(from, &error))?;
     refuse_invalid(from, &report)?;
 
     for warning in &report.warnings {
@@ -56,8 +58,8 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
         session.ui.warn(format!("warning: {} has no keys; did the export fail?", from.display()));
     }
 
-    let lost = |error| temp_file_error(&error);
-    let mut staged = StagedEntries::open(file, &report).map_err(lost)?;
+    let staging_error = |error| temp_file_error(&error);
+    let mut staged = StagedEntries::open(file, &report).map_err(staging_error)?;
     let duplicates = staged.duplicates();
     if duplicates > 0 {
         session.ui.note(format!("{duplicates} entries are skipped, because a later entry has the same key"));
@@ -67,7 +69,9 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
 
     if options.dry_run {
         let client = preflight::dry_run_client(session, prefix).await?;
-        refuse_unstorable(from, &preflight::check_entries(session, client.as_ref(), &mut staged, true).await?)?;
+        let refusals =
+            preflight::check_entries(session, client.as_ref(), &mut staged, preflight::PreflightMode::DryRun).await?;
+        refuse_unstorable(from, &refusals)?;
         return Ok(ImportOutcome::Checked(total));
     }
 
@@ -75,14 +79,17 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     if let Some(prefix) = prefix {
         preflight::check_scope(&client, prefix).await?;
     }
-    refuse_unstorable(from, &preflight::check_entries(session, Some(&client), &mut staged, false).await?)?;
+    let refusals =
+        preflight::check_entries(session, Some(&client), &mut staged, preflight::PreflightMode::RealRun).await?;
+    refuse_unstorable(from, &refusals)?;
 
     // An undo file is a backup, so its keys must be written in byte order.
     if undo_file.is_some() && report.is_unsorted {
-        staged = staged.sorted(temp_file(session)?).map_err(lost)?;
+        staged = staged.sorted(temp_file(session)?).map_err(staging_error)?;
     }
-    let loading = LoadOptions { total, prefix: prefix.unwrap_or_default(), overwrite: options.overwrite, undo_file };
-    load_entries(session, client, &mut staged, &loading).await.map(ImportOutcome::Stored)
+    let load_options =
+        LoadOptions { total, prefix: prefix.unwrap_or_default(), overwrite: options.overwrite, undo_file };
+    load_entries(session, client, &mut staged, &load_options).await.map(ImportOutcome::Stored)
 }
 
 impl EntrySource for StagedEntries {

@@ -67,12 +67,8 @@ pub(crate) async fn load_entries(
     let Some(path) = options.undo_file else { return store_entries(session, client, entries, options, None).await };
     let saved =
         write_undo_file(session, &client, entries, options.prefix, path).await.map_err(undo::add_not_saved_hint)?;
-    undo::add_restore_advice(
-        session,
-        path,
-        " --overwrite",
-        store_entries(session, client, entries, options, Some(saved)).await,
-    )
+    let stored = store_entries(session, client, entries, options, Some(saved)).await;
+    undo::add_restore_advice(session, path, " --overwrite", stored)
 }
 
 /// Writes the current values of the entries' keys to an undo file.
@@ -103,6 +99,7 @@ async fn store_entries(
     options: &LoadOptions<'_>,
     mut saved: Option<SavedVersions>,
 ) -> Result<WriteCounts, CommandError> {
+    debug_assert_eq!(saved.is_some(), options.undo_file.is_some(), "an undo file is complete before the first write");
     let total = options.total;
     let is_unconditional = options.overwrite && saved.is_none();
     let task = session.ui.progress().task("store");
@@ -147,13 +144,14 @@ pub(crate) fn has_expired(line: &Line) -> bool {
 
 fn put_operation(line: Line, if_match: Option<String>, is_unconditional: bool) -> BatchOperation {
     let Line { key, value, content_type, content_encoding, expires_at } = line;
+    let must_be_absent = !is_unconditional && if_match.is_none();
     BatchOperation::Put {
         key,
         value,
         content_type,
         content_encoding,
         ttl: expires_at,
-        if_none_match: (!is_unconditional && if_match.is_none()).then(|| "*".to_owned()),
+        if_none_match: must_be_absent.then(|| "*".to_owned()),
         if_match,
         operation: None,
     }
@@ -187,7 +185,7 @@ pub(crate) fn report_write_counts(
             session.ui.warn(format!("warning: {}", error.message()));
         }
         let error = CommandError::failed(format!("the cluster refused to store {}", pluralize(refused, "key")));
-        return Err(tally.refusal_examples.iter().fold(error, |error, named| error.hint(named.as_str())));
+        return Err(tally.refusal_examples.iter().fold(error, |error, example| error.hint(example.as_str())));
     }
     conflicts
 }

@@ -27,14 +27,20 @@ impl RecordLookup {
     pub(crate) async fn get(&mut self, key: &[u8]) -> Result<Option<&ListItem>, CommandError> {
         if !self.covers(key) {
             self.pages.seek(key);
-            (self.start, self.page) = (Some(key.to_vec()), Vec::new());
+            self.start = Some(key.to_vec());
+            self.page = Vec::new();
             while self.page.is_empty()
                 && let Some(items) = self.pages.next().await?
             {
                 self.page = items.into_iter().map(|item| (decode_key(&item.key), item)).collect();
             }
         }
-        Ok(self.page.binary_search_by(|(listed, _)| listed.as_slice().cmp(key)).ok().map(|at| &self.page[at].1))
+
+        let Ok(position) = self.page.binary_search_by(|(listed, _)| listed.as_slice().cmp(key)) else {
+            return Ok(None);
+        };
+        let (_, item) = &self.page[position];
+        Ok(Some(item))
     }
 
     fn covers(&self, key: &[u8]) -> bool {

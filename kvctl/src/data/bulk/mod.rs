@@ -37,8 +37,9 @@ use crate::session::Session;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a call is retried. A restarting node returns within this time; a longer failure needs an operator.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The initial and maximum delay of the exponential backoff.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// The delay before the first retry. It doubles up to [`MAX_BACKOFF`].
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Added to the server-side timeout for the client's own, to cover the round trip and a second endpoint.
 pub(crate) const CLIENT_MARGIN: Duration = Duration::from_secs(3);
@@ -56,14 +57,14 @@ pub(crate) async fn cluster_id(client: &Client) -> Option<String> {
 /// The retry state of one call: its backoff and the node to try next.
 struct RetryState {
     client: Client,
-    number: usize,
+    retries: usize,
     pause: Duration,
     deadline: std::time::Instant,
 }
 
 impl RetryState {
     fn begin(client: Client, timeout: Duration) -> Self {
-        Self { client, number: 0, pause: BACKOFF_RANGE.0, deadline: clock::monotonic_now() + timeout }
+        Self { client, retries: 0, pause: FIRST_BACKOFF, deadline: clock::monotonic_now() + timeout }
     }
 
     /// Backs off and switches to the next node. Returns false once the deadline has passed.
@@ -72,9 +73,9 @@ impl RetryState {
             return false;
         }
         clock::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(BACKOFF_RANGE.1);
-        self.number += 1;
-        self.client = self.client.preferring(self.number);
+        self.pause = (self.pause * 2).min(MAX_BACKOFF);
+        self.retries += 1;
+        self.client = self.client.preferring(self.retries);
         true
     }
 }
@@ -82,7 +83,7 @@ impl RetryState {
 /// Whether an error is transient: a node is unavailable or busy, and the request itself is valid.
 fn is_retryable(error: &Error) -> bool {
     match error {
-        Error::Refused { problem, .. } => is_temporary(problem.status) || problem.status == 429,
+        Error::Refused { problem, .. } => is_temporary(problem.status),
         Error::Unreachable { .. } | Error::NoAnswer { .. } => true,
         Error::BadAnswer { .. } | Error::KeyNotSendable => false,
     }

@@ -33,7 +33,9 @@ impl PageCursor {
 
     /// Makes the next page start at this key.
     pub(super) fn seek(&mut self, key: &[u8]) {
-        (self.query.start, self.query.cursor, self.is_done) = (Some(key.to_vec()), None, false);
+        self.query.start = Some(key.to_vec());
+        self.query.cursor = None;
+        self.is_done = false;
     }
 
     /// Returns the next page, which may be empty, or `None` after the last.
@@ -41,6 +43,7 @@ impl PageCursor {
         if self.is_done {
             return Ok(None);
         }
+
         let mut attempts = RetryState::begin(self.client.clone(), self.retry_timeout);
         let page = loop {
             match attempts.client.list(&self.query).await {
@@ -54,8 +57,12 @@ impl PageCursor {
                 Err(error) => return Err(error.into()),
             }
         };
-        (self.client, self.retry_timeout) = (attempts.client, RETRY_TIMEOUT);
-        (self.is_done, self.query.cursor) = (page.next.is_none(), page.next);
+
+        // Only later pages are retried, so that an unreachable cluster is reported at once.
+        self.retry_timeout = RETRY_TIMEOUT;
+        self.client = attempts.client;
+        self.is_done = page.next.is_none();
+        self.query.cursor = page.next;
         Ok(Some(page.items))
     }
 }

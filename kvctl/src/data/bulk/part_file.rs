@@ -44,7 +44,7 @@ pub(crate) fn write_error(path: &Path, error: &io::Error) -> CommandError {
 /// Creates a directory and its missing parents, durably.
 fn create_directory(directory: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
-        directory.ancestors().filter(|one| !one.as_os_str().is_empty() && !one.exists()).collect();
+        directory.ancestors().filter(|ancestor| !ancestor.as_os_str().is_empty() && !ancestor.exists()).collect();
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     missing.into_iter().try_for_each(|created| File::open(parent_directory(created))?.sync_all())
 }
@@ -53,7 +53,7 @@ impl PartFile {
     /// Creates an empty `.part` file for `path`.
     pub(crate) fn create(path: &Path) -> Result<Self, CommandError> {
         create_directory(parent_directory(path)).map_err(|error| write_error(path, &error))?;
-        let file = Self::lock(path, true)?;
+        let file = Self::lock(path, OpenOptions::new().create(true).truncate(false))?;
         file.set_len(0).map_err(|error| write_error(path, &error))?;
         Ok(Self { file, path: path.to_owned(), keep_on_drop: false })
     }
@@ -64,12 +64,13 @@ impl PartFile {
             return Err(nothing_to_resume(&part_path(path)));
         }
 
-        let mut file = Self::lock(path, false)?;
-        let fits = |old: &BackupHeader| {
+        let mut file = Self::lock(path, &mut OpenOptions::new())?;
+        let can_continue = |old: &BackupHeader| {
             BackupSeries::of(old).is_certainly_same(&BackupSeries::of(head))
                 && old.without_quorum == head.without_quorum
         };
-        let Some(mut reader) = BackupReader::plain(Box::new(&file)).ok().filter(|reader| fits(&reader.head)) else {
+        let Some(mut reader) = BackupReader::plain(Box::new(&file)).ok().filter(|reader| can_continue(&reader.head))
+        else {
             let reason =
                 "it is from another or an unknown cluster, has another prefix or consistency, or is not a plain backup";
             return Err(CommandError::new(
@@ -84,16 +85,16 @@ impl PartFile {
         let checker = std::mem::take(&mut reader.checker);
         drop(reader);
 
-        let cut = file.set_len(checker.verified.offset).and_then(|()| file.seek(SeekFrom::End(0)));
-        cut.map_err(|error| write_error(path, &error))?;
+        let truncated = file.set_len(checker.verified.offset).and_then(|()| file.seek(SeekFrom::End(0)));
+        truncated.map_err(|error| write_error(path, &error))?;
         Ok((Self { file, path: path.to_owned(), keep_on_drop: true }, checker))
     }
 
-    fn lock(path: &Path, create: bool) -> Result<File, CommandError> {
+    /// Opens and locks the part of `path`. `options` says whether to create it.
+    fn lock(path: &Path, options: &mut OpenOptions) -> Result<File, CommandError> {
         let part = part_path(path);
         let failed = |error: io::Error| write_error(path, &error);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(create).truncate(false).mode(0o600);
+        options.read(true).write(true).mode(0o600);
         loop {
             let file = options.open(&part).map_err(failed)?;
             match file.try_lock() {
@@ -105,8 +106,8 @@ impl PartFile {
                 Err(TryLockError::Error(error)) => return Err(failed(error)),
             }
             // The previous lock holder may have renamed or removed the file between the open and the lock.
-            let locked = file.metadata().map_err(failed)?.ino();
-            if fs::metadata(&part).is_ok_and(|named| named.ino() == locked) {
+            let locked_inode = file.metadata().map_err(failed)?.ino();
+            if fs::metadata(&part).is_ok_and(|current| current.ino() == locked_inode) {
                 return Ok(file);
             }
         }
@@ -180,13 +181,21 @@ pub(crate) fn remove_leftovers(directory: &Path, head: &BackupHeader) -> Vec<Pat
         label.series.as_ref().is_some_and(|series| retention::supersedes_series(&BackupSeries::of(head), series))
             || label.micros.saturating_add(STALE_MICROS) < head.micros()
     };
-    let is_recent = |found: &fs::Metadata| found.mtime().unsigned_abs().abs_diff(head.micros() / 1_000_000) < 60;
-    let remove = |part: &PathBuf| {
-        // An empty part may be that of a backup which is about to lock it.
-        let is_new = |file: &File| file.metadata().is_ok_and(|found| found.len() == 0 && is_recent(&found));
-        let file = OpenOptions::new().write(true).open(part);
-        file.is_ok_and(|file| !is_new(&file) && file.try_lock().is_ok() && fs::remove_file(part).is_ok())
-    };
-    let obsolete = list_part_files(directory).into_iter().filter(|(_, label)| is_obsolete(label));
-    obsolete.map(|(path, _)| part_path(&path)).filter(remove).collect()
+    let mut removed = Vec::new();
+    for (path, label) in list_part_files(directory) {
+        let part = part_path(&path);
+        if is_obsolete(&label) && remove_if_unused(&part, head.micros() / 1_000_000) {
+            removed.push(part);
+        }
+    }
+    removed
+}
+
+/// Removes a part unless a backup is writing it. Returns whether it was removed.
+fn remove_if_unused(part: &Path, now_seconds: u64) -> bool {
+    let Ok(file) = OpenOptions::new().write(true).open(part) else { return false };
+    // An empty part of the last minute may be that of a backup which is about to lock it.
+    let is_new =
+        file.metadata().is_ok_and(|found| found.len() == 0 && found.mtime().unsigned_abs().abs_diff(now_seconds) < 60);
+    !is_new && file.try_lock().is_ok() && fs::remove_file(part).is_ok()
 }

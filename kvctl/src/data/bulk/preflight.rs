@@ -19,6 +19,13 @@ use crate::session::Session;
 /// Maximum number of refused entries listed by key. The others are only counted.
 const MAX_LISTED_KEYS: usize = 20;
 
+/// The kind of run that is checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PreflightMode {
+    DryRun,
+    RealRun,
+}
+
 /// Checks that the cluster responds, and that the token covers the keys with this prefix.
 pub(crate) async fn check_scope(client: &Client, prefix: &[u8]) -> Result<(), CommandError> {
     match client.list(&ListQuery { prefix: prefix.to_vec(), limit: Some(1), ..ListQuery::default() }).await {
@@ -33,10 +40,10 @@ pub(crate) async fn check_scope(client: &Client, prefix: &[u8]) -> Result<(), Co
 
 /// Returns whether the token may write. If not, a real run fails. A dry run only warns, because backups and files
 /// are often verified with a read token.
-pub(crate) async fn check_role(session: &Session, client: &Client, dry_run: bool) -> Result<bool, CommandError> {
+pub(crate) async fn check_role(session: &Session, client: &Client, mode: PreflightMode) -> Result<bool, CommandError> {
     // The empty key is invalid, so it never fails a token's prefix check.
     match accepts_size(client, "", 0).await {
-        Err(error) if dry_run && error.exit() == Exit::Credentials => {
+        Err(error) if mode == PreflightMode::DryRun && error.exit() == Exit::Credentials => {
             session.ui.warn(format!("warning: the real run needs a write token: {}", error.message()));
             Ok(false)
         }
@@ -74,20 +81,31 @@ pub(crate) async fn check_entries(
     session: &Session,
     client: Option<&Client>,
     entries: &mut dyn EntrySource,
-    dry_run: bool,
+    mode: PreflightMode,
 ) -> Result<RefusedEntries, CommandError> {
     let refusals = validate(entries, put::MAX_VALUE_BYTES).await?;
     let (Some(client), Some((key, size))) = (client, &refusals.largest) else { return Ok(refusals) };
-    if !check_role(session, client, dry_run).await? || accepts_size(client, key, *size).await? {
+    let may_write = check_role(session, client, mode).await?;
+    if !may_write || accepts_size(client, key, *size).await? {
         return Ok(refusals);
     }
+
+    let limit = find_size_limit(client, key, *size).await?;
+    validate(entries, limit).await
+}
+
+/// Finds the largest value size that the cluster accepts, by binary search below a size that it has refused.
+async fn find_size_limit(client: &Client, key: &str, mut refused: usize) -> Result<usize, CommandError> {
     let mut accepted = 0;
-    let mut refused = *size;
     while refused - accepted > 1 {
         let middle = usize::midpoint(accepted, refused);
-        *(if accepts_size(client, key, middle).await? { &mut accepted } else { &mut refused }) = middle;
+        if accepts_size(client, key, middle).await? {
+            accepted = middle;
+        } else {
+            refused = middle;
+        }
     }
-    validate(entries, accepted).await
+    Ok(accepted)
 }
 
 async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Result<RefusedEntries, CommandError> {
@@ -97,9 +115,9 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
     entries.restart()?;
     while let Some(line) = entries.next_entry()? {
         let media = (line.content_type.as_deref(), line.content_encoding.as_deref());
-        match put::parse(&line.value, media, line.expires_at.as_deref(), max_value_bytes, || now)
-            .map(|put| put.bytes.len())
-        {
+        let validated_size = put::parse(&line.value, media, line.expires_at.as_deref(), max_value_bytes, || now)
+            .map(|put| put.bytes.len());
+        match validated_size {
             _ if has_expired(&line) => {}
             Ok(size) if refusals.largest.as_ref().is_some_and(|(_, largest)| *largest >= size) => {}
             Ok(size) => refusals.largest = Some((line.key, size)),

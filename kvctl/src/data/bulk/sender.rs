@@ -94,9 +94,12 @@ impl BatchSender {
                 self.tally.add(done?);
             }
         }
+
+        debug_assert!(self.batch.len() <= MAX_BATCH_OPERATIONS, "a batch stays within the server's bound");
         let request = BatchRequest { operations: std::mem::take(&mut self.batch) };
         self.in_flight.push(Box::pin(send_with_retries(self.client.preferring(self.sent), request)));
-        (self.bytes, self.sent) = (0, self.sent + 1);
+        self.bytes = 0;
+        self.sent += 1;
         Ok(())
     }
 }
@@ -124,19 +127,19 @@ async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<
     let issued = IssueTime::default();
     request.operations.iter_mut().for_each(add_idempotency_key);
     loop {
-        let why = match attempts.client.batch_issued(&request, options, &issued).await {
+        let retry_reason = match attempts.client.batch_issued(&request, options, &issued).await {
             Ok(response) if response.results.len() != request.operations.len() => {
                 return Err(CommandError::failed("a node returned the wrong number of results for a batch"));
             }
             Ok(response) => match tally.record_results(&mut request.operations, response.results) {
                 None => return Ok(tally),
-                Some(why) => why,
+                Some(retry_reason) => retry_reason,
             },
             Err(error) if is_retryable(&error) => error.to_string(),
             Err(error) => return Err(error.into()),
         };
         if !attempts.back_off().await {
-            let message = format!("no write succeeded for {} s: {why}", RETRY_TIMEOUT.as_secs());
+            let message = format!("no write succeeded for {} s: {retry_reason}", RETRY_TIMEOUT.as_secs());
             return Err(CommandError::new(Exit::Partial, message)
                 .hint("the operation is only partly done; check the cluster: kvctl cluster status"));
         }
@@ -155,8 +158,8 @@ fn add_idempotency_key(operation: &mut BatchOperation) {
 impl WriteCounts {
     /// Counts the final results and leaves the operations to retry. Returns the reason if any remain.
     fn record_results(&mut self, operations: &mut Vec<BatchOperation>, results: Vec<BatchResult>) -> Option<String> {
-        let mut left = Vec::new();
-        let mut why = None;
+        let mut to_retry = Vec::new();
+        let mut retry_reason = None;
         for (operation, result) in std::mem::take(operations).into_iter().zip(results) {
             let is_delete = matches!(operation, BatchOperation::Delete { .. });
             match result.status {
@@ -171,8 +174,8 @@ impl WriteCounts {
                 }
                 // 409 is a stale issue time, which the client replaces if that is safe.
                 status if is_temporary(status) || status == 409 => {
-                    why = Some(failure_reason(&result));
-                    left.push(operation);
+                    retry_reason = Some(failure_reason(&result));
+                    to_retry.push(operation);
                 }
                 _ if has_expired(&operation) => self.expired += 1,
                 _ => {
@@ -184,8 +187,8 @@ impl WriteCounts {
             }
         }
 
-        *operations = left;
-        why
+        *operations = to_retry;
+        retry_reason
     }
 
     fn add(&mut self, other: Self) {

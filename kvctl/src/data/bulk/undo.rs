@@ -80,15 +80,19 @@ impl<'a> UndoWriter<'a> {
         path: &'a Path,
         prefix: &[u8],
     ) -> Result<Self, CommandError> {
-        let mut head = BackupHeader::new(&session.context()?.0, cluster_id(client).await, prefix, clock::wall_micros());
+        let (cluster, _) = session.context()?;
+        let mut head = BackupHeader::new(&cluster, cluster_id(client).await, prefix, clock::wall_micros());
         head.undo = true;
+
         let mut part = PartFile::create(path)?;
         // Checked again under the part's lock, because another run may have finished meanwhile.
         refuse_existing(path)?;
+
         let compress = FileExtension::of(path).is_zstd;
         let mut packer = map_pack_error(Packer::new(compress, &Recipients::default()))?;
         let (writer, first_line) = BackupWriter::begin(head);
         part.write(&map_pack_error(packer.pack(first_line))?)?;
+
         let versions = BufWriter::new(temp_file(session)?);
         let task = session.ui.progress().task("undo file");
         Ok(Self { path, part, packer, writer, page: Vec::new(), page_bytes: 0, versions, task })
@@ -118,6 +122,7 @@ impl<'a> UndoWriter<'a> {
         self.write_page()?;
         let mut versions = self.versions.into_inner().map_err(|error| temp_file_error(error.error()))?;
         versions.rewind().map_err(|error| temp_file_error(&error))?;
+
         let (sum, last_line) = self.writer.end(clock::wall_micros());
         self.part.write(&map_pack_error(self.packer.pack(last_line))?)?;
         self.part.write(&map_pack_error(self.packer.finish())?)?;

@@ -32,6 +32,8 @@ const LEFTOVER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const LEFTOVER_NOTE_DELAY: Duration = Duration::from_secs(3);
 /// How long such a process has between SIGTERM and SIGKILL.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
+/// A shell reports the death by a signal as this number plus the signal's.
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// The main function of the guard process.
 pub(crate) async fn serve() -> io::Result<()> {
@@ -43,14 +45,18 @@ pub(crate) async fn serve() -> io::Result<()> {
     let _discarded = SignalListeners::install_for(&FORWARDED_SIGNALS)?;
     let mut requests = MessageReader::new(reopen(input, OpenOptions::new().read(true))?.into())?;
     let reports = reopen(output, OpenOptions::new().write(true))?;
-    let watchdog =
-        pipes.next().map(|pipe| reopen(pipe, OpenOptions::new().write(true))).transpose()?.map(WatchdogPipe::new);
+    let watchdog = match pipes.next() {
+        Some(pipe) => Some(WatchdogPipe::new(reopen(pipe, OpenOptions::new().write(true))?)),
+        None => None,
+    };
+
     let Some(spec) = requests.receive::<JobSpec>().await else { return Ok(()) };
     let outcome = run_job(&spec, &mut requests, &reports, watchdog.as_ref()).await?;
     if let Some(watchdog) = watchdog {
         watchdog.disarm();
     }
     report(&reports, &GuardReport::Ended(outcome));
+
     // kvctl closes the pipe once it is no longer a subreaper.
     while requests.receive::<GuardRequest>().await.is_some() {}
     Ok(())
@@ -151,8 +157,13 @@ impl LeftoverWait {
 
     /// Sends SIGTERM, and SIGKILL once that has had its time.
     fn stop_overdue(&mut self, overdue: &[ProcessInfo], now: Instant, reports: &File) {
+        if overdue.is_empty() {
+            self.terminated_at = None;
+            self.has_sent_sigkill = false;
+            return;
+        }
+
         match self.terminated_at {
-            _ if overdue.is_empty() => (self.terminated_at, self.has_sent_sigkill) = (None, false),
             Some(at) if now < at + LEFTOVER_GRACE => {}
             Some(_) => {
                 self.has_sent_sigkill = true;
@@ -181,7 +192,8 @@ impl GuardedJob {
                     Some(GuardRequest::Forward { signal, reached_group }) => self.forward(signal, reached_group),
                     Some(GuardRequest::Stop { grace }) => return self.stop(grace).await,
                     // kvctl was killed. Only a lease keeps its successor from starting at once.
-                    None => return self.stop(self.lease.map_or(Duration::ZERO, |_| Duration::MAX)).await,
+                    None if self.lease.is_some() => return self.stop(Duration::MAX).await,
+                    None => return self.stop(Duration::ZERO).await,
                 },
                 () = clock::sleep_until(next_tick) => {
                     if self.lease.is_some_and(LeaseDeadlines::must_terminate) {
@@ -209,13 +221,15 @@ impl GuardedJob {
             if self.exit_code.is_none()
                 && let Some(status) = self.command.try_wait().transpose()
             {
-                let code = status.ok().and_then(|it| it.code().or(it.signal().map(|signal| 128 + signal)));
+                let code =
+                    status.ok().and_then(|exit| exit.code().or(exit.signal().map(|signal| SIGNAL_EXIT_BASE + signal)));
                 self.record_exit(code.unwrap_or(1));
             }
             let (pid, code) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
                 Ok(WaitStatus::Exited(pid, code)) => (pid, code),
-                Ok(WaitStatus::Signaled(pid, signal, _)) => (pid, 128 + signal as i32),
-                other => return other != Err(Errno::ECHILD),
+                Ok(WaitStatus::Signaled(pid, signal, _)) => (pid, SIGNAL_EXIT_BASE + signal as i32),
+                Err(Errno::ECHILD) => return false,
+                _ => return true,
             };
             if self.exit_code.is_none() && pid.as_raw() == self.command_pid() {
                 self.record_exit(code);
@@ -226,7 +240,7 @@ impl GuardedJob {
     fn record_exit(&mut self, code: i32) {
         self.exit_code = Some(u8::try_from(code).unwrap_or(1));
         // Ctrl-C can end the command before kvctl has reported it.
-        let died_of_termination = Signal::try_from(code - 128).is_ok_and(processes::is_termination);
+        let died_of_termination = Signal::try_from(code - SIGNAL_EXIT_BASE).is_ok_and(processes::is_termination);
         self.is_interrupted = died_of_termination || (self.is_interrupted && code != 0);
     }
 
@@ -255,7 +269,8 @@ impl GuardedJob {
         let Ok(signal) = Signal::try_from(signal) else { return };
         self.is_interrupted |= processes::is_termination(signal);
         let mut targets = self.list_processes();
-        targets.retain(|process| !(self.is_daemon(process) || (reached_group && process.group == self.group)));
+        let has_received = |process: &ProcessInfo| reached_group && process.group == self.group;
+        targets.retain(|process| !self.is_daemon(process) && !has_received(process));
         processes::signal_all(&targets, signal);
     }
 
@@ -280,7 +295,8 @@ impl GuardedJob {
         }
 
         let waited = now.saturating_duration_since(wait.began);
-        if waited >= LEFTOVER_NOTE_DELAY && !std::mem::replace(&mut wait.is_announced, true) {
+        if waited >= LEFTOVER_NOTE_DELAY && !wait.is_announced {
+            wait.is_announced = true;
             let text = format!("the command has exited; holding the lock for {}", processes::describe(&awaited));
             report(reports, &GuardReport::Note(text));
         }
@@ -299,9 +315,9 @@ impl GuardedJob {
                 true
             }
             LeftoverAction::LeaveToDaemons => {
-                let left = processes::describe(&[daemons, awaited].concat());
+                let names = processes::describe(&[daemons, awaited].concat());
                 let text =
-                    format!("the command's daemons and the readers of their output continue without the lock: {left}");
+                    format!("the command's daemons and the readers of their output continue without the lock: {names}");
                 report(reports, &GuardReport::Note(text));
                 false
             }
@@ -319,12 +335,13 @@ impl GuardedJob {
         while has_time() && self.reap() {
             clock::sleep(POLL_INTERVAL).await;
         }
+
         let deadline = clock::monotonic_now() + KILL_TIMEOUT;
         while self.reap() {
-            let left = self.list_processes();
-            processes::signal_all(&left, Signal::SIGKILL);
+            let survivors = self.list_processes();
+            processes::signal_all(&survivors, Signal::SIGKILL);
             if clock::monotonic_now() >= deadline {
-                return JobOutcome::Survived(processes::describe(&left));
+                return JobOutcome::Survived(processes::describe(&survivors));
             }
             clock::until(clock::monotonic_now() + POLL_INTERVAL, self.child_exits.recv()).await;
         }

@@ -41,13 +41,18 @@ impl JobHandle {
         let (reports, guard_output) = io::pipe()?;
         let reports = MessageReader::new(reports.into())?;
         let watchdog_input = watchdog.as_ref().map(Watchdog::clone_input).transpose()?;
-        let mut pipes = Vec::new();
-        for inherited in
-            [guard_input.as_fd(), guard_output.as_fd()].into_iter().chain(watchdog_input.as_ref().map(AsFd::as_fd))
-        {
-            fcntl(inherited, FcntlArg::F_SETFD(FdFlag::empty()))?;
-            pipes.push(inherited.as_raw_fd().to_string());
+
+        // The guard inherits its ends of the pipes, so they must stay open across `exec`.
+        let mut inherited = vec![guard_input.as_fd(), guard_output.as_fd()];
+        if let Some(input) = &watchdog_input {
+            inherited.push(input.as_fd());
         }
+        let mut pipes = Vec::new();
+        for descriptor in inherited {
+            fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::empty()))?;
+            pipes.push(descriptor.as_raw_fd().to_string());
+        }
+
         processes::set_subreaper(true)?;
         // This path works even if the binary was replaced while kvctl was running.
         let program = if platform::IS_LINUX { "/proc/self/exe".into() } else { std::env::current_exe()? };
@@ -136,17 +141,18 @@ impl JobHandle {
         let deadline = clock::monotonic_now() + KILL_TIMEOUT;
         let mut previous = Vec::new();
         loop {
-            let mut left = processes::descendants(|it| (it.started_at, it.pid) >= (guard.started_at, guard.pid));
-            processes::signal_all(&left, Signal::SIGKILL);
+            let mut orphans =
+                processes::descendants(|child| (child.started_at, child.pid) >= (guard.started_at, guard.pid));
+            processes::signal_all(&orphans, Signal::SIGKILL);
             // One listing can miss the child of a process that exits meanwhile.
-            if left == previous && left.iter().all(|process| process.is_zombie) {
+            if orphans == previous && orphans.iter().all(|process| process.is_zombie) {
                 return JobOutcome::Stopped;
             }
             if clock::monotonic_now() >= deadline {
-                left.retain(|process| !process.is_zombie);
-                return JobOutcome::Survived(processes::describe(&left));
+                orphans.retain(|process| !process.is_zombie);
+                return JobOutcome::Survived(processes::describe(&orphans));
             }
-            previous = left;
+            previous = orphans;
             clock::sleep(POLL_INTERVAL).await;
         }
     }

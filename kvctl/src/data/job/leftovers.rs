@@ -45,10 +45,12 @@ pub(super) enum LeftoverAction {
 
 /// `awaited` must list parents first. `daemon_pipes` are the pipes that the job's daemons have open for writing.
 pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: LeftoverTime) -> LeftoverAction {
-    let is_over = time.waited >= time.linger || (time.is_interrupted && time.waited >= INTERRUPTED_TIMEOUT);
-    if !is_over && time.waited < BACKGROUND_TIMEOUT {
+    let is_time_up = time.waited >= time.linger || (time.is_interrupted && time.waited >= INTERRUPTED_TIMEOUT);
+    if !is_time_up && time.waited < BACKGROUND_TIMEOUT {
         return LeftoverAction::Stop(Vec::new());
     }
+
+    // Possible readers of a pipe, and their descendants, may still be finishing the command's output.
     let mut spared = HashSet::new();
     for Leftover { process, input, .. } in awaited {
         if spared.contains(&process.parent) || *input != StandardInput::Other {
@@ -58,8 +60,9 @@ pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: Leftov
     if spared.len() == awaited.len() && only_daemons_feed(awaited, daemon_pipes) {
         return LeftoverAction::LeaveToDaemons;
     }
-    let overdue = awaited.iter().filter(|left| is_over || !spared.contains(&left.process.pid));
-    LeftoverAction::Stop(overdue.map(|left| left.process.clone()).collect())
+
+    let overdue = awaited.iter().filter(|leftover| is_time_up || !spared.contains(&leftover.process.pid));
+    LeftoverAction::Stop(overdue.map(|leftover| leftover.process.clone()).collect())
 }
 
 /// Whether a daemon writes to one of the readers, and none of them has reached the end of its input.

@@ -79,7 +79,7 @@ impl ProcessInfo {
     /// Whether it was started with this `NAME=value`. False if its environment is hidden.
     pub(super) fn has_in_environment(&self, entry: &str) -> bool {
         let environment = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
-        environment.split(|byte| *byte == 0).any(|one| one == entry.as_bytes())
+        environment.split(|byte| *byte == 0).any(|variable| variable == entry.as_bytes())
     }
 
     pub(super) fn standard_input(&self) -> StandardInput {
@@ -123,6 +123,7 @@ pub(super) fn subtrees(select_root: impl Fn(&ProcessInfo) -> bool) -> Vec<Proces
     if !fs::read_link("/proc/self").is_ok_and(|link| link.to_string_lossy() == getpid().to_string()) {
         return Vec::new();
     }
+
     let entries = fs::read_dir("/proc").into_iter().flatten();
     let mut children: HashMap<i32, Vec<ProcessInfo>> = HashMap::new();
     let mut found = Vec::new();
@@ -134,6 +135,8 @@ pub(super) fn subtrees(select_root: impl Fn(&ProcessInfo) -> bool) -> Vec<Proces
         }
     }
     found.sort_by_key(|process| process.started_at);
+
+    // Breadth-first search, with `found` as the queue.
     let mut visited = 0;
     while let Some(parent) = found.get(visited).map(|process| process.pid) {
         found.extend(children.remove(&parent).unwrap_or_default());
@@ -149,11 +152,15 @@ pub(super) fn is_termination(signal: Signal) -> bool {
 
 /// Signals each process. Failures are ignored, because callers look at what is left.
 pub(super) fn signal_all(processes: &[ProcessInfo], signal: Signal) {
-    // A suspended process handles no signal until it continues.
-    for signal in std::iter::once(signal).chain(is_termination(signal).then_some(Signal::SIGCONT)) {
+    let send = |signal: Signal| {
         for process in processes {
             let _gone_or_foreign = kill(Pid::from_raw(process.pid), signal);
         }
+    };
+    send(signal);
+    // A suspended process handles no signal until it continues.
+    if is_termination(signal) {
+        send(Signal::SIGCONT);
     }
 }
 

@@ -117,7 +117,8 @@ impl GroupProbe {
         let previous = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK).ok()?;
         let spawn = |path| Command::new(path).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         let probe = spawn("/bin/cat").or_else(|_| spawn("cat")).ok().map(Self);
-        previous.thread_set_mask().ok().and(probe)
+        previous.thread_set_mask().ok()?;
+        probe
     }
 }
 

@@ -95,14 +95,15 @@ fn identify(process: &ProcessInfo) -> String {
 pub(crate) fn sweep(job: &OsStr) {
     let job = job.to_string_lossy();
     let (job_id, command) = job.split_once(' ').unwrap_or((&job, ""));
-    let entry = format!("{VARIABLE_PREFIX}{job_id}=1");
+    let job_variable = format!("{VARIABLE_PREFIX}{job_id}=1");
     let deadline = clock::monotonic_now() + KILL_TIMEOUT;
     let mut empty_listings = 0;
     // One listing can miss the child of a process that exits meanwhile.
     while empty_listings < 2 && clock::monotonic_now() < deadline {
-        let left = processes::subtrees(|process| identify(process) == command || process.has_in_environment(&entry));
-        processes::signal_all(&left, Signal::SIGKILL);
-        empty_listings = if left.iter().all(|process| process.is_zombie) { empty_listings + 1 } else { 0 };
+        let survivors =
+            processes::subtrees(|process| identify(process) == command || process.has_in_environment(&job_variable));
+        processes::signal_all(&survivors, Signal::SIGKILL);
+        empty_listings = if survivors.iter().all(|process| process.is_zombie) { empty_listings + 1 } else { 0 };
         std::thread::sleep(POLL_INTERVAL);
     }
 }

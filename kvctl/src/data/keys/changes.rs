@@ -36,24 +36,33 @@ impl ChangeTracker {
     }
 
     pub(super) fn apply(&mut self, event: &Event) -> Vec<KeyChange> {
-        let (item, value, is_change) = match event {
+        match event {
             Event::Put(item) => {
                 let old = self.known.insert(item.key.clone(), KnownKey { etag: item.etag.clone(), is_stale: false });
-                let is_change = old.map_or(!self.skips_new_keys, |old| old.etag != item.etag);
-                (item, Some(item.value.clone().unwrap_or_default()), is_change)
+                let is_change = match old {
+                    Some(old) => old.etag != item.etag,
+                    None => !self.skips_new_keys,
+                };
+                if !is_change {
+                    return Vec::new();
+                }
+                let value = Some(item.value.clone().unwrap_or_default());
+                vec![KeyChange { key: item.key.clone(), etag: item.etag.clone(), value }]
             }
-            Event::Delete(item) => (item, None, self.known.remove(&item.key).is_some()),
+            Event::Delete(item) => match self.known.remove(&item.key) {
+                Some(_) => vec![KeyChange { key: item.key.clone(), etag: item.etag.clone(), value: None }],
+                None => Vec::new(),
+            },
             Event::Reset => {
                 self.known.values_mut().for_each(|known| known.is_stale = true);
-                return Vec::new();
+                Vec::new()
             }
             Event::Complete => {
                 self.skips_new_keys = false;
-                let gone = self.known.extract_if(.., |_, known| known.is_stale);
-                return gone.map(|(key, _)| KeyChange { key, etag: String::new(), value: None }).collect();
+                let deleted = self.known.extract_if(.., |_, known| known.is_stale);
+                deleted.map(|(key, _)| KeyChange { key, etag: String::new(), value: None }).collect()
             }
-        };
-        Vec::from_iter(is_change.then(|| KeyChange { key: item.key.clone(), etag: item.etag.clone(), value }))
+        }
     }
 }
 

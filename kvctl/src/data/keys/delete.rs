@@ -33,12 +33,12 @@ pub(crate) async fn delete_key(
     client: &Client,
     key: &[u8],
     options: Options,
-    how: DeleteMode,
+    mode: DeleteMode,
 ) -> Result<(Changed, bool), CommandError> {
-    let was_missing = match how {
-        DeleteMode::If(when) => {
+    let was_missing = match mode {
+        DeleteMode::If(precondition) => {
             let options = PutOptions { options, ..PutOptions::default() };
-            return Ok((client.compare_and_set(key, &when, None, &options).await?, false));
+            return Ok((client.compare_and_set(key, &precondition, None, &options).await?, false));
         }
         // A read that fails says nothing about the key.
         DeleteMode::Checked => matches!(client.get(key, options).await, Ok(None)),
@@ -64,17 +64,21 @@ pub(crate) async fn delete_prefix(
     dry_run: bool,
     undo_file: Option<&Path>,
 ) -> Result<PrefixDeleteOutcome, CommandError> {
-    undo_file.map(undo::check_path).transpose()?;
+    if let Some(path) = undo_file {
+        undo::check_path(path)?;
+    }
 
     // Saved Terraform versions hold the same secrets as their states, so they are deleted too.
     let client = bulk::client(session)?.listing_history(true);
-    let shown = key_text::encode(prefix);
+    let prefix_text = key_text::encode(prefix);
     let query = ListQuery { prefix: prefix.to_vec(), ..ListQuery::default() };
     let count = count_keys(session, PageCursor::new(client.clone(), query.clone())).await?;
-    let what = if shown.is_empty() { "all keys".to_owned() } else { format!("keys with the prefix {shown}") };
+    let what =
+        if prefix_text.is_empty() { "all keys".to_owned() } else { format!("keys with the prefix {prefix_text}") };
 
     if count > 0 {
-        preflight::check_role(session, &client, dry_run).await?;
+        let mode = if dry_run { preflight::PreflightMode::DryRun } else { preflight::PreflightMode::RealRun };
+        preflight::check_role(session, &client, mode).await?;
     }
     if dry_run {
         return Ok(PrefixDeleteOutcome::Counted { count, what });

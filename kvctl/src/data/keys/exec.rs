@@ -38,10 +38,11 @@ pub(crate) async fn run(
     let mut file = actions.file.map(|path| WatchedFile::open(path, actions.script.is_some())).transpose()?;
     let mut tracker = ChangeTracker::new(actions.changes_only);
     let mut is_first_event = true;
-    let each = async |event: &Event| {
-        if std::mem::take(&mut is_first_event) && *event == Event::Complete && file.is_some() {
+    let on_event = async |event: &Event| {
+        if is_first_event && *event == Event::Complete && file.is_some() {
             session.ui.note("the key does not exist; waiting for its first value");
         }
+        is_first_event = false;
         for change in tracker.apply(event) {
             if let Some(file) = &mut file {
                 update_file(session, file, actions.script, change).await?;
@@ -51,7 +52,10 @@ pub(crate) async fn run(
         }
         Ok(())
     };
-    match watch::run(session, target, true, each).await? {}
+
+    // The tracker needs the current values even with `--changes-only`.
+    let with_values = true;
+    match watch::run(session, target, with_values, on_event).await? {}
 }
 
 async fn update_file(
@@ -111,7 +115,7 @@ async fn run_script(session: &Session, script: &OsStr, change: KeyChange) -> Res
         }
         JobOutcome::NotStarted { reason, .. } => Err(CommandError::failed(format!("cannot run /bin/sh: {reason}"))),
         JobOutcome::Stopped => Err(CommandError::failed("the command was stopped").hint("start the watch again")),
-        JobOutcome::Survived(left) => Err(CommandError::failed(format!("cannot stop the command: {left}"))
+        JobOutcome::Survived(survivors) => Err(CommandError::failed(format!("cannot stop the command: {survivors}"))
             .hint("stop these processes, then start the watch again")),
     }
 }

@@ -1,6 +1,6 @@
 //! Lists a range of keys up to a limit, and hands each key on as soon as its page has arrived.
 //!
-//! Unlike `bulk::Pages` it does not retry, because a person is waiting and has chosen the timeout.
+//! Unlike `bulk::PageCursor` it does not retry, because a person is waiting and has chosen the timeout.
 
 use kvclient::{Client, ListQuery, Page};
 use kvnode_api::key_text;
@@ -19,16 +19,16 @@ pub(crate) async fn run(
     client: &Client,
     mut query: ListQuery,
     needs_form: bool,
-    mut each: impl FnMut(ListItem) -> Result<(), CommandError>,
+    mut on_key: impl FnMut(ListItem) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let page = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
-    let mut left = query.limit.unwrap_or(usize::MAX);
-    while left > 0 {
-        query.limit = Some(left.min(page));
-        let found = next_page(client, &mut query, needs_form).await?;
-        left = left.saturating_sub(found.items.len());
-        found.items.into_iter().try_for_each(&mut each)?;
-        match found.next {
+    let page_size = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
+    let mut remaining = query.limit.unwrap_or(usize::MAX);
+    while remaining > 0 {
+        query.limit = Some(remaining.min(page_size));
+        let page = next_page(client, &mut query, needs_form).await?;
+        remaining = remaining.saturating_sub(page.items.len());
+        page.items.into_iter().try_for_each(&mut on_key)?;
+        match page.next {
             Some(next) => query.cursor = Some(next),
             None => break,
         }
@@ -49,23 +49,23 @@ pub(crate) async fn run_delimited(
     client: &Client,
     mut query: ListQuery,
     delimiter: &[u8],
-    mut each: impl FnMut(DelimitedEntry) -> Result<(), CommandError>,
+    mut on_entry: impl FnMut(DelimitedEntry) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let page = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
-    let mut left = query.limit.unwrap_or(usize::MAX);
-    while left > 0 {
-        query.limit = Some(left.min(page));
-        let found = client.list_delimited(&query, delimiter).await?;
-        let mut entries: Vec<DelimitedEntry> = found.items.into_iter().map(DelimitedEntry::Key).collect();
-        entries.extend(found.prefixes.into_iter().map(DelimitedEntry::Prefix));
+    let page_size = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
+    let mut remaining = query.limit.unwrap_or(usize::MAX);
+    while remaining > 0 {
+        query.limit = Some(remaining.min(page_size));
+        let page = client.list_delimited(&query, delimiter).await?;
+        let mut entries: Vec<DelimitedEntry> = page.items.into_iter().map(DelimitedEntry::Key).collect();
+        entries.extend(page.prefixes.into_iter().map(DelimitedEntry::Prefix));
         entries.sort_by_cached_key(|entry| {
             let (DelimitedEntry::Key(ListItem { key: text, .. })
             | DelimitedEntry::Prefix(CommonPrefix { prefix: text, .. })) = entry;
             key_text::decode(text.as_bytes()).unwrap_or_default().into_owned()
         });
-        left = if found.next.is_some() { left.saturating_sub(entries.len()) } else { 0 };
-        entries.into_iter().try_for_each(&mut each)?;
-        query.cursor = found.next;
+        remaining = if page.next.is_some() { remaining.saturating_sub(entries.len()) } else { 0 };
+        entries.into_iter().try_for_each(&mut on_entry)?;
+        query.cursor = page.next;
     }
     Ok(())
 }

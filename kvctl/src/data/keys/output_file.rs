@@ -71,7 +71,8 @@ fn metadata_if_exists(path: &Path) -> io::Result<Option<Metadata>> {
     }
 }
 
-/// A file that is removed on drop, unless it was renamed.
+/// A file that is removed on drop, unless it was renamed. Unlike the crate `tempfile`, it keeps a relative path
+/// relative, and so works for a user who may not search the parents of the working directory.
 struct TemporaryFile {
     path: PathBuf,
     file: File,
@@ -81,8 +82,9 @@ impl TemporaryFile {
     /// Creates an empty file with the owner, group, ACL and mode of the one that it will replace.
     fn beside(target: &Path, metadata: Option<&Metadata>) -> io::Result<Self> {
         let path = hidden_sibling(target, &format!("{:08x}.part", rand::random::<u32>()));
-        let file =
-            OpenOptions::new().write(true).create_new(true).mode(metadata.map_or(0o666, |_| 0o600)).open(&path)?;
+        // A replacement is private until it has the permissions of the old file. A new file follows the umask.
+        let mode = if metadata.is_some() { 0o600 } else { 0o666 };
+        let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path)?;
         let temporary = Self { path, file };
         if let Some(metadata) = metadata {
             fchown(&temporary.file, Some(metadata.uid()), Some(metadata.gid()))?;

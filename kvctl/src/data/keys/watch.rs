@@ -45,18 +45,19 @@ pub(crate) async fn run(
 async fn follow(
     session: &Session,
     mut watching: Watching,
-    mut each: impl AsyncFnMut(&Event) -> Result<(), CommandError>,
+    mut on_event: impl AsyncFnMut(&Event) -> Result<(), CommandError>,
 ) -> Result<Infallible, CommandError> {
-    let mut is_lost = false;
+    let mut has_reported_loss = false;
     loop {
         match watching.next_event().await {
             Ok(event) => {
-                is_lost = false;
-                each(&event).await?;
+                has_reported_loss = false;
+                on_event(&event).await?;
             }
             // A node sends a cursor as soon as it accepts a watch, even if there is no event.
             Err(error) if watching.cursor().is_some() && is_temporary(&error) => {
-                if !std::mem::replace(&mut is_lost, true) {
+                if !has_reported_loss {
+                    has_reported_loss = true;
                     session.ui.note(format!("no node has resumed the watch yet: {error}"));
                 }
                 clock::sleep(RETRY_DELAY).await;

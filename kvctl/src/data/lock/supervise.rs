@@ -67,7 +67,10 @@ pub(super) async fn supervise(
         }
     };
 
-    Ok((if is_lost && matches!(outcome, JobOutcome::Exited(_)) { JobOutcome::Stopped } else { outcome }, job))
+    match outcome {
+        JobOutcome::Exited(_) if is_lost => Ok((JobOutcome::Stopped, job)),
+        _ => Ok((outcome, job)),
+    }
 }
 
 /// Returns the exit code of the command, as a shell reports it.
@@ -88,7 +91,7 @@ pub(super) fn report_outcome(
         JobOutcome::Stopped => {
             Err(lost("so the command was stopped").hint(super::lease::advice_after_loss(session, lock)))
         }
-        JobOutcome::Survived(left) => Err(lost(&format!("but the command could not be stopped: {left}"))
+        JobOutcome::Survived(survivors) => Err(lost(&format!("but the command could not be stopped: {survivors}"))
             .hint("stop these processes now; they may belong to another user, or wait for a disk")),
     }
 }
