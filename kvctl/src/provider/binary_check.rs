@@ -40,12 +40,13 @@ pub enum Error {
 pub fn check<'a>(path: &Path, machines: impl IntoIterator<Item = (String, &'a MachinePlatform)>) -> Result<(), Error> {
     let bytes = std::fs::read(path).map_err(|source| Error::Unreadable { path: path.to_owned(), source })?;
     let binary = elf::read(&bytes).map_err(|source| Error::Strange { path: path.to_owned(), source })?;
-    let misfits =
+
+    let incompatible =
         machines.into_iter().filter_map(|(name, machine)| Some((incompatibility(binary, machine, &name)?, machine)));
-    let (lines, misfits): (Vec<String>, Vec<&MachinePlatform>) = misfits.unzip();
-    match misfits.first() {
+    let (reasons, platforms): (Vec<String>, Vec<&MachinePlatform>) = incompatible.unzip();
+    match platforms.first() {
         None => Ok(()),
-        Some(first) => Err(Error::Misfit { path: path.to_owned(), machines: lines, processor: first.processor }),
+        Some(first) => Err(Error::Misfit { path: path.to_owned(), machines: reasons, processor: first.processor }),
     }
 }
 

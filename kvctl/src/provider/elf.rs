@@ -135,6 +135,7 @@ fn required_glibc(bytes: &[u8], segments: &[ProgramHeader64<LE>]) -> Result<Opti
         segment.data(LE, bytes).map_err(corruption_error)?;
         dynamic = dynamic.or(segment.dynamic(LE, bytes).map_err(corruption_error)?);
     }
+
     let address_of = |tag| {
         let mut entries = dynamic?.iter().take_while(|entry| entry.d_tag(LE) != elf::DT_NULL);
         Some(entries.find(|entry| entry.d_tag(LE) == tag)?.d_val(LE))
@@ -146,9 +147,10 @@ fn required_glibc(bytes: &[u8], segments: &[ProgramHeader64<LE>]) -> Result<Opti
             segment.data(LE, bytes).ok()?.get(offset..).filter(|data| !data.is_empty())
         })
     };
-    let Some(versions) = address_of(elf::DT_VERNEED) else { return Ok(None) };
-    let (versions, names) =
-        data_at(versions).zip(address_of(elf::DT_STRTAB).and_then(data_at)).ok_or(ElfError::Damaged)?;
+
+    let Some(versions_address) = address_of(elf::DT_VERNEED) else { return Ok(None) };
+    let versions = data_at(versions_address).ok_or(ElfError::Damaged)?;
+    let names = address_of(elf::DT_STRTAB).and_then(data_at).ok_or(ElfError::Damaged)?;
     newest_glibc(versions, names).map_err(corruption_error)
 }
 
@@ -162,10 +164,11 @@ fn newest_glibc(versions: &[u8], names: &[u8]) -> Result<Option<Glibc>, ()> {
         let mut offset = library_offset + u64::from(library.vn_aux.get(LE));
         for _ in 0..library.vn_cnt.get(LE) {
             let version: &Vernaux<LE> = versions.read_at(offset)?;
-            if version.vna_flags.get(LE).0 & elf::VER_FLG_WEAK.0 == 0 {
+            let is_weak = version.vna_flags.get(LE).0 & elf::VER_FLG_WEAK.0 != 0;
+            if !is_weak {
                 let start = u64::from(version.vna_name.get(LE));
-                let name =
-                    names.read_bytes_at_until(start..(start + MAX_VERSION_NAME_BYTES).min(names.len() as u64), 0)?;
+                let end = (start + MAX_VERSION_NAME_BYTES).min(names.len() as u64);
+                let name = names.read_bytes_at_until(start..end, b'\0')?;
                 newest = newest.max(Glibc::from_symbol_version(str::from_utf8(name).map_err(drop)?));
             }
             offset += u64::from(version.vna_next.get(LE));

@@ -22,12 +22,15 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 /// The directory cannot be written, or is accessible to other users.
 pub fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
     ClusterDir::ensure_dir(dir)?;
-    let list = dir.join(MANIFEST_FILE);
-    let before = read_bounded(&list, MAX_FILE_BYTES)?.unwrap_or_default();
-    let before = String::from_utf8_lossy(&before);
-    for old in before.lines().filter(|line| is_safe_relative_path(line) && texts.iter().all(|(path, _)| path != line)) {
-        remove(&dir.join(old))?;
+    let manifest = dir.join(MANIFEST_FILE);
+    let old_manifest = read_bounded(&manifest, MAX_FILE_BYTES)?.unwrap_or_default();
+    let old_manifest = String::from_utf8_lossy(&old_manifest);
+    for obsolete in
+        old_manifest.lines().filter(|line| is_safe_relative_path(line) && texts.iter().all(|(path, _)| path != line))
+    {
+        remove(&dir.join(obsolete))?;
     }
+
     for (path, text) in texts {
         let path = dir.join(path);
         if let Some(parent) = path.parent() {
@@ -35,8 +38,9 @@ pub fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
         }
         write_if_changed(&path, text)?;
     }
+
     let names: String = texts.iter().map(|(path, _)| format!("{path}\n")).collect();
-    write_if_changed(&list, &names)
+    write_if_changed(&manifest, &names)
 }
 
 /// Writes a private file, unless it already has this content.

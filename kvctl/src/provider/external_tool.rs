@@ -122,17 +122,21 @@ pub(super) async fn run_piped(
     log: &Path,
     mut lines: LineSplitter<'_>,
 ) -> Result<ExitStatus, IoError> {
-    let (mut copy, stderr) = create_log(log)?;
+    let (mut log_file, stderr) = create_log(log)?;
     let mut run = ToolProcess::spawn(command, Stdio::piped(), stderr.into(), |group| killpg(group, Signal::SIGTERM))?;
     if let Some(mut stdout) = run.child.stdout.take() {
         let mut block = vec![0; READ_BUFFER_BYTES];
-        while let count @ 1.. =
-            stdout.read(&mut block).await.map_err(map_io_error("read the output of", &run.program))?
-        {
-            copy.write_all(&block[..count]).map_err(map_io_error("write", log))?;
+        loop {
+            let count = stdout.read(&mut block).await.map_err(map_io_error("read the output of", &run.program))?;
+            if count == 0 {
+                break;
+            }
+            log_file.write_all(&block[..count]).map_err(map_io_error("write", log))?;
             lines.push(&block[..count]);
         }
     }
+
+    // The last line may lack its line break.
     if !lines.partial.is_empty() {
         lines.push(b"\n");
     }

@@ -71,14 +71,14 @@ impl SsmAgents<'_> {
         let changes = requests.iter().any(AgentRequest::has_side_effects);
         let output = self.run(nodes, SsmScript { text: &text, purpose, limit: QUERY_TIMEOUT, changes }).await;
         let id = &id;
-        let reported = output.into_iter().map(|(node, output)| async move {
-            let reported = match output {
+        let reports = output.into_iter().map(|(node, output)| async move {
+            let report = match output {
                 Ok(output) => self.parse_report(&node, &output, id, sent).await,
                 Err(error) => Err(error),
             };
-            (node, reported)
+            (node, report)
         });
-        join_all(reported).await.into_iter().collect()
+        join_all(reports).await.into_iter().collect()
     }
 
     /// Delivers changed tokens and certificates. Returns for each node whether it is running and has reloaded them.
@@ -201,10 +201,15 @@ impl SsmAgents<'_> {
             nodes.into_iter().map(|node| (node.clone(), instance(node))).collect();
         let instances: Vec<String> = node_instances.iter().filter_map(|(_, instance)| instance.clone()).collect();
         let mut output = self.clients.run_script(&instances, script).await;
-        let of = |(node, instance): (NodeName, Option<String>)| {
-            let output = instance.and_then(|instance| output.remove(&instance));
-            (node, output.map_or(Err(AgentError::NoInstance), |output| output.map_err(AgentError::from)))
-        };
-        node_instances.into_iter().map(of).collect()
+
+        let mut results = BTreeMap::new();
+        for (node, instance) in node_instances {
+            let result = match instance.and_then(|instance| output.remove(&instance)) {
+                Some(result) => result.map_err(AgentError::from),
+                None => Err(AgentError::NoInstance),
+            };
+            results.insert(node, result);
+        }
+        results
     }
 }

@@ -55,23 +55,25 @@ impl InstanceList<'_> {
         let start =
             async |_: &[NodeName]| BTreeMap::from([(node.clone(), self.agents().boot_again(node, user_data).await)]);
         let started = self.with_agent_retries(from_ref(node), start).await.remove(node);
-        match (started.and_then(Result::err).map(|error| InstanceError::from(&error)), self.id(node)) {
-            (None, _) => Ok(()),
-            (Some(silent), Some(id)) if silent.agentless => self.reboot(id).await,
-            (Some(silent), _) => Err(silent),
+        let Some(Err(error)) = started else { return Ok(()) };
+
+        let error = InstanceError::from(&error);
+        match self.id(node) {
+            Some(id) if error.agentless => self.reboot(id).await,
+            _ => Err(error),
         }
     }
 
     /// Waits until the console no longer ends with the old failure, so that it is not mistaken for a new one.
     async fn reboot(&self, id: &str) -> Result<(), InstanceError> {
         let clients = self.cloud.clients();
-        let state = async || clients.console_output(id).await.map(|output| BootState::of_console(&output));
-        let before = state().await.map_err(|failure| InstanceError::from(&failure))?;
+        let read_state = async || clients.console_output(id).await.map(|output| BootState::of_console(&output));
+        let before = read_state().await.map_err(|failure| InstanceError::from(&failure))?;
         let clock = RunClock::start(self.time_scale);
         clients.reboot(id).await.map_err(|failure| InstanceError::from(&failure))?;
         while clock.now() < REBOOT_TIMEOUT {
             clock.sleep(CONSOLE_POLL).await;
-            if state().await.is_ok_and(|now| now != before && now != BootState::NotStarted) {
+            if read_state().await.is_ok_and(|current| current != before && current != BootState::NotStarted) {
                 return Ok(());
             }
         }

@@ -13,13 +13,13 @@ impl From<material::HashFileError> for CommandError {
 
 impl From<plugin::Error> for CommandError {
     fn from(error: plugin::Error) -> Self {
-        let get = format!("to install it, see {}", plugin::INSTALL_GUIDE_URL);
+        let install_hint = format!("to install it, see {}", plugin::INSTALL_GUIDE_URL);
         match error {
-            plugin::Error::Missing => Self::usage(error.to_string()).hint(get).hint(
+            plugin::Error::Missing => Self::usage(error.to_string()).hint(install_hint).hint(
                 "nothing was changed; these commands work without it: kvctl cluster status, kvctl logs, kvctl \
                     token list",
             ),
-            plugin::Error::TooOld { .. } => Self::usage(error.to_string()).hint(get),
+            plugin::Error::TooOld { .. } => Self::usage(error.to_string()).hint(install_hint),
             plugin::Error::Unusable { .. } => Self::failed(error.to_string()).because_of_source(&error),
         }
     }

@@ -112,12 +112,8 @@ impl<'a> InstanceList<'a> {
         let changed =
             ChangedCredentials { tokens: true, parameters: self.parameters.clone(), ..ChangedCredentials::default() };
         let nodes: Vec<NodeName> = self.ids.keys().cloned().collect();
-        reload_outcomes(
-            self.with_agent_retries(&nodes, async |nodes: &[NodeName]| {
-                self.agents().reload_credentials(nodes, &changed).await
-            })
-            .await,
-        )
+        let reload = async |nodes: &[NodeName]| self.agents().reload_credentials(nodes, &changed).await;
+        reload_outcomes(self.with_agent_retries(&nodes, reload).await)
     }
 
     /// Makes `nodes` reload their certificates.
@@ -127,12 +123,8 @@ impl<'a> InstanceList<'a> {
             parameters: self.parameters.clone(),
             ..ChangedCredentials::default()
         };
-        reload_outcomes(
-            self.with_agent_retries(nodes, async |nodes: &[NodeName]| {
-                self.agents().reload_credentials(nodes, &changed).await
-            })
-            .await,
-        )
+        let reload = async |nodes: &[NodeName]| self.agents().reload_credentials(nodes, &changed).await;
+        reload_outcomes(self.with_agent_retries(nodes, reload).await)
     }
 
     /// Makes all nodes reload the CA bundle and the keyring, together with the certificates that must match them.
@@ -219,17 +211,14 @@ impl<'a> InstanceList<'a> {
         send: impl AsyncFn(&[NodeName]) -> BTreeMap<NodeName, Result<T, AgentError>>,
     ) -> BTreeMap<NodeName, Result<T, AgentError>> {
         let clock = RunClock::start(self.time_scale);
-        let mut left = nodes.to_vec();
-        let mut reported = BTreeMap::new();
+        let mut pending = nodes.to_vec();
+        let mut results = BTreeMap::new();
         loop {
-            reported.append(&mut send(&left).await);
-            left.retain(|node| {
-                reported
-                    .get(node)
-                    .is_some_and(|one| one.as_ref().is_err_and(|error| InstanceError::from(error).agentless))
-            });
-            if left.is_empty() || clock.now() >= self.agent_timeout {
-                return reported;
+            results.append(&mut send(&pending).await);
+            pending
+                .retain(|node| matches!(results.get(node), Some(Err(error)) if InstanceError::from(error).agentless));
+            if pending.is_empty() || clock.now() >= self.agent_timeout {
+                return results;
             }
             clock.sleep(RETRY_INTERVAL).await;
         }
@@ -237,12 +226,12 @@ impl<'a> InstanceList<'a> {
 }
 
 fn reload_outcomes(reloaded: BTreeMap<NodeName, Result<bool, AgentError>>) -> BTreeMap<NodeName, ReloadOutcome> {
-    let one = |reloaded| match reloaded {
+    let to_outcome = |reloaded| match reloaded {
         Ok(true) => ReloadOutcome::Runs,
         Ok(false) | Err(AgentError::NoInstance) => ReloadOutcome::Later,
         Err(error) => ReloadOutcome::Missed(InstanceError::from(&error)),
     };
-    reloaded.into_iter().map(|(node, reloaded)| (node, one(reloaded))).collect()
+    reloaded.into_iter().map(|(node, reloaded)| (node, to_outcome(reloaded))).collect()
 }
 
 /// Observes only resources of the given kinds.
@@ -268,10 +257,10 @@ pub async fn observe(
 
 /// Maps each node to its live instance.
 pub(super) fn instance_ids(observed: &ObservedCluster, network: &Network) -> InstanceIds {
-    let lives =
+    let is_live =
         |found: &&ObservedResource| !matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone);
     let instance = |node: &NodeName| {
-        let mut instances = observed.of(Kind::Instance).filter(lives);
+        let mut instances = observed.of(Kind::Instance).filter(is_live);
         instances.find(|found| found.role() == Some(node.as_str())).map(|found| found.id.clone())
     };
     network.nodes().iter().map(|node| (node.name.clone(), instance(&node.name))).collect()

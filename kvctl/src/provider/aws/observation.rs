@@ -30,28 +30,27 @@ pub(super) fn node_observations(
     // show skew where there is none.
     let all_have_ntp = reported.values().flatten().all(|reported| reported.correction.is_some());
 
-    let one = |(name, reported): (NodeName, Result<AgentReport, AgentError>)| {
+    let mut observations = BTreeMap::new();
+    for (name, result) in reported {
         let report =
-            reported.map_err(|error| error.to_string()).and_then(|reported| parse_node_report(&reported, all_have_ntp));
+            result.map_err(|error| error.to_string()).and_then(|report| parse_node_report(&report, all_have_ntp));
         let instance = instances.get(&name).and_then(Option::as_ref);
-        let seen = match (report, target_states) {
+        let observation = match (report, target_states) {
             (Err(why), _) => NodeObservation::Silent { why },
             (Ok(_), Err(failure)) => {
                 NodeObservation::Silent { why: format!("cannot read the load balancer's state: {failure}") }
             }
             (Ok(report), Ok(target_states)) => {
-                let place = |target_states: &BTreeMap<String, TargetState>| {
-                    instance.and_then(|instance| target_states.get(instance)).cloned()
-                };
-                let balancer =
-                    target_states.as_ref().map(|target_states| place(target_states).unwrap_or(TargetState::Out));
+                let balancer = target_states.as_ref().map(|states| {
+                    let registered = instance.and_then(|instance| states.get(instance));
+                    registered.cloned().unwrap_or(TargetState::Out)
+                });
                 NodeObservation::Answers(Box::new(RollNodeReport { balancer, ..report }))
             }
         };
-        (name, seen)
-    };
-
-    reported.into_iter().map(one).collect()
+        observations.insert(name, observation);
+    }
+    observations
 }
 
 /// Parses the responses to `/v1/cluster`, `/readyz?verbose` and `/metrics`.
@@ -82,7 +81,7 @@ fn parse_node_report(reported: &AgentReport, all_have_ntp: bool) -> Result<RollN
 pub(super) fn target_state(found: &ObservedResource) -> Option<(String, TargetState)> {
     let Spec::TargetRegistration(registration) = &found.spec else { return None };
     let Reference::Id(instance) = &registration.instance else { return None };
-    let balanced = match &found.condition {
+    let target_state = match &found.condition {
         ResourceStatus::Ready => TargetState::InService,
         ResourceStatus::Deleting { .. } => TargetState::Draining,
         ResourceStatus::Gone => TargetState::Out,
@@ -90,17 +89,16 @@ pub(super) fn target_state(found: &ObservedResource) -> Option<(String, TargetSt
             TargetState::Unhealthy { why: why.clone() }
         }
     };
-    Some((instance.clone(), balanced))
+    Some((instance.clone(), target_state))
 }
 
 /// Returns a node's epoch and its hash, or `None` if the node has no epoch or did not respond.
 pub(super) fn parse_epoch<'a>(
     (name, (_, seen)): (&'a NodeName, &(ZoneName, NodeObservation)),
 ) -> Option<(u64, String, &'a NodeName)> {
-    match seen {
-        NodeObservation::Answers(report) if report.epoch.0 > 0 => Some((report.epoch.0, report.epoch.1.clone(), name)),
-        NodeObservation::Answers(_) | NodeObservation::Silent { .. } => None,
-    }
+    let NodeObservation::Answers(report) = seen else { return None };
+    let (number, hash) = &report.epoch;
+    if *number == 0 { None } else { Some((*number, hash.clone(), name)) }
 }
 
 /// Parses the responses to `/v1/partitions` and `/v1/ring`.

@@ -78,6 +78,7 @@ impl SessionManagerPlugin {
     ) -> Result<Self, Error> {
         let path = search_path.iter().map(|dir| dir.join(NAME)).find(|path| path.is_file());
         let path = path.ok_or(Error::Missing)?;
+
         let mut command = Command::new(&path);
         command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
         let output = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output()).await;
@@ -87,6 +88,7 @@ impl SessionManagerPlugin {
         if !is_new_enough(&reported) {
             return Err(Error::TooOld { path, reported });
         }
+
         let region = region.to_owned();
         let profile = profile.unwrap_or_default().to_owned();
         Ok(Self { path, region, profile, endpoint: endpoint.unwrap_or_default().to_owned() })
@@ -125,8 +127,8 @@ impl SessionManagerPlugin {
         // The tunnel exists before the wait, so that cancelling the wait stops the plugin.
         let mut tunnel = SsmTunnel { child, stdout, port: 0 };
         let opened = clock::until(clock::monotonic_now() + OPEN_TIMEOUT, await_opened_port(&mut tunnel.stdout)).await;
-        let late = || Err(format!("{NAME} opened no port within {} s", OPEN_TIMEOUT.as_secs()));
-        tunnel.port = opened.unwrap_or_else(late).inspect_err(|_| tunnel.kill())?;
+        let timed_out = || Err(format!("{NAME} opened no port within {} s", OPEN_TIMEOUT.as_secs()));
+        tunnel.port = opened.unwrap_or_else(timed_out).inspect_err(|_| tunnel.kill())?;
         Ok(tunnel)
     }
 }

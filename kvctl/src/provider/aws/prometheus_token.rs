@@ -14,7 +14,7 @@ const NAME: &str = "prometheus-on-nodes";
 
 /// Returns the cluster's tokens with this one added, replaced or removed, or `None` if they need no change.
 pub(crate) fn updated_list(dir: &ClusterDir, network: &Network) -> Result<Option<Vec<Entry>>, Error> {
-    let desired = network.has_prometheus().then(|| derive(dir)).transpose()?;
+    let desired = if network.has_prometheus() { Some(derive(dir)?) } else { None };
     let mut entries = secrets::read_tokens(dir)?;
     if entries.iter().find(|entry| entry.owner() == NAME) == desired.as_ref() {
         return Ok(None);

@@ -254,15 +254,20 @@ pub(super) struct ClockCorrection {
 impl ClockCorrection {
     /// Parses `chronyc -c tracking`. Returns `None` if chrony is not running or not synchronised.
     fn parse(tracking: &str) -> Option<Self> {
+        const SYSTEM_TIME: usize = 4;
+        const ROOT_DELAY: usize = 10;
+        const ROOT_DISPERSION: usize = 11;
+        const LEAP_STATUS: usize = 13;
+
         let fields: Vec<&str> = tracking.trim().split(',').collect();
+        if *fields.get(LEAP_STATUS)? == "Not synchronised" {
+            return None;
+        }
+
         let seconds = |index: usize| fields.get(index)?.parse::<f64>().ok().filter(|seconds| seconds.is_finite());
-        let synchronised = !matches!(fields.get(13), None | Some(&"Not synchronised"));
-        let behind = seconds(4)?;
-        let delay = seconds(10)?;
-        let dispersion = seconds(11)?;
-        // NTP's error bound: half of the root delay, plus the root dispersion.
-        let error = delay.abs() / 2.0 + dispersion.abs();
-        synchronised.then_some(Self { behind_micros: behind * 1e6, error_micros: error * 1e6 })
+        // This is NTP's error bound.
+        let error = seconds(ROOT_DELAY)?.abs() / 2.0 + seconds(ROOT_DISPERSION)?.abs();
+        Some(Self { behind_micros: seconds(SYSTEM_TIME)? * 1e6, error_micros: error * 1e6 })
     }
 
     /// Converts an interval to NTP time, which all instances share, and widens it by the error bound.

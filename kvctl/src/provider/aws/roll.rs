@@ -107,12 +107,16 @@ impl AwsRollDriver {
     /// Fetches the ring from the node with the highest epoch, or from the next one if that node does not respond.
     async fn ring(&self, nodes: &BTreeMap<NodeName, (ZoneName, NodeObservation)>) -> Option<ObservedRing> {
         let mut candidates: Vec<_> = nodes.iter().filter_map(observation::parse_epoch).collect();
-        candidates.sort_by_key(|candidate| std::cmp::Reverse(candidate.0));
+        candidates.sort_by_key(|(epoch, ..)| std::cmp::Reverse(*epoch));
         for (epoch, hash, node) in candidates {
-            let known = self.ring.lock().clone().filter(|(known, ring)| *known == hash && ring.epoch == epoch);
-            if let Some((_, ring)) = known {
+            let cached = self.ring.lock().clone();
+            if let Some((cached_hash, ring)) = cached
+                && cached_hash == hash
+                && ring.epoch == epoch
+            {
                 return Some(ring);
             }
+
             let requests = [AgentRequest::get("/v1/partitions"), AgentRequest::get("/v1/ring")];
             let reported = self.agents().send_requests([node], &requests, "kvctl: who holds what").await.remove(node);
             if let Some(ring) = reported.and_then(Result::ok).and_then(|reported| observation::parse_ring(&reported)) {
@@ -192,8 +196,8 @@ impl AwsRollDriver {
             Spec::TargetRegistration(spec) => Some((resource, spec)),
             _ => None,
         });
-        let is_its = |instance: &Reference| instance.key().is_some_and(|key| key.role == node.as_str());
-        let (resource, spec) = registrations.find(|(_, spec)| is_its(&spec.instance))?;
+        let belongs_to_node = |instance: &Reference| instance.key().is_some_and(|key| key.role == node.as_str());
+        let (resource, spec) = registrations.find(|(_, spec)| belongs_to_node(&spec.instance))?;
         let pairs = [(spec.target_group.key(), group), (spec.instance.key(), instance)];
         let ids = pairs.into_iter().filter_map(|(key, id)| Some((key?.clone(), id))).collect();
         Some((resource.clone(), ids))
@@ -217,10 +221,12 @@ impl AwsRollDriver {
 
     /// Uploads the binary to the cluster's bucket, as `cluster up` does, unless it is already there.
     async fn upload_binary(&self) -> Result<(), CloudFailure> {
-        let Some((resource, object)) = binary_object(&self.cluster.desired).filter(|_| !self.change.sha256.is_empty())
-        else {
+        let is_upgrade = !self.change.sha256.is_empty();
+        if !is_upgrade {
             return Ok(());
-        };
+        }
+
+        let Some((resource, object)) = binary_object(&self.cluster.desired) else { return Ok(()) };
         let Reference::Key(bucket) = &object.bucket else { return Ok(()) };
         let ids = ResourceIds::from([(bucket.clone(), self.change.bucket.clone())]);
         if self.cluster.cloud.find(resource, &ids).await?.is_empty() {
@@ -307,7 +313,8 @@ fn restart_change(cluster: &AwsRollTarget, change: &RollChange, settings: Vec<u8
     {
         let bucket = cluster.desired.iter().find(|resource| object.bucket == Reference::Key(resource.key.clone()));
         changed.bucket = bucket.map(|bucket| bucket.name.clone()).unwrap_or_default();
-        (changed.object, changed.sha256) = (object.path.clone(), object.sha256.clone());
+        changed.object.clone_from(&object.path);
+        changed.sha256.clone_from(&object.sha256);
     }
     changed
 }
@@ -317,14 +324,15 @@ impl RollDriver for AwsRollDriver {
         let requests =
             [AgentRequest::get("/v1/cluster"), AgentRequest::get("/readyz?verbose"), AgentRequest::get("/metrics")];
         let agents = self.agents();
-        let observation = agents.send_requests(self.instances.keys(), &requests, "kvctl: a look at a node");
-        let (reported, balance) = tokio::join!(observation, self.target_states());
-        let seen = observation::node_observations(reported, &balance, &self.instances);
-        let zone = |name: &NodeName| self.cluster.network.nodes().iter().find(|node| node.name == *name);
-        let nodes: BTreeMap<_, _> = seen
-            .into_iter()
-            .filter_map(|(name, seen)| Some((name.clone(), (zone(&name)?.zone.clone(), seen))))
-            .collect();
+        let sending = agents.send_requests(self.instances.keys(), &requests, "kvctl: a look at a node");
+        let (reported, target_states) = tokio::join!(sending, self.target_states());
+
+        let mut nodes = BTreeMap::new();
+        for (name, observed) in observation::node_observations(reported, &target_states, &self.instances) {
+            if let Some(node) = self.cluster.network.nodes().iter().find(|node| node.name == name) {
+                nodes.insert(name, (node.zone.clone(), observed));
+            }
+        }
         let ring = self.ring(&nodes).await;
         ClusterObservation { nodes, ring }
     }

@@ -101,24 +101,35 @@ impl HostsState {
 
     /// Applies or rolls back a roll's binary and settings. Returns whether anything changed.
     pub(super) fn change(&mut self, side: ChangeSide, binary: Option<&str>, settings: Option<&SharedSettings>) -> bool {
-        let now = (self.program.clone(), self.settings.clone());
-        let after = match side {
+        let is_applied = binary.is_none_or(|binary| self.program.as_deref() == Some(binary))
+            && settings.is_none_or(|settings| self.settings == *settings);
+        let has_change = binary.is_some() || settings.is_some();
+
+        match side {
+            ChangeSide::New if is_applied => false,
             ChangeSide::New => {
-                let binary = binary.map(str::to_owned).or_else(|| now.0.clone());
-                (binary, settings.cloned().unwrap_or_else(|| now.1.clone()))
+                self.before = Some((self.program.clone(), self.settings.clone()));
+                if let Some(binary) = binary {
+                    self.program = Some(binary.to_owned());
+                }
+                if let Some(settings) = settings {
+                    self.settings.clone_from(settings);
+                }
+                true
             }
             // Roll back only this roll's change, never an earlier one.
-            ChangeSide::Old if binary.is_none() && settings.is_none() => return false,
-            ChangeSide::Old if binary.is_some_and(|binary| now.0.as_deref() != Some(binary)) => return false,
-            ChangeSide::Old if settings.is_some_and(|settings| now.1 != *settings) => return false,
-            ChangeSide::Old => self.before.take().unwrap_or_else(|| now.clone()),
-        };
-        if now == after {
-            return false;
+            ChangeSide::Old if has_change && is_applied => self.roll_back(),
+            ChangeSide::Old => false,
         }
-        (self.program, self.settings) = after;
-        self.before = (side == ChangeSide::New).then_some(now);
-        true
+    }
+
+    /// Restores the previous binary and settings. Returns whether they differ from the current ones.
+    fn roll_back(&mut self) -> bool {
+        let Some((program, settings)) = self.before.take() else { return false };
+        let differs = program != self.program || settings != self.settings;
+        self.program = program;
+        self.settings = settings;
+        differs
     }
 
     /// Saves the state and the specification.
@@ -146,16 +157,18 @@ pub fn stored_binary_path(dir: &ClusterDir, digest: &str) -> PathBuf {
 /// The binary cannot be read, or the directory cannot be written.
 pub fn store_binary(dir: &ClusterDir, binary: &Path) -> Result<String, Error> {
     let digest = sha256(binary)?;
-    let kept = stored_binary_path(dir, &digest);
-    if kept.exists() && sha256(&kept)? == digest {
+    let stored = stored_binary_path(dir, &digest);
+    if stored.exists() && sha256(&stored)? == digest {
         return Ok(digest);
     }
-    let parent = kept.parent().unwrap_or(dir.root());
+
+    let parent = stored.parent().unwrap_or(dir.root());
     ClusterDir::ensure_dir(parent)?;
-    // Rename into place, so that a stored binary always matches its digest.
-    let part = parent.join("kvnode.new");
-    let copied = fs::copy(binary, &part).and_then(|_| fs::rename(&part, &kept));
-    copied.map_err(|source| Error::Io { action: "copy the program to", path: kept, source })?;
+    // Rename into place, so that a stored binary always matches its digest. The temporary name is fixed, so that the
+    // next attempt replaces what a crash has left.
+    let temporary = parent.join("kvnode.new");
+    let copied = fs::copy(binary, &temporary).and_then(|_| fs::rename(&temporary, &stored));
+    copied.map_err(|source| Error::Io { action: "copy the program to", path: stored, source })?;
     Ok(digest)
 }
 

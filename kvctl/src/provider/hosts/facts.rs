@@ -127,6 +127,7 @@ impl HostFacts {
         let pid = |key: &str| number(key).and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
         let digest = |key: &str| value(key).as_deref().and_then(digest_of_path);
 
+        let is_installed = value("unit.LoadState").as_deref() == Some("loaded");
         Self {
             system: value("system").unwrap_or_default(),
             machine: MachinePlatform {
@@ -134,7 +135,7 @@ impl HostFacts {
                 glibc: value("libc").and_then(|name| Glibc::parse(name.strip_prefix("glibc ")?)),
             },
             uptime: number("uptime").map(Duration::from_secs),
-            service: (value("unit.LoadState").as_deref() == Some("loaded")).then(|| SystemdService {
+            service: is_installed.then(|| SystemdService {
                 state: value("unit.ActiveState").unwrap_or_default(),
                 enabled: value("unit.UnitFileState").is_some_and(|state| state.starts_with("enabled")),
                 pid: pid("unit.MainPID"),
@@ -160,7 +161,8 @@ impl HostFacts {
 fn digest_of_path(path: &str) -> Option<String> {
     // The kernel appends this suffix if a running binary was replaced.
     let digest = path.trim_end_matches(" (deleted)").strip_suffix("/kvnode")?.rsplit('/').next()?;
-    (digest.len() == 64 && digest.bytes().all(|one| one.is_ascii_hexdigit())).then(|| digest.to_owned())
+    let is_sha256 = digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_sha256.then(|| digest.to_owned())
 }
 
 fn parse_disk(text: &str) -> Option<HostDisk> {
@@ -172,14 +174,16 @@ fn parse_disk(text: &str) -> Option<HostDisk> {
 /// Estimates the clock offset from the host's timestamps at the start and end of the script. The script ran between
 /// `sent` and `received`, so the rest of that interval is the uncertainty.
 fn clock_offset(reported: &str, sent: u64, received: u64) -> Option<ClockOffset> {
-    let (began, done) = reported.split_once(' ')?;
-    let micros = |nanos: &str| Some(nanos.parse::<u64>().ok()? / 1000);
-    let began = micros(began)?;
-    let done = micros(done)?;
-    let earliest = sent.checked_add(done.checked_sub(began)?)?;
-    let slack = received.saturating_sub(earliest);
-    let middle = earliest + slack / 2;
-    let micros = i64::try_from(i128::from(done) - i128::from(middle)).ok()?;
+    let (start, end) = reported.split_once(' ')?;
+    let parse_micros = |nanos: &str| Some(nanos.parse::<u64>().ok()? / 1000);
+    let host_end = parse_micros(end)?;
+    let run_time = host_end.checked_sub(parse_micros(start)?)?;
+
+    // By the local clock, the script ended between `earliest_end` and `received`.
+    let earliest_end = sent.checked_add(run_time)?;
+    let slack = received.saturating_sub(earliest_end);
+    let local_end = earliest_end + slack / 2;
+    let micros = i64::try_from(i128::from(host_end) - i128::from(local_end)).ok()?;
     Some(ClockOffset { micros, uncertainty: Duration::from_micros(slack.div_ceil(2)) })
 }
 

@@ -47,20 +47,20 @@ pub(crate) struct HostInspection {
 
 impl HostInspection {
     fn parse(text: &str) -> Self {
-        let all = |key: &str| -> Vec<String> {
+        let values = |key: &str| -> Vec<String> {
             let value = |line: &str| Some(line.strip_prefix(key)?.strip_prefix('=')?.replace(char::is_control, ""));
             text.lines().filter_map(value).collect()
         };
-        let address = |key: &str| all(key).first()?.parse().ok();
-        let mut packages = all("install");
-        packages.extend(all("exporter").into_iter().filter(|exporter| exporter != "present"));
+        let address = |key: &str| values(key).first()?.parse().ok();
+        let mut packages = values("install");
+        packages.extend(values("exporter").into_iter().filter(|exporter| exporter != "present"));
         Self {
             packages,
-            has_own_exporter: all("foreign").iter().any(|what| what == "exporter"),
-            problems: all("problem"),
-            warnings: all("warning"),
-            firewalls: all("firewall"),
-            replaced: all("replaced"),
+            has_own_exporter: values("foreign").iter().any(|what| what == "exporter"),
+            problems: values("problem"),
+            warnings: values("warning"),
+            firewalls: values("firewall"),
+            replaced: values("replaced"),
             client: address("client"),
             listen: address("listen"),
         }
@@ -71,11 +71,12 @@ impl HostInspection {
 fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
     let node = &host.node;
     let setup = hosts.setup();
-    let wanted = |name, setting: Option<bool>| if setting == Some(false) { "" } else { name };
+    let firewall = if setup.firewall.unwrap_or(true) { "firewall" } else { "" };
+    let exporter = if setup.node_exporter.unwrap_or(true) { "exporter" } else { "" };
     let open: Vec<String> =
         setup.firewall_more_rules.iter().map(|rule| format!("{}/{}", rule.protocol, rule.port)).collect();
     [
-        format!("wants=node {} {}", wanted("firewall", setup.firewall), wanted("exporter", setup.node_exporter)),
+        format!("wants=node {firewall} {exporter}"),
         format!("address={}", node.api.ip()),
         format!("listen={}", hosts.listen_address(host).map(|address| address.to_string()).unwrap_or_default()),
         format!("dialed={}", host.ssh_host),

@@ -101,14 +101,17 @@ impl HostsRollDriver {
             ChangeSide::Old => before.start.clone(),
             ChangeSide::New => self.desired(&before.start),
         };
+
         if let (ChangeSide::New, Some(digest)) = (side, &self.binary_digest) {
             let installed = service::install(&self.ssh, host, digest, &stored_binary_path(&self.dir, digest)).await;
             installed.map_err(|error| ActionError::because("cannot install the new binary", &error))?;
         }
         self.save_state(side).map_err(|error| ActionError::because("cannot save the cluster's binary", &error))?;
         self.switch_certificate(host, side, &before).await?;
+
         let changed = service::switch_and_restart(&self.ssh, host, &self.dir, &start).await;
         changed.map_err(|error| ActionError::because(&format!("{name} was not restarted"), &error))?;
+
         let deadline = clock::monotonic_now() + START_TIMEOUT;
         while clock::monotonic_now() < deadline && !self.nodes.answers(name).await {
             clock::sleep(POLL).await;
@@ -126,6 +129,7 @@ impl HostsRollDriver {
         if let Some(before) = known.filter(|before| before.operation == operation) {
             return Ok(before);
         }
+
         let start = service::observe(&self.ssh, host)
             .await
             .map_err(|error| ActionError::because("cannot inspect the node", &error))?;
@@ -193,8 +197,8 @@ impl RollDriver for HostsRollDriver {
         match action {
             // An unresponsive node needs no draining.
             RollAction::Drain { node } if !self.nodes.answers(&self.find(node)?.node.name).await => Ok(()),
-            RollAction::Drain { node } => self.nodes.set_draining(node, true).await,
-            RollAction::Undrain { node } => self.nodes.set_draining(node, false).await,
+            RollAction::Drain { node } => self.nodes.drain(node).await,
+            RollAction::Undrain { node } => self.nodes.undrain(node).await,
             RollAction::Restart { node, side } => self.restart(self.find(node)?, *side).await,
             RollAction::Probe { through } => self.nodes.probe(through).await,
         }

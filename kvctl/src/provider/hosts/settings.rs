@@ -73,13 +73,13 @@ pub fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSe
 /// Replaces the shared settings in a host's configuration, in the format that the playbook writes.
 #[must_use]
 pub fn merge(configuration: &str, settings: &SharedSettings) -> String {
-    let shared = |line: &&str| {
+    let is_shared = |line: &&str| {
         let name = line.split(" =").next().unwrap_or_default();
         SETTINGS.iter().any(|(known, _)| *known == name) && !PER_NODE_SETTINGS.contains(&name)
     };
-    let mut lines: Vec<String> = configuration.lines().filter(|line| !shared(line)).map(str::to_owned).collect();
-    let text = |value: &String| serde_json::Value::from(value.as_str()).to_string();
-    lines.extend(settings.iter().map(|(name, value)| format!("{name} = {}", text(value))));
+    let mut lines: Vec<String> = configuration.lines().filter(|line| !is_shared(line)).map(str::to_owned).collect();
+    let quote = |value: &String| serde_json::Value::from(value.as_str()).to_string();
+    lines.extend(settings.iter().map(|(name, value)| format!("{name} = {}", quote(value))));
     lines.push(String::new());
     lines.join("\n")
 }

@@ -231,7 +231,9 @@ fn proxy_options(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, j
     words.extend(batch_options(dir, host_keys).into_iter().flat_map(|option| ["-o".to_owned(), option]));
     let port = jump.port.map(|port| port.to_string());
     for (flag, value) in [("-i", key_file), ("-p", port.as_deref()), ("-l", jump.user.as_deref())] {
-        words.extend(value.into_iter().flat_map(|value| [flag.to_owned(), value.to_owned()]));
+        if let Some(value) = value {
+            words.extend([flag.to_owned(), value.to_owned()]);
+        }
     }
     // The outer ssh expands percent signs, then a shell reads the line.
     let words: Vec<String> = words.iter().map(|word| shell_quote(word).replace('%', "%%")).collect();
@@ -258,12 +260,12 @@ fn socket_name(host: &Host, jump: Option<&JumpHost>) -> String {
     hex::encode(&Sha256::digest(format!("{} {} {} {through}", host.ssh_user, host.ssh_host, host.ssh_port))[..4])
 }
 
-fn connection_options(dir: &Path, socket: Option<String>, host_keys: HostKeyPolicy, own_key: bool) -> Vec<String> {
+fn connection_options(dir: &Path, socket: Option<String>, host_keys: HostKeyPolicy, has_key_file: bool) -> Vec<String> {
     let mut options = batch_options(dir, host_keys);
-    if let Some(socket) = socket.map(|name| dir.join(name)).filter(|it| it.as_os_str().len() <= MAX_SOCKET_PATH) {
+    if let Some(socket) = socket.map(|name| dir.join(name)).filter(|path| path.as_os_str().len() <= MAX_SOCKET_PATH) {
         options.push(format!("ControlPath={}", escape_option_path(&socket)));
     }
-    if own_key {
+    if has_key_file {
         // Otherwise ssh tries all of the agent's keys first, and the server may disconnect before the right one.
         options.push("IdentitiesOnly=yes".to_owned());
     }
@@ -294,22 +296,22 @@ async fn capture_output(mut command: Command) -> std::io::Result<SshOutput> {
     let stdout = child.stdout.take();
     let stderr = child.stderr.take();
     let mut stdout_bytes = Vec::new();
-    let mut words = Vec::new();
+    let mut stderr_bytes = Vec::new();
     let status = {
-        let read_stderr = pin!(drain_bounded(stderr, MAX_STDERR_BYTES, &mut words));
-        let work = pin!(async {
+        let read_stderr = pin!(drain_bounded(stderr, MAX_STDERR_BYTES, &mut stderr_bytes));
+        let run_to_exit = pin!(async {
             drain_bounded(stdout, MAX_STDOUT_BYTES, &mut stdout_bytes).await?;
             child.wait().await
         });
-        match select(read_stderr, work).await {
-            Either::Left((_, work)) => work.await?,
+        match select(read_stderr, run_to_exit).await {
+            Either::Left((_, run_to_exit)) => run_to_exit.await?,
             Either::Right((status, read_stderr)) => {
                 let _may_be_held_open = clock::until(clock::monotonic_now() + STDERR_GRACE, read_stderr).await;
                 status?
             }
         }
     };
-    Ok(SshOutput { status, stdout: stdout_bytes, stderr: words })
+    Ok(SshOutput { status, stdout: stdout_bytes, stderr: stderr_bytes })
 }
 
 /// Drains a stream, and keeps the first `max_bytes` bytes.
@@ -328,10 +330,10 @@ fn into_result(host: &Host, what: &'static str, output: &SshOutput) -> Result<St
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let words = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     // Debian's ssh adds advice on a changed key, which would displace the line that names the key's file.
     let is_advice = |line: &str| line == "remove with:" || line.starts_with("ssh-keygen -f ");
-    let lines: Vec<&str> = words.lines().map(str::trim).filter(|line| !line.is_empty() && !is_advice(line)).collect();
+    let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty() && !is_advice(line)).collect();
     let shown = lines[lines.len().saturating_sub(SHOWN_STDERR_LINES)..].join("; ");
     let words = if shown.is_empty() { output.status.to_string() } else { shown };
     if output.status.code() == Some(SSH_FAILED) {

@@ -68,7 +68,10 @@ pub(crate) async fn open<'a>(ssh: &Ssh, hosts: &'a [Host], use_long_timeout: boo
         if use_long_timeout || attempts.iter().all(Result::is_err) { LONG_SSH_TIMEOUT } else { SHORT_SSH_TIMEOUT };
     let opened = hosts.iter().zip(attempts).map(|(host, attempt)| async move {
         routes::set(host.node.api, None);
-        Some(open_one(ssh, host, attempt.err()?, limit).await)
+        match attempt {
+            Ok(()) => None,
+            Err(error) => Some(open_one(ssh, host, error, limit).await),
+        }
     });
     join_all(opened).await.into_iter().flatten().collect()
 }

@@ -51,7 +51,7 @@ pub fn store_change(dir: &ClusterDir, change: &RollChange) -> Result<RollChange,
     Ok(RollChange { program: program.transpose()?, config: config.transpose()?, certificates: change.certificates })
 }
 
-/// Like [`change`], but does not run the binary to check it, because it may be built for another platform.
+/// Like [`store_change`], but does not run the binary to check it, because it may be built for another platform.
 ///
 /// # Errors
 /// See [`Error`].
@@ -85,24 +85,27 @@ fn check_is_kvnode(path: &Path) -> Result<(), Error> {
 }
 
 fn copy(dir: &ClusterDir, path: &Path, prefix: &str, mode: u32) -> Result<PathBuf, Error> {
-    let kept = dir.kept_dir();
-    if path.starts_with(&kept) {
+    let store_dir = dir.kept_dir();
+    if path.starts_with(&store_dir) {
         return Ok(path.to_owned());
     }
-    ClusterDir::ensure_dir(&kept)?;
+    ClusterDir::ensure_dir(&store_dir)?;
     let failed = |action, path: &Path| {
         let path = path.to_owned();
         move |source| Error::Io { action, path, source }
     };
-    let temporary = kept.join(".new");
+
+    // The name is fixed, so that the next copy replaces what a crash has left.
+    let temporary = store_dir.join(".new");
     let mut source = File::open(path).map_err(failed("read", path))?;
-    let options = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary);
-    let mut target = options.map_err(failed("write", &temporary))?;
+    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary);
+    let mut target = opened.map_err(failed("write", &temporary))?;
     let digest = copy_and_digest(&mut source, &mut target).map_err(failed("copy", path))?;
     target.sync_all().map_err(failed("write", &temporary))?;
-    let name = kept.join(format!("{prefix}{digest}"));
-    fs::rename(&temporary, &name).map_err(failed("write", &name))?;
-    Ok(name)
+
+    let stored = store_dir.join(format!("{prefix}{digest}"));
+    fs::rename(&temporary, &stored).map_err(failed("write", &stored))?;
+    Ok(stored)
 }
 
 fn copy_and_digest(source: &mut impl Read, target: &mut impl Write) -> io::Result<String> {
@@ -138,8 +141,8 @@ pub fn file_id(path: &Path) -> Option<(u64, u64)> {
 
 /// Whether two paths refer to the same file.
 #[must_use]
-pub fn same_file(one: &Path, other: &Path) -> bool {
-    file_id(one).is_some_and(|one| file_id(other) == Some(one))
+pub fn same_file(path: &Path, other: &Path) -> bool {
+    file_id(path).is_some_and(|id| file_id(other) == Some(id))
 }
 
 /// Removes unused copies. Errors are ignored, since a leftover only wastes disk space.

@@ -66,6 +66,16 @@ fn is_up(state: NodeState) -> bool {
     matches!(state, NodeState::Alive | NodeState::Draining)
 }
 
+/// Whether a request to form the ring can never succeed. Missing agreement or unseen nodes are worth a retry.
+fn is_permanent_rejection(error: &kvclient::Error) -> bool {
+    error.problem().is_some_and(|problem| (400..409).contains(&problem.status))
+}
+
+/// Whether a node is copying its lost data, and makes progress.
+fn is_rebuilding(health: &HealthDocument) -> bool {
+    health.transfers.iter().any(|transfer| transfer.rebuild && transfer.done.is_some() && !transfer.stalled)
+}
+
 /// Returns the cluster's health, as seen by the node with the newest ring.
 async fn fetch_health(clients: &NodeClients) -> Option<HealthDocument> {
     let assessed = join_all(clients.all().map(|(_, client)| client.health())).await;
@@ -81,25 +91,28 @@ fn find_lost_files(conditions: &[Condition]) -> Option<Error> {
     // Only the summary distinguishes lost files from the failures of a store that end by themselves.
     let nodes: Vec<String> = conditions
         .iter()
-        .filter(|it| it.kind == ConditionKind::StoreFailing && it.summary.starts_with("the data files of "))
-        .filter_map(|it| it.node.clone())
+        .filter(|condition| {
+            condition.kind == ConditionKind::StoreFailing && condition.summary.starts_with("the data files of ")
+        })
+        .filter_map(|condition| condition.node.clone())
         .collect();
     if nodes.is_empty() { None } else { Some(Error::FilesLost { nodes }) }
 }
 
 /// Returns what keeps a node from becoming ready and will not clear by itself. All nodes must be running.
 fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
-    if let Some(lost) = find_lost_files(conditions) {
-        return Some(lost);
+    if let Some(error) = find_lost_files(conditions) {
+        return Some(error);
     }
 
-    let is_lost =
-        |it: &Condition| conditions.iter().any(|lost| lost.kind == ConditionKind::DataLost && lost.node == it.node);
+    let has_lost_data = |subject: &Condition| {
+        conditions.iter().any(|other| other.kind == ConditionKind::DataLost && other.node == subject.node)
+    };
     let blocks = |condition: &&Condition| match condition.kind {
         ConditionKind::Draining | ConditionKind::Stalled => true,
         // If the advice has no command, the other nodes recover the data automatically.
         ConditionKind::DataLost => !condition.advice.commands.is_empty(),
-        ConditionKind::WrongZone => is_lost(condition),
+        ConditionKind::WrongZone => has_lost_data(condition),
         _ => false,
     };
     conditions.iter().find(blocks).map(|condition| Error::Blocked { condition: Box::new(condition.clone()) })
@@ -165,12 +178,12 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
                 let view = view.map_err(|error| format!("{viewer} did not return its member list: {error}"))?;
                 for (name, _) in clients.all() {
                     // A node that left may have rejoined under another id.
-                    let named = view.iter().filter(|one| one.name == name.as_str());
-                    let seen = named.map(|one| one.state).min_by_key(|state| !is_up(*state));
-                    if !seen.is_some_and(is_up) {
-                        return Err(format!("{viewer} sees {name} as {}", seen.map_or("unknown", state_name)));
+                    let mut entries = view.iter().filter(|member| member.name == name.as_str());
+                    if !entries.clone().any(|member| is_up(member.state)) {
+                        let state = entries.next().map_or("unknown", |member| state_name(member.state));
+                        return Err(format!("{viewer} sees {name} as {state}"));
                     }
-                    if !view.iter().any(|one| one.name == name.as_str() && one.connected) {
+                    if !entries.any(|member| member.connected) {
                         return Err(format!("{viewer} has no connection to {name}"));
                     }
                 }
@@ -189,29 +202,18 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         let names = topology.nodes().iter().map(|node| node.name.to_string()).collect();
         let request = BootstrapRequest { nodes: names, replicas: spec.replicas, partitions: spec.partitions };
 
-        let mut refused = None;
-        let formed = self
+        let answer = self
             .until(async || {
                 let Some((_, client)) = clients.all().next() else { return Err("there is no node".to_owned()) };
                 match client.bootstrap(&request).await {
-                    Ok(formed) => Ok(Some(formed)),
-                    // A permanent rejection ends the wait. Missing agreement or unseen nodes are retried.
-                    Err(error) if error.problem().is_some_and(|problem| (400..409).contains(&problem.status)) => {
-                        refused = Some(error);
-                        Ok(None)
+                    Err(error) if !is_permanent_rejection(&error) => {
+                        Err(format!("the ring is not formed yet: {error}"))
                     }
-                    Err(error) => Err(format!("the ring is not formed yet: {error}")),
+                    answer => Ok(answer),
                 }
             })
             .await?;
-
-        match (formed, refused) {
-            (Some(formed), _) => Ok(formed),
-            (None, Some(source)) => Err(Error::NotFormed { source: Box::new(source) }),
-            (None, None) => {
-                Err(Error::TimedOut { awaited: "the ring is not formed yet".to_owned(), limit: self.limit })
-            }
-        }
+        answer.map_err(|source| Error::NotFormed { source: Box::new(source) })
     }
 
     /// Waits until every node says that it is ready. A full disk, or another condition that needs an operator, ends the
@@ -227,21 +229,26 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     /// Like [`Self::all_ready`], but also returns when it sees a rebuild progress, so that the caller can allow more time.
     pub(crate) async fn ready_or_rebuilding(&mut self, clients: &NodeClients) -> Result<ReadinessOutcome, Error> {
         // The first poll skips the health check, so each call looks at the deadline before it reports a rebuild.
-        let mut checked = clock::monotonic_now();
+        let mut last_health_check = clock::monotonic_now();
         let mut failing_store = None;
+
+        // A poll returns `Err` to keep waiting, and `Ok` with this function's result to end the wait.
         let outcome = self
             .until(async || {
-                if checked.elapsed() >= BLOCKER_POLL {
+                if last_health_check.elapsed() >= BLOCKER_POLL {
                     if let Some(health) = fetch_health(clients).await {
                         if let Some(blocker) = find_readiness_blocker(&health.conditions) {
                             return Ok(Err(blocker));
                         }
-                        if health.transfers.iter().any(|it| it.rebuild && it.done.is_some() && !it.stalled) {
+                        if is_rebuilding(&health) {
                             return Ok(Ok(ReadinessOutcome::Rebuilding));
                         }
-                        failing_store = health.conditions.into_iter().find(|it| it.kind == ConditionKind::StoreFailing);
+                        failing_store = health
+                            .conditions
+                            .into_iter()
+                            .find(|condition| condition.kind == ConditionKind::StoreFailing);
                     }
-                    checked = clock::monotonic_now();
+                    last_health_check = clock::monotonic_now();
                 }
 
                 let probes = clients.all().map(|(name, client)| async move { (name, probe_health(client).await) });
@@ -274,14 +281,14 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     /// See [`Error`].
     pub async fn probe(&mut self, clients: &NodeClients) -> Result<(), Error> {
         let nodes: Vec<_> = clients.all().collect();
-        let wrong = self
+        let wrong_read = self
             .until(async || match probe::write_and_read(&nodes).await {
                 Ok(()) => Ok(None),
-                Err(wrong @ probe::QuorumProbeError::WrongRead { .. }) => Ok(Some(wrong)),
+                Err(wrong_read @ probe::QuorumProbeError::WrongRead { .. }) => Ok(Some(wrong_read)),
                 Err(refused) => Err(refused.to_string()),
             })
             .await?;
-        wrong.map_or(Ok(()), |wrong| Err(wrong.into()))
+        wrong_read.map_or(Ok(()), |wrong_read| Err(wrong_read.into()))
     }
 }
 

@@ -8,31 +8,19 @@ use crate::exit_code::Exit;
 
 impl From<launch::Error> for CommandError {
     fn from(error: launch::Error) -> Self {
-        let hint = match &error {
-            launch::Error::State(_) => None,
+        let (exit, hint) = match error {
+            launch::Error::State(error) => return error.into(),
             launch::Error::NoProgram { .. } => {
-                Some("nothing was changed; give its path: kvctl cluster up --kvnode PATH")
+                (Exit::Error, "nothing was changed; give its path: kvctl cluster up --kvnode PATH")
             }
-            launch::Error::Spawn { .. } | launch::Error::Ended { .. } => {
-                Some("fix the cause, then run: kvctl cluster up")
-            }
+            launch::Error::Spawn { .. } => (Exit::Error, "fix the cause, then run: kvctl cluster up"),
+            launch::Error::Ended { .. } => (Exit::Partial, "fix the cause, then run: kvctl cluster up"),
             launch::Error::Hangs { .. } => {
-                Some("the node may be blocked on an unresponsive disk; check the disk, then try again")
+                (Exit::TimedOut, "the node may be blocked on an unresponsive disk; check the disk, then try again")
             }
-            launch::Error::Signal { .. } => Some("check whether the process belongs to another user"),
+            launch::Error::Signal { .. } => (Exit::Error, "check whether the process belongs to another user"),
         };
-
-        let exit = match &error {
-            launch::Error::Hangs { .. } => Exit::TimedOut,
-            launch::Error::Ended { .. } => Exit::Partial,
-            _ => Exit::Error,
-        };
-
-        match (error, hint) {
-            (launch::Error::State(error), _) => error.into(),
-            (error, None) => Self::new(exit, error.to_string()).because_of_source(&error),
-            (error, Some(hint)) => Self::new(exit, error.to_string()).because_of_source(&error).hint(hint),
-        }
+        Self::new(exit, error.to_string()).because_of_source(&error).hint(hint)
     }
 }
 

@@ -131,7 +131,9 @@ pub fn node_arguments(
     if let Some(api) = &spec.api_certificate {
         pairs.extend([("--api-cert-file", api.cert_file.clone()), ("--api-key-file", api.key_file.clone())]);
     }
-    pairs.extend(spec.engine.setting().map(|engine| ("--storage-engine", engine.to_owned())));
+    if let Some(engine) = spec.engine.setting() {
+        pairs.push(("--storage-engine", engine.to_owned()));
+    }
     pairs.extend(select_seeds(topology, node).into_iter().map(|other| ("--join", other.peer.to_string())));
     match config {
         // No `--cache-size`, because the file may set its own.
@@ -168,8 +170,10 @@ pub fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> 
 /// Describes the differences between a node's actual and desired command line.
 #[must_use]
 pub fn describe_argument_drift(started: &[String], desired: &[String]) -> Vec<String> {
-    let is_own = |pair: &&[String]| !pair.first().is_some_and(|name| FLAGS_IGNORED_FOR_DRIFT.contains(&name.as_str()));
-    let pairs = |arguments: &[String]| arguments.chunks(2).filter(is_own).map(<[String]>::to_vec).collect::<Vec<_>>();
+    let needs_restart =
+        |pair: &&[String]| !pair.first().is_some_and(|name| FLAGS_IGNORED_FOR_DRIFT.contains(&name.as_str()));
+    let pairs =
+        |arguments: &[String]| arguments.chunks(2).filter(needs_restart).map(<[String]>::to_vec).collect::<Vec<_>>();
     let started = pairs(started);
     let desired = pairs(desired);
     let new = desired.iter().filter(|pair| !started.contains(pair)).map(|pair| format!("desired {}", pair.join(" ")));

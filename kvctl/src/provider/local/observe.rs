@@ -79,8 +79,9 @@ impl NodeClients {
     /// Returns the provider-independent [`ClusterNodes`] of a topology.
     #[must_use]
     pub fn nodes(&self, topology: &Topology) -> ClusterNodes {
-        let one = |node: &TopologyNode| Some((node.name.clone(), node.zone.clone(), self.of(&node.name)?.clone()));
-        ClusterNodes::new(topology.nodes().iter().filter_map(one))
+        let with_client =
+            |node: &TopologyNode| Some((node.name.clone(), node.zone.clone(), self.of(&node.name)?.clone()));
+        ClusterNodes::new(topology.nodes().iter().filter_map(with_client))
     }
 
     /// All nodes with their clients, by name.

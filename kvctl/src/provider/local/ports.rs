@@ -63,8 +63,11 @@ impl fmt::Display for PortConflict {
 /// Returns a node's API, peer and gossip addresses.
 #[must_use]
 pub fn node_addresses(node: &TopologyNode) -> [RequiredAddress; 3] {
-    let one = |option, address, udp| RequiredAddress { node: node.name.clone(), option, address, udp };
-    [one("api-port", node.api, false), one("peer-port", node.peer, false), one("gossip-port", node.gossip, true)]
+    [
+        RequiredAddress { node: node.name.clone(), option: "api-port", address: node.api, udp: false },
+        RequiredAddress { node: node.name.clone(), option: "peer-port", address: node.peer, udp: false },
+        RequiredAddress { node: node.name.clone(), option: "gossip-port", address: node.gossip, udp: true },
+    ]
 }
 
 /// Returns the addresses that cannot be bound now.
@@ -90,27 +93,34 @@ pub fn find_conflicts(desired: impl IntoIterator<Item = RequiredAddress>) -> Vec
 /// Suggests `(flag, port)` replacements for the conflicting ports: the first step of 1000 that is free on all nodes.
 #[must_use]
 pub fn suggest_ports(nodes: &[TopologyNode], taken: &[PortConflict]) -> Option<Vec<(&'static str, u16)>> {
-    let mut options: Vec<&'static str> = taken.iter().map(|conflict| conflict.desired.option).collect();
-    options.sort_unstable();
-    options.dedup();
-    let first = nodes.first()?;
-    (1..=MAX_PORT_STEPS).find_map(|thousands| {
-        let moved = |desired: &RequiredAddress| {
-            let port = desired.address.port().checked_add(thousands * 1000)?;
-            Some(RequiredAddress { address: SocketAddrV4::new(*desired.address.ip(), port), ..desired.clone() })
-        };
-        let concerned =
-            |node: &TopologyNode| node_addresses(node).into_iter().filter(|one| options.contains(&one.option));
-        let desired: Option<Vec<RequiredAddress>> = nodes.iter().flat_map(concerned).map(|one| moved(&one)).collect();
-        let free = find_conflicts(desired?).is_empty();
-        let found: Option<Vec<_>> =
-            concerned(first).map(|one| Some((one.option, moved(&one)?.address.port()))).collect();
-        // A suggested port must not collide with a port that is unchanged.
-        let stays = |port: u16| {
-            node_addresses(first).iter().any(|one| !options.contains(&one.option) && one.address.port() == port)
-        };
-        found.filter(|found| free && !found.iter().any(|(_, port)| stays(*port)))
-    })
+    let options: Vec<&str> = taken.iter().map(|conflict| conflict.desired.option).collect();
+    (1..=MAX_PORT_STEPS).find_map(|step| try_port_offset(nodes, &options, step * 1000))
+}
+
+/// Adds `offset` to the ports that the flags in `options` set. Returns the new ports if all nodes can use them.
+fn try_port_offset(nodes: &[TopologyNode], options: &[&str], offset: u16) -> Option<Vec<(&'static str, u16)>> {
+    let must_move = |required: &RequiredAddress| options.contains(&required.option);
+    let mut moved = Vec::new();
+    for mut required in nodes.iter().flat_map(node_addresses).filter(must_move) {
+        let port = required.address.port().checked_add(offset)?;
+        required.address.set_port(port);
+        moved.push(required);
+    }
+    if !find_conflicts(moved).is_empty() {
+        return None;
+    }
+
+    // All nodes have the same ports. A suggested one must not collide with one that is unchanged.
+    let (moving, unchanged): (Vec<_>, Vec<_>) = node_addresses(nodes.first()?).into_iter().partition(must_move);
+    let mut suggestions = Vec::new();
+    for required in moving {
+        let port = required.address.port().checked_add(offset)?;
+        if unchanged.iter().any(|other| other.address.port() == port) {
+            return None;
+        }
+        suggestions.push((required.option, port));
+    }
+    Some(suggestions)
 }
 
 // Names of release 0.3.0.

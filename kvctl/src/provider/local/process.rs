@@ -186,6 +186,7 @@ fn command_after_detach(program: PathBuf, mut arguments: Vec<String>) -> (PathBu
     if !is_detaching(&arguments) {
         return (program, arguments);
     }
+    // The arguments are `__detach -- PROGRAM ARGUMENTS...`.
     let daemon = arguments.split_off(2);
     let (program, arguments) = daemon.split_first().expect("invariant: __detach is followed by a binary");
     (program.into(), arguments.to_vec())
@@ -203,12 +204,13 @@ pub fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
     let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
     pids.find(|pid| {
         let arguments = command_line(*pid).unwrap_or_default();
-        let named = arguments.windows(2).any(|pair| pair[0] == "--data-dir" && Path::new(&pair[1]) == data_dir);
+        let names_data_dir =
+            arguments.windows(2).any(|pair| pair[0] == "--data-dir" && Path::new(&pair[1]) == data_dir);
         // Other tools (an editor, a backup) may name the directory too, so also check the binary.
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
-        let daemon = program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kvnode"));
-        let daemon = daemon || is_detaching(arguments.get(1..).unwrap_or_default());
-        named && daemon && ProcStat::of(*pid).is_some_and(|stat| stat.state != 'Z')
+        let is_kvnode = program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kvnode"));
+        let is_daemon = is_kvnode || is_detaching(arguments.get(1..).unwrap_or_default());
+        names_data_dir && is_daemon && ProcStat::of(*pid).is_some_and(|stat| stat.state != 'Z')
     })
 }
 
@@ -253,9 +255,9 @@ pub fn open_log(log: &Path) -> io::Result<File> {
 /// # Errors
 /// The log cannot be opened, or the process cannot be spawned. Nothing was started.
 pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io::Result<Child> {
-    let path = std::path::absolute(log)?;
+    let log_path = std::path::absolute(log)?;
     let log = open_log(log)?;
-    let (delay, by_default) = KEEP_FREED_MEMORY;
+    let (purge_variable, default_delay) = KEEP_FREED_MEMORY;
     // `setsid` must be called before `exec`, and std has no safe hook for that. So kvctl spawns itself, and that
     // process calls `setsid` and executes the daemon under the same pid.
     command_without_node_settings(&std::env::current_exe()?)
@@ -263,8 +265,8 @@ pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io
         .arg("--")
         .arg(program)
         .args(arguments)
-        .env(kvnode_runtime::log_file::LOG_FILE_ENV_VAR, path)
-        .env(delay, std::env::var_os(delay).unwrap_or_else(|| by_default.into()))
+        .env(kvnode_runtime::log_file::LOG_FILE_ENV_VAR, log_path)
+        .env(purge_variable, std::env::var_os(purge_variable).unwrap_or_else(|| default_delay.into()))
         .current_dir(dir)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)

@@ -73,19 +73,17 @@ impl LocalRollDriver {
         binary: PathBuf,
     ) -> Result<Self, ClientsError> {
         let nodes = NodeClients::with_timeout(&dir, &topology, REQUEST_TIMEOUT)?.nodes(&topology);
-        let saved = Mutex::new(saved);
-        let (lease_guard, copies, broken, resume_guards) = Default::default();
         Ok(Self {
             dir,
             topology,
             change,
             default_binary: binary,
             nodes,
-            saved,
-            lease_guard,
-            copies,
-            broken,
-            resume_guards,
+            saved: Mutex::new(saved),
+            lease_guard: LeaseGuard::default(),
+            copies: Mutex::default(),
+            broken: Mutex::default(),
+            resume_guards: Mutex::default(),
         })
     }
 
@@ -105,7 +103,8 @@ impl LocalRollDriver {
             .map_err(|error| ActionError::because("cannot save the node's current settings", &error))?;
         let launch = self.launch(node, &before, side);
         check_configuration(&launch)?;
-        let identity = match (side, &before.identity) {
+
+        let written = match (side, &before.identity) {
             (_, None) => Ok(()),
             (ChangeSide::Old, Some(identity)) => identity.write(&self.dir, name).map_err(secrets::Error::from),
             (ChangeSide::New, Some(_)) => secrets::renew_planned(
@@ -113,9 +112,10 @@ impl LocalRollDriver {
                 &CertificatePlan::of_topology(&self.topology).only(|other| other == name),
             ),
         };
-        identity.map_err(|error| ActionError::because(&format!("cannot write the certificate of {name}"), &error))?;
+        written.map_err(|error| ActionError::because(&format!("cannot write the certificate of {name}"), &error))?;
         self.save_start_config(name, &launch.start)
             .map_err(|error| ActionError::because("cannot save cluster.json", &error))?;
+
         if let Some(record) = process::find_for_node(&self.dir, name) {
             stop(name, &record).await?;
         }
@@ -129,6 +129,7 @@ impl LocalRollDriver {
         if let Some(before) = known {
             return Ok(before);
         }
+
         let start = self.saved.lock().start_of(&node.name);
         let running = process::find_for_node(&self.dir, &node.name);
         let record = match &running {
@@ -139,7 +140,11 @@ impl LocalRollDriver {
             Some(record) => (record.program, record.arguments),
             None => (self.binary_for(&start), self.arguments(node, &start)),
         };
-        let copy = running.map(|record| self.copy_of_running(&record, &binary)).transpose()?.flatten();
+
+        let copy = match &running {
+            Some(record) => self.copy_of_running(record, &binary)?,
+            None => None,
+        };
         let identity = if self.change.certificates { CertificateAndKey::read(&self.dir, &node.name)? } else { None };
         let before = LocalRollbackRecord { operation, program: binary, copy, arguments, start, identity };
         before.save(&self.dir, &node.name)?;
@@ -150,15 +155,20 @@ impl LocalRollDriver {
     /// either the roll is not an upgrade or the file is already a stored copy.
     fn copy_of_running(&self, record: &ProcessRecord, binary: &Path) -> Result<Option<PathBuf>, artifacts::Error> {
         let running = PathBuf::from(format!("/proc/{}/exe", record.pid));
-        let same = artifacts::same_file(&running, binary);
-        if same && (self.change.program.is_none() || binary.starts_with(self.dir.kept_dir())) {
+        let is_unchanged_on_disk = artifacts::same_file(&running, binary);
+        if is_unchanged_on_disk && (self.change.program.is_none() || binary.starts_with(self.dir.kept_dir())) {
             return Ok(None);
         }
+
         // Nodes usually share one binary, so copy it only once.
-        let identity = artifacts::file_id(&running);
-        let known = identity.and_then(|identity| self.copies.lock().get(&identity).cloned());
-        let copy = known.map_or_else(|| artifacts::store_binary(&self.dir, &running), Ok)?;
-        self.copies.lock().extend(identity.map(|identity| (identity, copy.clone())));
+        let file_id = artifacts::file_id(&running);
+        if let Some(copy) = file_id.and_then(|id| self.copies.lock().get(&id).cloned()) {
+            return Ok(Some(copy));
+        }
+        let copy = artifacts::store_binary(&self.dir, &running)?;
+        if let Some(id) = file_id {
+            self.copies.lock().insert(id, copy.clone());
+        }
         Ok(Some(copy))
     }
 
@@ -184,7 +194,8 @@ impl LocalRollDriver {
 
     /// Returns a node's command line according to its saved configuration.
     pub(super) fn saved_launch(&self, name: &NodeName) -> Result<(&TopologyNode, LaunchCommand), ActionError> {
-        let (node, start) = (self.find(name.as_str())?, self.saved.lock().start_of(name));
+        let node = self.find(name.as_str())?;
+        let start = self.saved.lock().start_of(name);
         Ok((node, LaunchCommand { program: self.binary_for(&start), arguments: self.arguments(node, &start), start }))
     }
 
@@ -219,11 +230,12 @@ impl LocalRollDriver {
     /// Starts a node and waits for its first response.
     async fn start(&self, node: &TopologyNode, launch: LaunchCommand) -> Result<(), ActionError> {
         let name = node.name.to_string();
-        let not_up = |error: launch::Error| ActionError::because(&format!("{name} does not start"), &error);
-        let mut started = StartedNode::start(&launch.program, node, &self.dir, launch.arguments).map_err(not_up)?;
+        let start_error = |error: launch::Error| ActionError::because(&format!("{name} does not start"), &error);
+        let mut started =
+            StartedNode::start(&launch.program, node, &self.dir, launch.arguments).map_err(start_error)?;
         let deadline = clock::monotonic_now() + START_TIMEOUT;
         while clock::monotonic_now() < deadline && !self.nodes.answers(&node.name).await {
-            started.check().map_err(not_up)?;
+            started.check().map_err(start_error)?;
             clock::sleep(POLL).await;
         }
         Ok(())
@@ -237,13 +249,13 @@ impl LocalRollDriver {
         for node in self.topology.nodes() {
             let start = saved.start_of(&node.name);
             in_use.extend(start.program.into_iter().chain(start.config));
-            let record = ProcessRecord::load(&self.dir.process_file(&node.name)).ok().flatten();
-            in_use.extend(record.map(|record| record.program));
-            let before = LocalRollbackRecord::load(&self.dir, &node.name).ok().flatten();
-            in_use.extend(before.into_iter().flat_map(|before| {
-                let start = before.start;
-                [Some(before.program), before.copy, start.program, start.config].into_iter().flatten()
-            }));
+            if let Ok(Some(record)) = ProcessRecord::load(&self.dir.process_file(&node.name)) {
+                in_use.insert(record.program);
+            }
+            if let Ok(Some(before)) = LocalRollbackRecord::load(&self.dir, &node.name) {
+                in_use.insert(before.program);
+                in_use.extend([before.copy, before.start.program, before.start.config].into_iter().flatten());
+            }
         }
         in_use
     }
@@ -291,8 +303,8 @@ impl RollDriver for LocalRollDriver {
         match action {
             // A stopped node needs no draining.
             RollAction::Drain { node } if process::find_for_node(&self.dir, &self.find(node)?.name).is_none() => Ok(()),
-            RollAction::Drain { node } => self.nodes.set_draining(node, true).await,
-            RollAction::Undrain { node } => self.nodes.set_draining(node, false).await,
+            RollAction::Drain { node } => self.nodes.drain(node).await,
+            RollAction::Undrain { node } => self.nodes.undrain(node).await,
             RollAction::Restart { node, side } => self.restart(self.find(node)?, *side).await,
             RollAction::Probe { through } => self.nodes.probe(through).await,
         }

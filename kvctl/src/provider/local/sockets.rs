@@ -14,13 +14,22 @@ use super::process;
 
 /// Maximum bytes read from one table, about 100 000 sockets.
 const MAX_TABLE_BYTES: u64 = 16 * 1024 * 1024;
-/// The socket tables in `/proc`, as (path, is UDP, must exist). Systems without IPv6 lack its tables.
-const TABLES: [(&str, bool, bool); 4] = [
-    ("/proc/net/tcp", false, true),
-    ("/proc/net/udp", true, true),
-    ("/proc/net/tcp6", false, false),
-    ("/proc/net/udp6", true, false),
+/// The socket tables in `/proc`. Systems without IPv6 lack its tables.
+const TABLES: [SocketTable; 4] = [
+    SocketTable { path: "/proc/net/tcp", udp: false, must_exist: true },
+    SocketTable { path: "/proc/net/udp", udp: true, must_exist: true },
+    SocketTable { path: "/proc/net/tcp6", udp: false, must_exist: false },
+    SocketTable { path: "/proc/net/udp6", udp: true, must_exist: false },
 ];
+const LOCAL_ADDRESS_COLUMN: usize = 1;
+const STATE_COLUMN: usize = 3;
+const INODE_COLUMN: usize = 9;
+
+struct SocketTable {
+    path: &'static str,
+    udp: bool,
+    must_exist: bool,
+}
 
 #[derive(Debug, PartialEq, Eq)]
 struct SocketRow {
@@ -38,8 +47,8 @@ impl SocketRow {
 
 /// The socket that keeps others from binding `address`. Tables that cannot be read are skipped.
 pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Option<BoundSocket> {
-    let mut tables = TABLES.iter().filter(|(_, is_udp, _)| *is_udp == udp);
-    let row = tables.find_map(|(path, ..)| parse(&read(path).ok()?, udp).find(|row| row.blocks(address)))?;
+    let mut tables = TABLES.iter().filter(|table| table.udp == udp);
+    let row = tables.find_map(|table| parse(&read(table.path).ok()?, udp).find(|row| row.blocks(address)))?;
     resolve_socket_owners(vec![row]).pop()
 }
 
@@ -49,10 +58,10 @@ pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Optio
 /// A table cannot be read.
 pub fn list_bound_sockets(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<Vec<BoundSocket>> {
     let mut rows = Vec::new();
-    for (path, udp, needed) in TABLES {
+    for SocketTable { path, udp, must_exist } in TABLES {
         match read(path) {
             Ok(text) => rows.extend(parse(&text, udp).filter(|row| matches_any(row.address.ip(), addresses))),
-            Err(error) if !needed && error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if !must_exist && error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(io::Error::new(error.kind(), format!("{path}: {error}"))),
         }
     }
@@ -87,9 +96,12 @@ fn parse(table: &str, udp: bool) -> impl Iterator<Item = SocketRow> {
     let state = if udp { "07" } else { "0A" };
     table.lines().skip(1).filter_map(move |line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        let address = parse_address(fields.get(1)?)?;
-        let inode = fields.get(9)?.parse().ok()?;
-        (*fields.get(3)? == state).then_some(SocketRow { address, udp, inode })
+        if *fields.get(STATE_COLUMN)? != state {
+            return None;
+        }
+        let address = parse_address(fields.get(LOCAL_ADDRESS_COLUMN)?)?;
+        let inode = fields.get(INODE_COLUMN)?.parse().ok()?;
+        Some(SocketRow { address, udp, inode })
     })
 }
 

@@ -37,8 +37,8 @@ const TLS_ALERT: u8 = 0x15;
 pub async fn probe_all_nodes(dir: &ClusterDir, topology: &Topology) -> Vec<PortProbeResult> {
     let clients = NodeClients::new(dir, topology).ok();
     let unauthenticated = anonymous_connector(dir);
-    let dials = topology.nodes().iter().flat_map(|node| PortProbe::ALL.map(|probe| (node, probe)));
-    let dials = dials.map(|(node, probe)| {
+    let probes = topology.nodes().iter().flat_map(|node| PortProbe::ALL.map(|probe| (node, probe)));
+    let probes = probes.map(|(node, probe)| {
         let client = clients.as_ref().and_then(|clients| clients.of(&node.name));
         let unauthenticated = unauthenticated.clone();
         async move {
@@ -49,7 +49,7 @@ pub async fn probe_all_nodes(dir: &ClusterDir, topology: &Topology) -> Vec<PortP
             }
         }
     });
-    join_all(dials).await
+    join_all(probes).await
 }
 
 async fn run_probe(

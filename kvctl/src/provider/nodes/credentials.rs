@@ -67,40 +67,46 @@ impl ExpectedCredentials<'_> {
     ) -> Result<Vec<(NodeName, Unconfirmed)>, E> {
         let deadline = clock::monotonic_now() + if self.is_rotation { RECONNECT_TIMEOUT } else { LOAD_TIMEOUT };
         loop {
-            let left = self.find_unconfirmed(fetch().await?);
-            if left.iter().all(|(_, why)| *why == Unconfirmed::OldRelease) || clock::monotonic_now() >= deadline {
-                return Ok(left);
+            let unconfirmed = self.find_unconfirmed(fetch().await?);
+            // A node of an old release reports no fingerprints, so waiting for it is useless.
+            if unconfirmed.iter().all(|(_, why)| *why == Unconfirmed::OldRelease) || clock::monotonic_now() >= deadline
+            {
+                return Ok(unconfirmed);
             }
             clock::sleep(POLL_INTERVAL).await;
         }
     }
 
     pub(crate) fn find_unconfirmed(&self, metrics: NodeMetrics) -> Vec<(NodeName, Unconfirmed)> {
-        let check = |(node, metrics): (NodeName, Result<String, String>)| {
-            let why = match metrics {
-                Ok(metrics) => self.check_node(&node, &metrics),
-                Err(why) => self.running.contains(&node.to_string()).then_some(Unconfirmed::Silent(why)),
+        let mut unconfirmed = Vec::new();
+        for (node, response) in metrics {
+            let reason = match response {
+                Ok(text) => self.check_node(&node, &text),
+                Err(why) if self.running.contains(&node.to_string()) => Some(Unconfirmed::Silent(why)),
+                Err(_) => None,
             };
-            Some((node, why?))
-        };
-        metrics.into_iter().filter_map(check).collect()
+            if let Some(reason) = reason {
+                unconfirmed.push((node, reason));
+            }
+        }
+        unconfirmed
     }
 
     fn check_node(&self, node: &NodeName, metrics: &str) -> Option<Unconfirmed> {
         let outdated = metrics.lines().find_map(|line| line.strip_prefix("kvnode_credentials_outdated_connections "));
         let Some(outdated) = outdated else { return Some(Unconfirmed::OldRelease) };
+
         // A node without authentication reports no tokens.
         let is_stale = |file: &&str| {
             let loaded = loaded_fingerprint(metrics, file);
             loaded.is_some() && loaded != self.fingerprint_of(file, node).as_deref()
         };
-        let is_reconnecting = self.is_rotation && !outdated.starts_with('0');
-        self.files
-            .iter()
-            .copied()
-            .find(is_stale)
-            .map(Unconfirmed::Stale)
-            .or(is_reconnecting.then_some(Unconfirmed::Reconnecting))
+        if let Some(file) = self.files.iter().copied().find(is_stale) {
+            return Some(Unconfirmed::Stale(file));
+        }
+
+        let has_outdated_connections = !outdated.starts_with('0');
+        if self.is_rotation && has_outdated_connections { Some(Unconfirmed::Reconnecting) } else { None }
     }
 
     fn fingerprint_of(&self, file: &str, node: &NodeName) -> Option<String> {

@@ -94,7 +94,8 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
 
     // A replica that is moving counts as held by its destination.
     let moving = ring.change.iter().flat_map(|change| &change.moving);
-    let moving: BTreeMap<(usize, &String), &String> = moving.map(|one| ((one.partition, &one.from), &one.to)).collect();
+    let moving: BTreeMap<(usize, &String), &String> =
+        moving.map(|transfer| ((transfer.partition, &transfer.from), &transfer.to)).collect();
     let mut cells = Vec::new();
     for partition in &partitions.partitions {
         for holder in &partition.replicas {

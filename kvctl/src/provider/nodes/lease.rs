@@ -62,6 +62,8 @@ async fn request_until_decided(
         if !matches!(counted, Err(LeaseRefused::Held { .. })) {
             return counted;
         }
+
+        // A request for zero seconds releases the partial grants.
         request(0).await;
         if requests == MAX_REQUESTS || has_majority_holder(&votes) {
             return counted;

@@ -44,13 +44,13 @@ impl LeaseGuard {
         lease: &OperatorLease,
         duration: Duration,
     ) -> Result<LeaseBasis, LeaseRefused> {
-        let first = !self.is_held();
-        if first {
+        let is_first_attempt = !self.is_held();
+        if is_first_attempt {
             *self.lock.lock() = Some(dir.lock()?);
         }
         self.operation.lock().clone_from(&lease.id);
         let granted = nodes.lease(lease, duration).await;
-        if first && granted.is_err() {
+        if is_first_attempt && granted.is_err() {
             drop(self.lock.lock().take());
         }
         granted

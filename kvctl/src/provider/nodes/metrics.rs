@@ -32,18 +32,25 @@ pub fn parse_latencies(metrics: &str) -> LatencyHistogram {
 
 /// Operations in batches since the node's start, and those of them that failed.
 pub(crate) fn batch_operation_counts(metrics: &str) -> [u64; 2] {
-    let samples =
-        metrics.lines().filter_map(MetricsLine::parse).filter(|it| it.name == "kvnode_batch_operations_total");
-    samples.fold([0; 2], |[all, failed], sample| {
-        [all + sample.count, failed + if sample.label("outcome") == Some("failed") { sample.count } else { 0 }]
-    })
+    let mut total = 0;
+    let mut failed = 0;
+    let samples = metrics.lines().filter_map(MetricsLine::parse);
+    for sample in samples.filter(|sample| sample.name == "kvnode_batch_operations_total") {
+        total += sample.count;
+        if sample.label("outcome") == Some("failed") {
+            failed += sample.count;
+        }
+    }
+    [total, failed]
 }
 
 /// The kinds of the warnings that the health model reports about a node.
 pub(super) fn parse_warning_kinds<'a>(metrics: &'a str, node: &str) -> Vec<&'a str> {
-    let conditions = metrics.lines().filter_map(MetricsLine::parse).filter(|it| it.name == "kvnode_health_condition");
-    let own = conditions.filter(|it| it.label("severity") == Some("warning") && it.label("peer") == Some(node));
-    own.filter_map(|it| it.label("kind")).collect()
+    let conditions =
+        metrics.lines().filter_map(MetricsLine::parse).filter(|line| line.name == "kvnode_health_condition");
+    let warnings =
+        conditions.filter(|line| line.label("severity") == Some("warning") && line.label("peer") == Some(node));
+    warnings.filter_map(|line| line.label("kind")).collect()
 }
 
 fn add_to_bucket(buckets: &mut Vec<(f64, u64)>, bound: f64, count: u64) {

@@ -61,14 +61,18 @@ impl ClusterNodes {
 
     /// Fetches the ring from the node with the highest epoch, or from the next one if that node does not respond.
     async fn ring(&self, seen: &BTreeMap<NodeName, (ZoneName, NodeObservation)>) -> Option<ObservedRing> {
-        let epoch = |(name, (_, seen)): (&NodeName, &(ZoneName, NodeObservation))| match seen {
-            NodeObservation::Answers(report) if report.epoch.0 > 0 => Some((report.epoch.0, name.clone())),
-            _ => None,
-        };
-        let mut candidates: Vec<_> = seen.iter().filter_map(epoch).collect();
-        candidates.sort_by_key(|candidate| std::cmp::Reverse(candidate.0));
+        let mut candidates = Vec::new();
+        for (name, (_, observation)) in seen {
+            let NodeObservation::Answers(report) = observation else { continue };
+            let (epoch, _) = report.epoch;
+            if epoch > 0 {
+                candidates.push((epoch, name));
+            }
+        }
+        candidates.sort_by_key(|(epoch, _)| std::cmp::Reverse(*epoch));
+
         for (_, name) in candidates {
-            if let Some((_, client)) = self.nodes.get(&name)
+            if let Some((_, client)) = self.nodes.get(name)
                 && let Ok(partitions) = client.partitions().await
                 && let Ok(ring) = client.ring().await
             {
@@ -77,6 +81,14 @@ impl ClusterNodes {
             }
         }
         None
+    }
+
+    pub(super) async fn drain(&self, node: &str) -> Result<(), ActionError> {
+        self.set_draining(node, true).await
+    }
+
+    pub(super) async fn undrain(&self, node: &str) -> Result<(), ActionError> {
+        self.set_draining(node, false).await
     }
 
     /// Drains or undrains a node.
@@ -122,7 +134,7 @@ impl ClusterNodes {
     async fn request_lease(&self, lease: &OperatorLease, seconds: u32) -> Vec<(NodeName, LeaseVote)> {
         let request = LeaseRequest { id: lease.id.clone(), holder: lease.holder.clone(), seconds };
         let request = &request;
-        let asked = self.nodes.iter().map(|(name, (_, client))| async move {
+        let votes = self.nodes.iter().map(|(name, (_, client))| async move {
             let vote = match client.lease(request).await {
                 Ok(response) if response.granted => LeaseVote::Granted,
                 Ok(response) => LeaseVote::Held { holder: response.holder, until: response.until },
@@ -131,7 +143,7 @@ impl ClusterNodes {
             };
             (name.clone(), vote)
         });
-        join_all(asked).await
+        join_all(votes).await
     }
 
     /// Writes and reads with a quorum through each of these nodes.

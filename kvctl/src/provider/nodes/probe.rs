@@ -36,11 +36,12 @@ pub enum QuorumProbeError {
 pub async fn write_and_read(nodes: &[(&NodeName, &Client)]) -> Result<(), QuorumProbeError> {
     let written = try_join_all(nodes.iter().map(|(name, client)| write(name, client))).await?;
     let reads = nodes.iter().flat_map(|reader| written.iter().map(move |written| read(reader, written)));
-    let read = try_join_all(reads).await.map(drop);
+    let outcome = try_join_all(reads).await.map(drop);
+
     let deletes = nodes.iter().map(|(name, client)| async move { client.delete(&probe_key(name), QUORUM).await });
     // Errors are ignored: the next probe overwrites a leftover key.
     join_all(deletes).await;
-    read
+    outcome
 }
 
 fn probe_key(writer: &NodeName) -> Vec<u8> {

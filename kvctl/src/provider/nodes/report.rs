@@ -36,27 +36,35 @@ pub struct RoundTrip {
 pub fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
     let cluster = responses.cluster;
     let this = &cluster.this_node;
-    let itself = cluster.nodes.iter().find(|node| node.id == this.id);
-    let others = cluster.nodes.iter().filter(|node| node.id != this.id);
-    let named = |name: &String| name.parse::<NodeName>().ok();
+    let own_entry = cluster.nodes.iter().find(|node| node.id == this.id);
+    let peers = cluster.nodes.iter().filter(|node| node.id != this.id);
+    let parse_name = |name: &String| name.parse::<NodeName>().ok();
+    // An older release omits these fields, which then read as empty or zero.
+    let reports_activity = !this.started.is_empty();
+    let reports_clock = this.now_micros > 0;
 
     RollNodeReport {
         process: process_id(this),
-        version: itself.map(|node| node.version.clone()).unwrap_or_default(),
+        version: own_entry.map(|node| node.version.clone()).unwrap_or_default(),
         not_ready: not_ready_ignoring_quorum(responses.readyz)
-            .or_else(|| health_warning(responses.metrics, &itself?.name)),
+            .or_else(|| health_warning(responses.metrics, &own_entry?.name)),
         draining: this.draining,
         epoch: (cluster.epoch, cluster.epoch_hash.clone()),
-        in_flight: (!this.started.is_empty()).then_some(this.requests_in_flight),
-        clock: (this.now_micros > 0).then(|| clock_offset(this.now_micros, responses.asked)),
+        in_flight: reports_activity.then_some(this.requests_in_flight),
+        clock: reports_clock.then(|| clock_offset(this.now_micros, responses.asked)),
         hints: this
             .hints
             .iter()
             .filter(|(_, count)| **count > 0)
-            .filter_map(|(name, count)| Some((named(name)?, *count)))
+            .filter_map(|(name, count)| Some((parse_name(name)?, *count)))
             .collect(),
-        dirty: this.dirty.iter().filter(|(_, parts)| !parts.is_empty()).filter_map(|(name, _)| named(name)).collect(),
-        members: others.filter_map(|node| Some((named(&node.name)?, to_observed_peer(node)))).collect(),
+        dirty: this
+            .dirty
+            .iter()
+            .filter(|(_, parts)| !parts.is_empty())
+            .filter_map(|(name, _)| parse_name(name))
+            .collect(),
+        members: peers.filter_map(|node| Some((parse_name(&node.name)?, to_observed_peer(node)))).collect(),
         latencies: metrics::parse_latencies(responses.metrics),
         balancer: None,
     }
@@ -109,17 +117,18 @@ pub fn failed_readiness_checks(probe: &str) -> Option<String> {
         return Some(failing.join(", "));
     }
     let passed = text == "ok" || text.ends_with("check passed");
-    (!passed).then(|| text.lines().next().unwrap_or("no reason is given").to_owned())
+    if passed { None } else { Some(text.lines().next().unwrap_or("no reason is given").to_owned()) }
 }
 
 /// Like [`failed_readiness_checks`], but ignores the quorum check. The roll evaluates quorums per partition, not by each node's view.
 fn not_ready_ignoring_quorum(probe: &str) -> Option<String> {
-    let own: String =
+    let other_checks: String =
         probe.lines().filter(|line| !line.starts_with("[-]quorum ")).map(|line| format!("{line}\n")).collect();
-    if own.lines().count() < probe.lines().count() && !own.contains("[-]") {
+    let quorum_failed = other_checks.lines().count() < probe.lines().count();
+    if quorum_failed && !other_checks.contains("[-]") {
         return None;
     }
-    failed_readiness_checks(&own)
+    failed_readiness_checks(&other_checks)
 }
 
 /// Returns the health model's warning about this node, even one of an unknown kind. It is read from the metrics, which
@@ -141,9 +150,12 @@ fn health_warning(metrics: &str, node: &str) -> Option<String> {
 /// Converts the response to `GET /v1/partitions`. Returns `None` before the ring is formed.
 #[must_use]
 pub fn to_observed_ring(document: &PartitionsDocument) -> Option<ObservedRing> {
-    let named = |names: &Vec<String>| names.iter().filter_map(|name| name.parse().ok()).collect();
-    let partitions = document.partitions.iter().map(|partition| named(&partition.replicas)).collect();
-    (document.epoch > 0).then_some(ObservedRing { epoch: document.epoch, partitions, moving: 0 })
+    if document.epoch == 0 {
+        return None;
+    }
+    let parse_names = |names: &Vec<String>| names.iter().filter_map(|name| name.parse().ok()).collect();
+    let partitions = document.partitions.iter().map(|partition| parse_names(&partition.replicas)).collect();
+    Some(ObservedRing { epoch: document.epoch, partitions, moving: 0 })
 }
 
 /// Whether the disk is among the reasons that [`failed_readiness_checks`] returned.

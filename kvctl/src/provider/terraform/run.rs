@@ -1,6 +1,6 @@
 //! One run of Terraform: its lines become events, and its exit becomes a result or a typed error.
 //!
-//! Terraform must end cleanly or it loses its state, so it runs through `binary::run_to_file`.
+//! Terraform must end cleanly or it loses its state, so it runs through `external_tool::run_to_file`.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -27,6 +27,13 @@ pub struct RunControl<'a> {
     pub asked: &'a dyn Fn() -> bool,
     /// The run is interrupted at this time.
     pub deadline: Option<Instant>,
+}
+
+/// Why kvctl has interrupted a run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StopReason {
+    Deadline,
+    UserRequest,
 }
 
 /// Accumulates the events of a Terraform run.
@@ -59,20 +66,21 @@ impl RunOutput {
 
     /// Returns the lock's holder if the run failed on the state lock.
     fn lock_info(&self) -> Option<LockInfo> {
-        let of_event = self.diagnostics.iter().find_map(LockInfo::of_diagnostic);
-        of_event.or_else(|| {
-            // Commands without events draw a box around errors: `│ Error: Error acquiring the state lock`.
-            let bare = |line: &String| line.trim_start_matches(['│', '╷', '╵', ' ']).to_owned();
-            let lines: Vec<String> = self.text_lines.iter().map(bare).collect();
-            let at = lines.iter().position(|line| line.starts_with("Error: "))?;
-            let summary = lines[at].trim_start_matches("Error: ").to_owned();
-            let detail = lines[at + 1..].join("\n");
-            LockInfo::of_diagnostic(&Diagnostic {
-                severity: DiagnosticSeverity::Error,
-                summary,
-                detail,
-                ..Diagnostic::default()
-            })
+        if let Some(lock) = self.diagnostics.iter().find_map(LockInfo::of_diagnostic) {
+            return Some(lock);
+        }
+
+        // Commands without events draw a box around errors: `│ Error: Error acquiring the state lock`.
+        let strip_box = |line: &String| line.trim_start_matches(['│', '╷', '╵', ' ']).to_owned();
+        let lines: Vec<String> = self.text_lines.iter().map(strip_box).collect();
+        let error_line = lines.iter().position(|line| line.starts_with("Error: "))?;
+        let summary = lines[error_line].trim_start_matches("Error: ").to_owned();
+        let detail = lines[error_line + 1..].join("\n");
+        LockInfo::of_diagnostic(&Diagnostic {
+            severity: DiagnosticSeverity::Error,
+            summary,
+            detail,
+            ..Diagnostic::default()
         })
     }
 }
@@ -88,17 +96,21 @@ pub(super) async fn run_with_events(
     let mut output = RunOutput::default();
     let mut stopped = None;
     let RunControl { sink, asked: stop_requested, deadline } = control;
-    let mut take = |line: &str| {
+    let mut on_line = |line: &str| {
         let event = parse(line);
         output.record(&event);
         sink(&event);
     };
-    let stop = || {
-        let late = deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline);
-        stopped = (late || stop_requested()).then_some(late);
+    let should_stop = || {
+        if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
+            stopped = Some(StopReason::Deadline);
+        } else if stop_requested() {
+            stopped = Some(StopReason::UserRequest);
+        }
         stopped.is_some()
     };
-    let status = external_tool::run_to_file(command, log, LineSplitter::new(MAX_LINE_BYTES, &mut take), stop).await?;
+    let status =
+        external_tool::run_to_file(command, log, LineSplitter::new(MAX_LINE_BYTES, &mut on_line), should_stop).await?;
     run_result(name, log, success_codes, status, stopped, output)
 }
 
@@ -107,21 +119,21 @@ fn run_result(
     log: &Path,
     success_codes: &[i32],
     status: ExitStatus,
-    stopped: Option<bool>,
+    stopped: Option<StopReason>,
     output: RunOutput,
 ) -> Result<i32, Error> {
     let changed = output.changed;
     match (status.code(), stopped) {
         // A run that succeeded despite a request to stop counts as a success.
         (Some(code), _) if success_codes.contains(&code) => Ok(code),
-        (_, Some(late)) => Err(Error::Stopped { command, late, changed }),
+        (_, Some(reason)) => Err(Error::Stopped { command, late: reason == StopReason::Deadline, changed }),
         _ => {
             if let Some(lock) = output.lock_info() {
                 return Err(Error::Locked(Box::new(lock)));
             }
 
             let RunOutput { mut diagnostics, text_lines: messages, .. } = output;
-            diagnostics.retain(|one| one.severity == DiagnosticSeverity::Error);
+            diagnostics.retain(|diagnostic| diagnostic.severity == DiagnosticSeverity::Error);
             let mut messages: Vec<String> = messages.into();
             if status.code().is_none() {
                 messages.push(format!("it exited unexpectedly: {status}"));

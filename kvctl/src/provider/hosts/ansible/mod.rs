@@ -58,9 +58,10 @@ pub enum Error {
 }
 
 fn format_failures(failures: &[HostFailure]) -> String {
-    let reported =
-        |one: &HostFailure| format!("{}, at {:?}:\n  {}", one.host, one.task, one.words.replace('\n', "\n  "));
-    failures.iter().map(reported).collect::<Vec<_>>().join("\n")
+    let describe = |failure: &HostFailure| {
+        format!("{}, at {:?}:\n  {}", failure.host, failure.task, failure.words.replace('\n', "\n  "))
+    };
+    failures.iter().map(describe).collect::<Vec<_>>().join("\n")
 }
 
 // Names of release 0.3.0.

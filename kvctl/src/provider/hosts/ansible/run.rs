@@ -1,6 +1,6 @@
 //! One run of a playbook: its lines become events, and its exit becomes a result or a typed error.
 //!
-//! A playbook can be killed and run again at any time, so it runs through `binary::run_piped`.
+//! A playbook can be killed and run again at any time, so it runs through `external_tool::run_piped`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -104,12 +104,17 @@ impl EventCollector {
 
     /// Returns the failure of each failed host. Rescued failures are omitted.
     fn take_failures(&mut self) -> Vec<HostFailure> {
-        let failed = |host: &String| self.result.counts.get(host).is_none_or(|one| one.failures + one.unreachable > 0);
-        let mut failures = std::mem::take(&mut self.failures);
-        failures.retain(|one| failed(&one.host));
-        // A host's last failure is the one that stopped it.
-        let last = |index: usize| !failures[index + 1..].iter().any(|later| later.host == failures[index].host);
-        (0..failures.len()).filter(|index| last(*index)).map(|index| failures[index].clone()).collect()
+        let mut failures: Vec<HostFailure> = Vec::new();
+        for failure in std::mem::take(&mut self.failures) {
+            let counts = self.result.counts.get(&failure.host);
+            let was_rescued = counts.is_some_and(|counts| counts.failures + counts.unreachable == 0);
+            if !was_rescued {
+                // A host's last failure is the one that stopped it.
+                failures.retain(|earlier| earlier.host != failure.host);
+                failures.push(failure);
+            }
+        }
+        failures
     }
 }
 
@@ -136,12 +141,13 @@ impl AnsibleWorkspace {
     ) -> Result<PlaybookResult, Error> {
         let log = self.dir.join(playbook.name).with_extension("log");
         let mut collector = EventCollector::default();
-        let mut take = |line: &str| {
+        let mut on_line = |line: &str| {
             let event = AnsibleEvent::parse(line);
             collector.record(&event);
             sink(&event);
         };
-        let run = external_tool::run_piped(self.command(playbook), &log, LineSplitter::new(MAX_LINE_BYTES, &mut take));
+        let run =
+            external_tool::run_piped(self.command(playbook), &log, LineSplitter::new(MAX_LINE_BYTES, &mut on_line));
         match clock::until(clock::monotonic_now() + playbook.limit, run).await {
             None => Err(Error::Late { playbook: playbook.name, limit: playbook.limit }),
             Some(Err(IoError { action, path, source })) => Err(state::Error::Io { action, path, source }.into()),
