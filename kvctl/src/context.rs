@@ -182,8 +182,8 @@ impl Contexts {
     pub fn remove(&mut self, name: &str) -> Option<ClusterContext> {
         if self.current.as_deref() == Some(name) {
             self.current = None;
-            // Falling back to the default does not leave this cluster if it is the default.
-            self.deselected = (name != DEFAULT_CLUSTER).then(|| name.to_owned());
+            // Without a selection, commands use the default cluster. So its own removal needs no marker.
+            self.deselected = if name == DEFAULT_CLUSTER { None } else { Some(name.to_owned()) };
         }
         self.contexts.remove(name)
     }

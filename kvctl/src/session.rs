@@ -90,8 +90,13 @@ impl Session {
             self.ui.caller.set_cluster(name);
             return Ok((name.to_owned(), context.clone()));
         }
+
+        // The overrides may be complete without a context, but one that was named must exist.
         let base = if named.is_some() { Some(found?) } else { found.ok() };
-        if let Some((name, _)) = base.filter(|_| self.settings.reach.ca_file.is_none()) {
+        // A separate CA means another cluster than the context's.
+        if self.settings.reach.ca_file.is_none()
+            && let Some((name, _)) = base
+        {
             self.ui.caller.set_cluster(name);
         }
         self.settings.reach.apply_to(base)
@@ -121,13 +126,15 @@ impl Session {
             None if !reach.endpoints.is_empty() => return self.context().map(Some),
             _ => {}
         }
+
         let chosen = named.or(self.settings.context.as_deref()).or(contexts.current.as_deref());
-        let found = chosen.and_then(|name| contexts.contexts.get_key_value(name));
-        let found = found.filter(|(_, context)| context.provider == REMOTE);
-        Ok(found.map(|(name, context)| {
-            self.ui.caller.set_cluster(name);
-            (name.clone(), context.clone())
-        }))
+        match chosen.and_then(|name| contexts.contexts.get_key_value(name)) {
+            Some((name, context)) if context.provider == REMOTE => {
+                self.ui.caller.set_cluster(name);
+                Ok(Some((name.clone(), context.clone())))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// A client of the chosen cluster.
@@ -161,7 +168,7 @@ impl Session {
     /// The context's CA or token file cannot be used.
     pub fn client_of(&self, context: &ClusterContext, timeout: Duration) -> Result<Client, CommandError> {
         let (ca_pem, token) = read_secrets(context)?;
-        let tunnels = self.tunnel_endpoints.get().filter(|_| context.aws.is_some());
+        let tunnels = if context.aws.is_some() { self.tunnel_endpoints.get() } else { None };
         let endpoints = tunnels.unwrap_or(&context.endpoints).iter().map(|endpoint| routes::resolve(endpoint));
         let mut config = kvclient::Config::new(endpoints.collect(), ca_pem, Some(token));
         config.names = tunnels.into_iter().flatten().filter_map(|endpoint| loopback_mapping(endpoint)).collect();

@@ -139,14 +139,28 @@ impl Default for AwsSettings {
 impl AwsSettings {
     /// The variables that a scheduled backup needs to reach the same account, as `NAME=value`. None is a secret.
     pub(crate) fn variables(&self) -> Vec<OsString> {
-        let names = ["AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"];
-        let texts = names.map(|name| (name, std::env::var_os(name)));
-        let files = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, std::env::var_os(name)));
-        let files = files.into_iter().chain([("AWS_CA_BUNDLE", self.ca_bundle.clone().map(OsString::from))]);
-        let files =
-            files.map(|(name, path)| (name, path.and_then(|path| Some(std::path::absolute(path).ok()?.into()))));
-        let set = texts.into_iter().chain(files).filter_map(|(name, value)| Some([name.into(), value?]));
-        set.map(|pair| pair.join("=".as_ref())).collect()
+        let assignment = |name: &str, value: OsString| [OsString::from(name), value].join(std::ffi::OsStr::new("="));
+        let mut variables = Vec::new();
+        for name in ["AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"] {
+            if let Some(value) = std::env::var_os(name) {
+                variables.push(assignment(name, value));
+            }
+        }
+
+        // The service has another working directory, so its paths must be absolute.
+        let files = [
+            ("AWS_CONFIG_FILE", std::env::var_os("AWS_CONFIG_FILE")),
+            ("AWS_SHARED_CREDENTIALS_FILE", std::env::var_os("AWS_SHARED_CREDENTIALS_FILE")),
+            ("AWS_CA_BUNDLE", self.ca_bundle.clone().map(OsString::from)),
+        ];
+        for (name, path) in files {
+            if let Some(path) = path
+                && let Ok(path) = std::path::absolute(path)
+            {
+                variables.push(assignment(name, path.into_os_string()));
+            }
+        }
+        variables
     }
 }
 
@@ -238,45 +252,46 @@ impl Settings {
     /// # Errors
     /// There is neither a home directory nor an explicit state directory, or a variable is invalid.
     pub fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Self, CommandError> {
-        let [stdin, stdout, stderr] = environment.terminals;
+        let [stdin_is_terminal, stdout_is_terminal, stderr_is_terminal] = environment.terminals;
         let reach = ConnectionOverrides::resolve(global, &environment.reach)?;
 
         // A cron job or a container may have no home, and needs no state if it names everything about its cluster.
         let is_complete = !reach.endpoints.is_empty() && reach.ca_file.is_some() && reach.token_file.is_some();
-        let stateless = is_complete.then(|| PathBuf::from("/nonexistent/kvctl"));
-        let state_dir = match (&global.state_dir, &environment.state_dir) {
-            (Some(named), _) | (None, Some(named)) => named.clone(),
-            (None, None) => default_state_dir(environment).or(stateless).ok_or_else(|| {
-                CommandError::usage("cannot find a home directory for kvctl's state")
-                    .hint("use --state-dir DIR, or set KVCTL_STATE_DIR")
-            })?,
+        let named_dir = global.state_dir.as_ref().or(environment.state_dir.as_ref());
+        let state_dir = match named_dir.cloned().or_else(|| default_state_dir(environment)) {
+            Some(dir) => dir,
+            None if is_complete => PathBuf::from("/nonexistent/kvctl"),
+            None => {
+                return Err(CommandError::usage("cannot find a home directory for kvctl's state")
+                    .hint("use --state-dir DIR, or set KVCTL_STATE_DIR"));
+            }
         };
 
         let color = match global.color {
             Color::Always => true,
             Color::Never => false,
-            Color::Auto => stdout && !environment.no_color && !environment.dumb,
+            Color::Auto => stdout_is_terminal && !environment.no_color && !environment.dumb,
         };
 
-        let named = global.state_dir.as_ref().map(|dir| ("state-dir", quote_path(dir)));
+        let state_dir_flag = global.state_dir.as_ref().map(|dir| ("state-dir", quote_path(dir)));
         Ok(Self {
             // The path must be absolute, because daemons outlive this process and its working directory.
             state_dir: std::path::absolute(&state_dir).unwrap_or(state_dir),
-            repeated: named.into_iter().chain(endpoint::connection_flags(global)).collect(),
+            repeated: state_dir_flag.into_iter().chain(endpoint::connection_flags(global)).collect(),
             context: global.context.clone().or_else(|| environment.context.clone()),
             shell_context: environment.context.clone(),
             reach,
             keep_context: false,
             lock_timeout: global.lock_timeout,
-            width: environment.width.filter(|_| stdout),
+            width: if stdout_is_terminal { environment.width } else { None },
             output: global.output.output(),
             form: global.output,
             yes: global.yes,
             quiet: global.quiet,
             verbose: global.verbose,
             color,
-            terminal: stderr && !environment.dumb,
-            interactive: stdin && stderr,
+            terminal: stderr_is_terminal && !environment.dumb,
+            interactive: stdin_is_terminal && stderr_is_terminal,
             search_path: environment.path.clone(),
             aws: aws_settings(environment)?,
             terraform: environment.terraform.clone(),
@@ -286,33 +301,33 @@ impl Settings {
 }
 
 fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> {
-    let wrong = |name: &str, value: &str, example: &str| {
+    let invalid = |name: &str, value: &str, example: &str| {
         CommandError::usage(format!("{name}={value} is not valid")).hint(format!("for example {name}={example}"))
     };
 
     let rate = environment.aws_rate.as_deref().map(|text| {
         let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
-        rate.ok_or_else(|| wrong("KVCTL_AWS_RATE", text, "20"))
+        rate.ok_or_else(|| invalid("KVCTL_AWS_RATE", text, "20"))
     });
     let call_timeout = environment
         .aws_call_timeout
         .as_deref()
-        .map(|text| units::parse_duration_arg(text).map_err(|_| wrong("KVCTL_AWS_CALL_TIMEOUT", text, "30s")));
+        .map(|text| units::parse_duration_arg(text).map_err(|_| invalid("KVCTL_AWS_CALL_TIMEOUT", text, "30s")));
 
     let time_scale = environment.aws_haste.as_deref().map(|text| {
         let time_scale = text.parse().ok().filter(|time_scale| (1.0..=1000.0).contains(time_scale));
-        time_scale.ok_or_else(|| wrong("KVCTL_AWS_HASTE", text, "1"))
+        time_scale.ok_or_else(|| invalid("KVCTL_AWS_HASTE", text, "1"))
     });
-    let time_scale = time_scale.transpose()?.filter(|_| environment.aws_loopback_only);
+    let time_scale = time_scale.transpose()?.unwrap_or(1.0);
 
     let terraform_provider = environment.terraform_provider.as_deref().map(|text| {
-        let is_version = text.split('.').map(|number| number.parse::<u16>().is_ok()).eq([true; 3]);
-        is_version.then(|| text.to_owned()).ok_or_else(|| wrong("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0"))
+        let is_version = text.split('.').count() == 3 && text.split('.').all(|number| number.parse::<u16>().is_ok());
+        if is_version { Ok(text.to_owned()) } else { Err(invalid("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0")) }
     });
 
     Ok(AwsSettings {
         terraform_provider: terraform_provider.transpose()?,
-        haste: time_scale.unwrap_or(1.0),
+        haste: if environment.aws_loopback_only { time_scale } else { 1.0 },
         ca_bundle: environment.aws_ca_bundle.clone(),
         endpoint: environment.aws_endpoint.clone(),
         loopback_only: environment.aws_loopback_only,

@@ -5,8 +5,8 @@
 /// Quotes a string for a POSIX shell.
 #[must_use]
 pub fn shell_quote(text: &str) -> String {
-    let plain = |one: char| one.is_ascii_alphanumeric() || "/._-+=:@%,".contains(one);
-    if !text.is_empty() && text.chars().all(plain) {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+=:@%,".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()
     } else {
         format!("'{}'", text.replace('\'', "'\\''"))

@@ -20,7 +20,7 @@ pub fn parse_duration_arg(text: &str) -> Result<Duration, String> {
 /// The text is not a size. The message gives examples.
 pub fn parse_size_arg(text: &str) -> Result<usize, String> {
     let expected = || format!("{text:?} is not a size such as 100B, 1KiB or 1MiB");
-    let (number, unit) = text.split_at(text.find(|one: char| !one.is_ascii_digit()).unwrap_or(text.len()));
+    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
     let number: usize = number.parse().map_err(|_| expected())?;
     let factor = match unit {
         "B" => 1,

@@ -37,7 +37,7 @@ fn replace_word_after(text: &str, phrase: &str, plain: impl Fn(&str) -> Option<S
     let mut pieces = text.split(phrase);
     let mut result = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let end = piece.find(|one: char| !one.is_ascii_alphanumeric() && one != ':' && one != '_');
+        let end = piece.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != ':' && letter != '_');
         let (word, rest) = piece.split_at(end.unwrap_or(piece.len()));
         result += &plain(word).unwrap_or_else(|| format!("{phrase}{word}"));
         result += rest;

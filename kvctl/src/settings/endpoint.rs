@@ -29,13 +29,14 @@ pub struct ConnectionOverrides {
 /// The text is not a valid endpoint.
 pub fn parse_endpoint(text: &str) -> Result<String, String> {
     let text = text.trim().trim_end_matches('/');
-    let whole = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
+    let url = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
     let invalid = || format!("{text:?} is not a valid endpoint; expected a URL such as https://10.0.1.11:8080");
-    let uri: http::Uri = whole.parse().map_err(|_| invalid())?;
+    let uri: http::Uri = url.parse().map_err(|_| invalid())?;
     // Without a scheme a port is required, because a bare word is ambiguous. With one, the port defaults to 443.
     let has_port = uri.port().is_some() || text.contains("://");
-    let good = uri.scheme_str() == Some("https") && uri.host().is_some() && uri.path() == "/" && uri.query().is_none();
-    if good && has_port { Ok(whole) } else { Err(invalid()) }
+    let is_https_origin =
+        uri.scheme_str() == Some("https") && uri.host().is_some() && uri.path() == "/" && uri.query().is_none();
+    if is_https_origin && has_port { Ok(url) } else { Err(invalid()) }
 }
 
 impl ConnectionOverrides {
@@ -70,17 +71,9 @@ impl ConnectionOverrides {
     /// # Errors
     /// The endpoint, CA or token is missing.
     pub fn apply_to(&self, context: Option<(&str, &ClusterContext)>) -> Result<(String, ClusterContext), CommandError> {
-        if self.ca_file.is_some() && self.token_file.is_none() {
-            return Err(CommandError::usage("--ca-file needs a matching token")
-                .hint("a context's token is never sent to another cluster; add --token-file FILE"));
-        }
         let base = context.map(|(_, context)| context);
-        if let Some(base) = base.filter(|_| self.token_file.is_none())
-            && !matches!(kvclient::Trust::parse(&base.ca_file), kvclient::Trust::File(_))
-            && self.endpoints.iter().any(|endpoint| !base.endpoints.contains(endpoint))
-        {
-            return Err(CommandError::usage("the context trusts the system's roots, which certify any public server")
-                .hint("its token is sent only to its own endpoints; add --token-file FILE"));
+        if self.token_file.is_none() {
+            self.check_context_token_is_safe(base)?;
         }
 
         let endpoints = if self.endpoints.is_empty() {
@@ -91,12 +84,13 @@ impl ConnectionOverrides {
         let ca_file = self.ca_file.clone().or_else(|| base.map(|context| context.ca_file.clone()));
         let token_file = self.token_file.clone().or_else(|| base.map(|context| context.token_file.clone()));
         let (Some(ca_file), Some(token_file), Some(first)) = (&ca_file, &token_file, endpoints.first()) else {
-            let named = [
+            let options = [
                 ("--endpoint URL", !endpoints.is_empty()),
                 ("--ca-file FILE", ca_file.is_some()),
                 ("--token-file FILE", token_file.is_some()),
             ];
-            let missing: Vec<&str> = named.iter().filter(|(_, there)| !there).map(|(option, _)| *option).collect();
+            let missing: Vec<&str> =
+                options.iter().filter(|(_, is_given)| !is_given).map(|(option, _)| *option).collect();
             return Err(CommandError::usage("connection options are incomplete, and no context is selected")
                 .hint(format!("add {}", missing.join(" and ")))
                 .hint(
@@ -104,27 +98,44 @@ impl ConnectionOverrides {
                 ));
         };
 
-        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let host = first.trim_start_matches("https://").to_owned();
-        // A separate CA means another cluster. Otherwise it is the context's cluster with overrides.
-        let of_context = context.filter(|_| self.ca_file.is_none());
-        let name = of_context.map_or(host, |(name, _)| name.to_owned());
-        let provider = match of_context {
-            Some((_, context)) if self.endpoints.is_empty() => context.provider.clone(),
-            _ => REMOTE.to_owned(),
+        let remote = ClusterContext {
+            provider: REMOTE.to_owned(),
+            cluster: host.clone(),
+            ca_file: kvclient::Trust::parse(ca_file).to_setting(),
+            token_file: std::path::absolute(token_file).unwrap_or_else(|_| token_file.clone()),
+            aws: None,
+            endpoints,
         };
 
-        Ok((
-            name.clone(),
-            ClusterContext {
-                provider,
-                cluster: of_context.map_or(name, |(_, context)| context.cluster.clone()),
-                ca_file: kvclient::Trust::parse(ca_file).to_setting(),
-                token_file: absolute(token_file),
-                aws: of_context.filter(|_| self.endpoints.is_empty()).and_then(|(_, context)| context.aws.clone()),
-                endpoints,
-            },
-        ))
+        match context {
+            // A separate CA would mean another cluster. This is the context's cluster with overrides.
+            Some((name, context)) if self.ca_file.is_none() => {
+                let mut merged = ClusterContext { cluster: context.cluster.clone(), ..remote };
+                if self.endpoints.is_empty() {
+                    merged.provider.clone_from(&context.provider);
+                    merged.aws.clone_from(&context.aws);
+                }
+                Ok((name.to_owned(), merged))
+            }
+            _ => Ok((host, remote)),
+        }
+    }
+
+    /// Refuses overrides with which the token of the context could reach another cluster.
+    fn check_context_token_is_safe(&self, context: Option<&ClusterContext>) -> Result<(), CommandError> {
+        if self.ca_file.is_some() {
+            return Err(CommandError::usage("--ca-file needs a matching token")
+                .hint("a context's token is never sent to another cluster; add --token-file FILE"));
+        }
+        if let Some(context) = context
+            && !matches!(kvclient::Trust::parse(&context.ca_file), kvclient::Trust::File(_))
+            && self.endpoints.iter().any(|endpoint| !context.endpoints.contains(endpoint))
+        {
+            return Err(CommandError::usage("the context trusts the system's roots, which certify any public server")
+                .hint("its token is sent only to its own endpoints; add --token-file FILE"));
+        }
+        Ok(())
     }
 }
 
@@ -142,10 +153,17 @@ pub struct ConnectionEnv {
 /// Returns the connection flags that suggested commands must repeat.
 #[must_use]
 pub fn connection_flags(global: &GlobalArgs) -> Vec<(&'static str, String)> {
-    let endpoints = (!global.endpoint.is_empty()).then(|| ("endpoint", global.endpoint.join(",")));
-    let ca_file = global.ca_file.as_ref().map(|path| ("ca-file", quote_path(path)));
-    let token_file = global.token_file.as_ref().map(|path| ("token-file", quote_path(path)));
-    [endpoints, ca_file, token_file].into_iter().flatten().collect()
+    let mut flags = Vec::new();
+    if !global.endpoint.is_empty() {
+        flags.push(("endpoint", global.endpoint.join(",")));
+    }
+    if let Some(path) = &global.ca_file {
+        flags.push(("ca-file", quote_path(path)));
+    }
+    if let Some(path) = &global.token_file {
+        flags.push(("token-file", quote_path(path)));
+    }
+    flags
 }
 
 // Names of release 0.3.0.

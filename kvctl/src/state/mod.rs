@@ -97,6 +97,13 @@ pub struct ClusterLock {
     _file: File,
 }
 
+/// Whether this process holds a cluster's lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LockStage {
+    BeforeLocking,
+    Locked,
+}
+
 impl ClusterDir {
     /// Returns a cluster's directory under `state_dir`.
     #[must_use]
@@ -217,9 +224,10 @@ impl ClusterDir {
     pub fn prepare(&self) -> Result<ClusterLock, Error> {
         Self::ensure_dir(&self.root)?;
         // Check first, so that not even a lock file is created in a foreign directory.
-        self.refuse_unmanaged(false)?;
+        self.refuse_unmanaged(LockStage::BeforeLocking)?;
         let lock = self.lock()?;
-        self.refuse_unmanaged(true)?;
+        self.refuse_unmanaged(LockStage::Locked)?;
+
         let trial = self.root.join(WRITE_TEST_FILE);
         let written = write_private(&trial, b"");
         drop(fs::remove_file(&trial));
@@ -229,14 +237,14 @@ impl ClusterDir {
 
     /// Rejects a directory without `cluster.json`, unless it holds only the leftovers of an interrupted first start.
     /// Before locking, a directory with a lock file passes, because another kvctl may be initialising it.
-    fn refuse_unmanaged(&self, locked: bool) -> Result<(), Error> {
+    fn refuse_unmanaged(&self, stage: LockStage) -> Result<(), Error> {
         if self.cluster_file().exists() {
             return Ok(());
         }
         let failed = |source| Error::Io { action: "read", path: self.root.clone(), source };
         let entries = fs::read_dir(&self.root).map_err(failed)?;
         let names: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.file_name())).collect();
-        if !locked && names.iter().any(|name| name == LOCK_FILE) {
+        if stage == LockStage::BeforeLocking && names.iter().any(|name| name == LOCK_FILE) {
             return Ok(());
         }
         match names.iter().find(|name| !FIRST_START_LEFTOVERS.iter().any(|own| *name == own)) {
@@ -336,8 +344,16 @@ impl ClusterDir {
 
     /// Orders the deletion: subdirectories, other files, `cluster.json`, the lock. Without `cluster.json`, a retry
     /// would not recognise a directory that holds more than the lock.
-    fn removal_rank(&self, path: &Path) -> (bool, bool, bool) {
-        (path.ends_with(LOCK_FILE), path == self.cluster_file(), !path.is_dir())
+    fn removal_rank(&self, path: &Path) -> u8 {
+        if path.ends_with(LOCK_FILE) {
+            3
+        } else if path == self.cluster_file() {
+            2
+        } else if path.is_dir() {
+            0
+        } else {
+            1
+        }
     }
 }
 

@@ -13,17 +13,25 @@ const DAY: i64 = 86_400;
 /// Returns the part of `plan` to renew now, if any. Nodes that have no certificate yet are left out.
 pub(crate) fn find_due<'a>(dir: &ClusterDir, mut plan: CertificatePlan<'a>, now: i64) -> Option<CertificatePlan<'a>> {
     // Without a usable CA nothing can be renewed, and the rest of `up` may not need it. Health reports the expiry.
-    let ca_expiry = Some(secrets::ensure_ca(dir, true).ok()?.facts().not_after).filter(|expiry| *expiry > now)?;
+    let ca_expiry = secrets::load_ca(dir).ok()?.facts().not_after;
+    if ca_expiry <= now {
+        return None;
+    }
+
     plan.nodes.retain(|planned| secrets::node_files(dir, planned.node).certificate.exists());
     let is_due = |files: CertificatePaths, zone: usize| {
         let Some(facts) = secrets::read_certificate(&files.certificate) else { return false };
         let renewed_expiry = now + staggered_validity(plan.lifetime(), zone, ca_expiry, now).as_secs().cast_signed();
-        let is_too_long = plan.days.is_some_and(|days| facts.not_after > now + (i64::from(days) + 1) * DAY);
+        // No certificate outlives its CA, so a new one may last no longer than the current one.
+        let renewal_helps = renewed_expiry > facts.not_after + DAY || facts.not_after < now;
+        let exceeds_configured_days = plan.days.is_some_and(|days| facts.not_after > now + (i64::from(days) + 1) * DAY);
         // An interrupted renewal may have replaced only the key.
         let key = secrets::read_text(&files.key).ok().flatten().unwrap_or_default();
-        let is_extensible = renewed_expiry > facts.not_after + DAY || facts.not_after < now;
-        (facts.is_due(now) && is_extensible) || is_too_long || facts.matches_key(&key) == Some(false)
+        let has_wrong_key = facts.matches_key(&key) == Some(false);
+        (facts.is_due(now) && renewal_helps) || exceeds_configured_days || has_wrong_key
     };
+
+    // The load balancer has the expiry date of the first zone.
     let is_any_due = plan.nodes.iter().any(|planned| is_due(secrets::node_files(dir, planned.node), planned.zone))
         || (plan.balancer.is_some() && is_due(secrets::balancer_files(dir), 0));
     is_any_due.then_some(plan)

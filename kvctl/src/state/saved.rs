@@ -53,13 +53,13 @@ impl LocalClusterState {
     /// Starts a resize to `next`. `all` also includes the nodes that have yet to leave.
     pub fn reshape(&mut self, all: &LocalSpec, next: &LocalSpec) {
         self.draft = all.clone();
-        self.next = (all != next).then(|| next.clone());
+        self.next = if all == next { None } else { Some(next.clone()) };
     }
 
     /// Removes the highest-numbered node of a zone from the specification.
     pub fn forget_last_of(&mut self, zone: &str) {
-        for one in self.draft.zones.iter_mut().filter(|one| one.name == zone) {
-            one.nodes = one.nodes.saturating_sub(1);
+        for entry in self.draft.zones.iter_mut().filter(|entry| entry.name == zone) {
+            entry.nodes = entry.nodes.saturating_sub(1);
         }
         self.draft.zones.retain(|zone| zone.nodes > 0);
         // Only the target layout must survive a zone outage, not an intermediate one.
@@ -78,7 +78,8 @@ impl LocalClusterState {
         self.nodes.insert(node.to_string(), start.clone());
         if topology.nodes().iter().all(|node| self.start_of(&node.name) == start) {
             self.nodes.clear();
-            (self.program, self.config) = (start.program, start.config);
+            self.program = start.program;
+            self.config = start.config;
         }
     }
 

@@ -126,14 +126,20 @@ pub(crate) fn ensure_planned(dir: &ClusterDir, plan: &CertificatePlan<'_>, forme
     ensure_admin_token(dir, formed)
 }
 
-pub(super) fn ensure_ca(dir: &ClusterDir, formed: bool) -> Result<CertificateAuthority, Error> {
+/// Reads the CA of a formed cluster. A missing one is an error, and is never created.
+pub(super) fn load_ca(dir: &ClusterDir) -> Result<CertificateAuthority, Error> {
+    ensure_ca(dir, true)
+}
+
+fn ensure_ca(dir: &ClusterDir, formed: bool) -> Result<CertificateAuthority, Error> {
     let certificate = ca_file(dir);
     let key = ca_key_file(dir);
     check_private(&key, 0o600)?;
     match (read_text(&certificate)?, read_text(&key)?) {
         (Some(certificate_pem), Some(key_pem)) => CertificateAuthority::from_pem(&certificate_pem, &key_pem)
             .map_err(|source| Error::Damaged { path: certificate, source }),
-        (found, _) if formed => Err(Error::Lost { path: if found.is_none() { certificate } else { key } }),
+        (None, _) if formed => Err(Error::Lost { path: certificate }),
+        (_, None) if formed => Err(Error::Lost { path: key }),
         _ => {
             let ca = create_ca(dir)?;
             ca.issued().write(&certificate, &key)?;
@@ -157,7 +163,7 @@ pub fn renew_node_certificate(dir: &ClusterDir, node: &NodeName, host: String) -
 
 /// Issues every certificate of a plan again, each with a new key.
 pub(crate) fn renew_planned(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Result<(), Error> {
-    let ca = ensure_ca(dir, true)?;
+    let ca = load_ca(dir)?;
     plan.nodes.iter().try_for_each(|planned| issue_node_certificate(dir, &ca, planned, plan.lifetime()))?;
     plan.balancer.map_or(Ok(()), |network| issue_balancer_certificate(dir, network, true))
 }
@@ -227,7 +233,7 @@ fn balancer_domain_file(dir: &ClusterDir) -> PathBuf {
 pub fn ensure_balancer_certificate(dir: &ClusterDir, network: &Network, formed: bool, until: i64) -> Result<(), Error> {
     let files = balancer_files(dir);
     check_private(&files.key, 0o600)?;
-    let same = read_text(&balancer_domain_file(dir))? == Some(network.domain());
+    let has_same_domain = read_text(&balancer_domain_file(dir))? == Some(network.domain());
     // The file of a load balancer that had another certificate during a CA rotation is from the old CA.
     let trusted = read_text(&ca_file(dir))?.unwrap_or_default();
     let key = read_text(&files.key)?.unwrap_or_default();
@@ -235,7 +241,11 @@ pub fn ensure_balancer_certificate(dir: &ClusterDir, network: &Network, formed: 
         let is_trusted = CertificateFacts::all(&trusted).any(|ca| facts.names_issuer(&ca));
         facts.not_after >= until && is_trusted && facts.matches_key(&key) != Some(false)
     });
-    if same && is_valid && files.key.exists() { Ok(()) } else { issue_balancer_certificate(dir, network, formed) }
+    if has_same_domain && is_valid && files.key.exists() {
+        Ok(())
+    } else {
+        issue_balancer_certificate(dir, network, formed)
+    }
 }
 
 fn issue_node_certificate(
@@ -256,11 +266,13 @@ fn issue_node_certificate(
 fn ensure_keyring(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
     let path = dir.keyring_file();
     check_private(&path, 0o600)?;
-    match (path.exists(), formed) {
-        (true, _) => Ok(()),
-        (false, true) => Err(Error::Lost { path }),
-        (false, false) => Ok(write_private(&path, new_gossip_key()?.as_bytes())?),
+    if path.exists() {
+        return Ok(());
     }
+    if formed {
+        return Err(Error::Lost { path });
+    }
+    Ok(write_private(&path, new_gossip_key()?.as_bytes())?)
 }
 
 /// Returns a random key as a line of a keyring.
@@ -278,16 +290,17 @@ fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
     let hashes = dir.tokens_file();
     let secret = dir.admin_token_file();
     check_private(&secret, 0o600)?;
-    match (hashes.exists() && secret.exists(), formed) {
-        (true, _) => Ok(()),
-        (false, true) => Err(Error::Lost { path: if hashes.exists() { secret } else { hashes } }),
-        (false, false) => {
-            let token = Token::from_random(Role::Admin, random_bytes()?);
-            write_admin_token(dir, &token)?;
-            let entry = Entry { role: Role::Admin, name: ADMIN_TOKEN.to_owned(), hash: token.hash() };
-            write_tokens(dir, &[entry])
-        }
+    if hashes.exists() && secret.exists() {
+        return Ok(());
     }
+    if formed {
+        return Err(Error::Lost { path: if hashes.exists() { secret } else { hashes } });
+    }
+
+    let token = Token::from_random(Role::Admin, random_bytes()?);
+    write_admin_token(dir, &token)?;
+    let entry = Entry { role: Role::Admin, name: ADMIN_TOKEN.to_owned(), hash: token.hash() };
+    write_tokens(dir, &[entry])
 }
 
 /// The tokens that the nodes accept.

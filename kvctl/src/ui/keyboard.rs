@@ -20,7 +20,9 @@ pub(crate) struct Keyboard {
 impl Keyboard {
     /// None unless standard input and output are a terminal and this process is in its foreground.
     pub(crate) fn open() -> Option<Self> {
-        (io::stdout().is_terminal() && is_foreground()).then_some(())?;
+        if !io::stdout().is_terminal() || !is_foreground() {
+            return None;
+        }
         tcgetattr(io::stdin()).ok().map(|original| Self { original })
     }
 
@@ -34,6 +36,7 @@ impl Keyboard {
     fn has_quit_key(&self) -> bool {
         let mut settings = self.original.clone();
         settings.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO);
+        // With both at zero, a read returns at once even if no key was pressed.
         settings.control_chars[SpecialCharacterIndices::VMIN as usize] = 0;
         settings.control_chars[SpecialCharacterIndices::VTIME as usize] = 0;
         // Set before every read: after Ctrl-Z and `fg` the shell's settings are back, and the read would block.

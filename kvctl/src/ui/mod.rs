@@ -188,18 +188,25 @@ impl Ui {
 /// Returns the output that redraws a terminal of `height` lines. Line wrapping is disabled, since it would push later
 /// lines down. Lines that do not fit are counted.
 fn redraw_sequence(text: &str, height: usize) -> String {
+    const WRAP_OFF: &str = "\x1b[?7l";
+    const WRAP_ON: &str = "\x1b[?7h";
+    const CURSOR_HOME: &str = "\x1b[H";
+    const ERASE_REST_OF_LINE: &str = "\x1b[K";
+    const ERASE_REST_OF_SCREEN: &str = "\x1b[J";
+
+    // The cursor takes the last row, and the count of omitted lines another.
     let lines: Vec<&str> = text.lines().collect();
     let room = height.saturating_sub(1).max(1);
     let kept = if lines.len() > room { room - 1 } else { lines.len() };
-    let mut drawn = "\x1b[?7l\x1b[H".to_owned();
+
+    let mut drawn = format!("{WRAP_OFF}{CURSOR_HOME}");
     for line in &lines[..kept] {
-        drawn.push_str(line);
-        drawn.push_str("\x1b[K\r\n");
+        drawn.push_str(&format!("{line}{ERASE_REST_OF_LINE}\r\n"));
     }
     if kept < lines.len() {
-        drawn.push_str(&format!("… {} more lines\x1b[K\r\n", lines.len() - kept));
+        drawn.push_str(&format!("… {} more lines{ERASE_REST_OF_LINE}\r\n", lines.len() - kept));
     }
-    drawn + "\x1b[J\x1b[?7h"
+    drawn + ERASE_REST_OF_SCREEN + WRAP_ON
 }
 
 /// Escapes bytes for a terminal, and ends them with a newline. Raw control characters could move the cursor, change the

@@ -31,7 +31,7 @@ pub struct ProgressTask {
     spinner: Option<ProgressBar>,
     quiet: bool,
     state: Arc<Mutex<TaskState>>,
-    _covered: Arc<IdleNoticeSuppressor>,
+    _suppressor: Arc<IdleNoticeSuppressor>,
 }
 
 /// The state that a task shares with its clones and its spinner.
@@ -86,11 +86,11 @@ impl ProgressDisplay {
         }));
 
         // This erases the idle notice, so it comes before the spinner.
-        let covered = IdleNoticeSuppressor::new();
-        let shown = Arc::clone(&state);
-        let describe = move || shown.lock().spinner_text(clock::monotonic_now());
-        let spinner = (self.terminal && !self.quiet).then(|| spinners::add(describe));
-        ProgressTask { spinner, quiet: self.quiet, state, _covered: covered }
+        let suppressor = IdleNoticeSuppressor::new();
+        let spinner_state = Arc::clone(&state);
+        let describe = move || spinner_state.lock().spinner_text(clock::monotonic_now());
+        let spinner = if self.terminal && !self.quiet { Some(spinners::add(describe)) } else { None };
+        ProgressTask { spinner, quiet: self.quiet, state, _suppressor: suppressor }
     }
 }
 

@@ -55,15 +55,19 @@ fn draw<const COLUMNS: usize>(
     rows: &[[String; COLUMNS]],
     width: Option<usize>,
 ) -> String {
-    let widths = |column: usize| {
+    let column_width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].as_str());
         cells.chain([headings[column]]).flat_map(str::lines).map(|line| line.chars().count()).max().unwrap_or(0)
     };
-    let kept = fitting_columns(&ranks, std::array::from_fn::<_, COLUMNS, _>(widths), width);
-    let more = (kept.len() < COLUMNS).then_some(DROPPED_MARKER);
+    let kept = fitting_columns(&ranks, std::array::from_fn::<_, COLUMNS, _>(column_width), width);
+    let mut header: Vec<&str> = kept.iter().map(|column| headings[*column]).collect();
+    if kept.len() < COLUMNS {
+        header.push(DROPPED_MARKER);
+    }
+
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(kept.iter().map(|column| headings[*column]).chain(more));
+    table.set_header(header);
     for row in rows {
         table.add_row(kept.iter().map(|column| &row[*column]));
     }
@@ -82,11 +86,11 @@ fn fitting_columns<const COLUMNS: usize>(
 ) -> Vec<usize> {
     let mut kept = ranks.to_vec();
     let gap = usize::from(GAP);
-    let needed = |kept: &[usize]| {
-        let more = if kept.len() < COLUMNS { gap + DROPPED_MARKER.chars().count() } else { 0 };
-        kept.iter().map(|column| widths[*column] + gap).sum::<usize>().saturating_sub(gap) + more
+    let table_width = |kept: &[usize]| {
+        let marker_width = if kept.len() < COLUMNS { gap + DROPPED_MARKER.chars().count() } else { 0 };
+        kept.iter().map(|column| widths[*column] + gap).sum::<usize>().saturating_sub(gap) + marker_width
     };
-    while kept.len() > MIN_COLUMNS && width.is_some_and(|width| needed(&kept) > width) {
+    while kept.len() > MIN_COLUMNS && width.is_some_and(|width| table_width(&kept) > width) {
         kept.pop();
     }
     kept.sort_unstable();

@@ -40,12 +40,12 @@ fn wrap_line(line: &str, width: usize) -> String {
     let mut rows = WrappedRows { text: String::new(), column: 0, indent, width };
     for phrase in words.chunk_by(|word, next| !starts_phrase(word, next)) {
         let joined: String = phrase.iter().flat_map(|word| [word.gap, word.text]).collect();
-        let whole = Word { gap: phrase[0].gap, text: joined.trim_start_matches(' ') };
+        let unsplit = Word { gap: phrase[0].gap, text: joined.trim_start_matches(' ') };
         let is_command = PROGRAMS.contains(&phrase[0].bare());
-        let fits_a_row = indent + visible_width(whole.text) <= width;
+        let fits_a_row = indent + visible_width(unsplit.text) <= width;
 
-        if fits_a_row && (is_command || visible_width(whole.text) <= MAX_UNSPLIT_PHRASE) {
-            rows.push(&whole);
+        if fits_a_row && (is_command || visible_width(unsplit.text) <= MAX_UNSPLIT_PHRASE) {
+            rows.push(&unsplit);
         } else if is_command && phrase.iter().any(|word| word.text.starts_with('-')) {
             rows.push_long_command(phrase);
         } else {
@@ -132,8 +132,12 @@ impl WrappedRows {
     /// Appends a word. If it would end beyond `limit`, the row is first closed with `row_end`.
     fn push_within(&mut self, word: &Word<'_>, limit: usize, row_end: &str) {
         let is_after_label = self.column + word.gap.len() <= self.indent;
-        let fits_a_row_only_alone = visible_width(word.text) <= self.width && self.column + word.width() > self.width;
-        if self.text.is_empty() || (is_after_label && !fits_a_row_only_alone) || self.column + word.width() <= limit {
+        let end_column = self.column + word.width();
+        let needs_own_row = end_column > self.width && visible_width(word.text) <= self.width;
+        // A new row would start no further left, so a word stays beside its label unless it fits only without it.
+        let stays_with_label = is_after_label && !needs_own_row;
+
+        if self.text.is_empty() || stays_with_label || end_column <= limit {
             self.text.push_str(word.gap);
             self.column += word.width();
         } else {
