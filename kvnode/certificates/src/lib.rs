@@ -250,13 +250,17 @@ impl CertificateAuthority {
 }
 
 fn base_params(label: &str, validity: Duration) -> Result<CertificateParams, Error> {
+    if validity.is_zero() {
+        return Err(Error::Validity { validity });
+    }
+
     let unix = UnixTime::now().as_secs();
     let now = i64::try_from(unix).ok().and_then(|unix| OffsetDateTime::from_unix_timestamp(unix).ok());
-    let refused = Error::Validity { validity };
-    let (Some(now), false) = (now, validity.is_zero()) else { return Err(refused) };
+    let now = now.ok_or(Error::Validity { validity })?;
     let length = time::Duration::try_from(validity).ok();
     // Both X.509 (RFC 5280, 4.1.2.5) and `OffsetDateTime` end at the year 9999.
-    let Some(not_after) = length.and_then(|length| now.checked_add(length)) else { return Err(refused) };
+    let not_after = length.and_then(|length| now.checked_add(length)).ok_or(Error::Validity { validity })?;
+
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, label);
     let mut params = CertificateParams::default();
@@ -305,17 +309,21 @@ fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a file path"));
     };
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+
+    // The name is fixed, so that the next write finds the copy of a secret that a crash has left.
     let temporary = dir.join(format!(".{}.new", name.to_string_lossy()));
-    // A temporary file left by a crash may have a different mode. It was never in use, so delete it.
+    // Such a file may have a different mode. It was never in use, so delete it.
     match fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
     // Override the umask, so that public files are readable.
     file.set_permissions(fs::Permissions::from_mode(mode))?;
     file.write_all(content)?;
     file.sync_all()?;
+
     fs::rename(&temporary, path)?;
     File::open(dir)?.sync_all()
 }

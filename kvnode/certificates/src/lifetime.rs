@@ -16,6 +16,8 @@ const MIN_RENEWAL_WINDOW: i64 = 31 * DAY;
 const MAX_RENEWAL_WINDOW: i64 = 90 * DAY;
 /// The longest gap between the expiry dates of two zones.
 const MAX_STAGGER_DAYS: i64 = 7;
+/// Below that limit, the gap is the lifetime divided by this number, and at least a day.
+const LIFETIME_PER_STAGGER_STEP: i64 = 50;
 /// The number of different expiry dates: one for each zone that a cluster can have.
 const STAGGER_SLOTS: usize = 6;
 
@@ -107,9 +109,10 @@ fn format_host(name: &GeneralName<'_>) -> Option<String> {
 pub fn staggered_validity(lifetime: Duration, zone: usize, ca_not_after: i64, now: i64) -> Duration {
     let lifetime = i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX);
     let available = lifetime.min(ca_not_after - now).max(1);
-    let step = (lifetime / DAY / 50).clamp(1, MAX_STAGGER_DAYS) * DAY;
+    let step = (lifetime / DAY / LIFETIME_PER_STAGGER_STEP).clamp(1, MAX_STAGGER_DAYS) * DAY;
     let offset = step * i64::try_from(zone % STAGGER_SLOTS).unwrap_or(0);
-    Duration::from_secs(if offset * 2 < available { available - offset } else { available }.unsigned_abs())
+    let seconds = if offset * 2 < available { available - offset } else { available };
+    Duration::from_secs(seconds.unsigned_abs())
 }
 
 #[cfg(test)]
