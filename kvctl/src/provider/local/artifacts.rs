@@ -13,6 +13,7 @@ use std::process::Command;
 use sha2::{Digest, Sha256};
 
 use super::launch::KVNODE_BINARY;
+use crate::provider::embedded;
 use crate::rolling::change::RollChange;
 use crate::state::{self, ClusterDir};
 
@@ -95,8 +96,9 @@ fn copy(dir: &ClusterDir, path: &Path, prefix: &str, mode: u32) -> Result<PathBu
         move |source| Error::Io { action, path, source }
     };
 
-    // The name is fixed, so that the next copy replaces what a crash has left.
+    // The name is fixed, so that the next copy finds what a crash has left. Reusing that file would keep its mode.
     let temporary = store_dir.join(".new");
+    embedded::remove(&temporary)?;
     let mut source = File::open(path).map_err(failed("read", path))?;
     let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary);
     let mut target = opened.map_err(failed("write", &temporary))?;
@@ -181,6 +183,18 @@ mod tests {
         assert!(!same_file(&first, &second) && same_file(&first, &first));
         remove_unused(&dir, &BTreeSet::from([second.clone()]));
         assert!(!first.exists() && second.exists());
+    }
+
+    #[test]
+    fn binary_is_executable_after_a_failed_copy_of_a_configuration() {
+        let temporary = tempfile::tempdir().expect("a folder");
+        let dir = ClusterDir::new(temporary.path(), &"local".parse().expect("a name"));
+        store_config(&dir, temporary.path()).expect_err("a directory can be opened, but not read");
+
+        let original = temporary.path().join("tool");
+        fs::write(&original, "one").expect("written");
+        let stored = store_binary(&dir, &original).expect("copied");
+        assert_eq!(fs::metadata(stored).expect("stored").mode() & 0o777, 0o700);
     }
 
     #[test]
