@@ -47,7 +47,9 @@ fn fuzz_record_head(stored: &Bytes) -> bool {
 }
 
 fn fuzz_row_names(row: &Bytes) {
-    if let (Some((partition, _)), Some(key)) = (keyspace::parse_record(row), keyspace::key_of_row(row)) {
+    if let Some((partition, _)) = keyspace::parse_record(row)
+        && let Some(key) = keyspace::key_of_row(row)
+    {
         let written = keyspace::record_row(partition, &key);
         assert!(written == row || keyspace::proposal_row(&written) == row, "two rows name one key");
     }

@@ -66,7 +66,7 @@ impl Storage {
     pub fn open(mut config: StorageConfig) -> Result<Self, OpenError> {
         let dir = config.directory.clone();
         let is_on_disk = !matches!(config.engine, Engine::Memory(_));
-        let dir_lock = is_on_disk.then(|| directory::lock_data_dir(&dir)).transpose()?;
+        let dir_lock = if is_on_disk { Some(directory::lock_data_dir(&dir)?) } else { None };
         if is_on_disk {
             let in_use = engine_in_use(&config)?;
             if in_use.name() != config.engine.name() {
@@ -89,7 +89,7 @@ impl Storage {
         // Opening an engine writes to the disk, so it may use the whole reserve if the disk is full.
         let loan = guard.reserve.borrow(guard.reserve.target());
         let parts = open_engine(&config, &guard)?;
-        let quarantined = is_on_disk.then(|| quarantine::last_quarantined_store(&dir)).flatten();
+        let quarantined = if is_on_disk { quarantine::last_quarantined_store(&dir) } else { None };
         let shared = Arc::new(SharedStore::new(config, parts, guard));
         load_in_memory_state(&shared).and_then(|()| apply_log(&shared)).map_err(|error| {
             shared.store.close();
@@ -100,7 +100,8 @@ impl Storage {
         shared.guard.refill_reserve(shared.store.size_on_disk());
         shared.readers.expect_misses(shared.store.size_on_disk());
 
-        let thread = Committer::new(Arc::clone(&shared)).and_then(|it| worker::spawn("storage-commit", it));
+        let thread =
+            Committer::new(Arc::clone(&shared)).and_then(|committer| worker::spawn("storage-commit", committer));
         let thread = thread.map_err(|error| {
             shared.store.close();
             OpenError::Failed { folder: dir, reason: error.to_string().into() }
@@ -379,6 +380,8 @@ impl Storage {
             shared.in_flight.submit(&write.row, write.version);
         }
         let Err(refused) = shared.queue.push(QueuedOperation { mutation, done }, kind) else { return };
+
+        // The queue refused the operation, so its registration is undone.
         let RejectedOperation { operation, error } = *refused;
         let mut woken = Vec::new();
         for write in operation.mutation.writes() {
@@ -390,7 +393,10 @@ impl Storage {
         if let Some(done) = operation.done {
             done(Err(error));
         }
-        woken.into_iter().for_each(|waiter| waiter(Ok(())));
+        // These readers saw an earlier submission of the same stamp, not this one.
+        for waiter in woken {
+            waiter(Ok(()));
+        }
     }
 }
 
@@ -446,9 +452,13 @@ fn latest_version(shared: &SharedStore, row: &[u8]) -> Result<Version, ReadError
 /// Moves a replayed log to the engine. An engine too corrupt to take it is found here, where it can be quarantined;
 /// later it would stop the node after every start. On a full disk the rows stay in memory.
 fn apply_log(shared: &SharedStore) -> Result<(), engine::Error> {
-    match shared.disk.as_ref().filter(|_| !shared.guard.is_below_hard_floor()).map(|disk| disk.wal.flush_all()) {
-        None | Some(Err(engine::Error::Full)) => Ok(()),
-        Some(outcome) => outcome,
+    let Some(disk) = &shared.disk else { return Ok(()) };
+    if shared.guard.is_below_hard_floor() {
+        return Ok(());
+    }
+    match disk.wal.flush_all() {
+        Err(engine::Error::Full) => Ok(()),
+        outcome => outcome,
     }
 }
 

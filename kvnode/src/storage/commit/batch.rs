@@ -88,7 +88,7 @@ pub(in crate::storage) struct BatchBuilder<'a> {
     /// Shared buffer for encoding vote heads.
     buffer: BytesMut,
     batch: Batch,
-    published: BatchEffects,
+    effects: BatchEffects,
 }
 
 impl<'a> BatchBuilder<'a> {
@@ -102,19 +102,17 @@ impl<'a> BatchBuilder<'a> {
         now_micros: u64,
         marks: u64,
     ) -> Self {
-        let (earlier, acceptors, buffer, batch) = Default::default();
-        let published = BatchEffects { marks, ..BatchEffects::default() };
         Self {
             store,
             ledger,
             limits,
             allowance,
             now_micros,
-            changed_rows: earlier,
-            acceptors,
-            buffer,
-            batch,
-            published,
+            changed_rows: HashMap::default(),
+            acceptors: HashMap::default(),
+            buffer: BytesMut::new(),
+            batch: Batch::default(),
+            effects: BatchEffects { marks, ..BatchEffects::default() },
         }
     }
 
@@ -122,8 +120,8 @@ impl<'a> BatchBuilder<'a> {
     pub(in crate::storage) fn reserve(&mut self, changes: usize) {
         self.changed_rows.reserve(changes);
         self.batch.reserve(changes + 1);
-        self.published.changes.reserve(changes);
-        self.published.restamped.reserve(changes);
+        self.effects.changes.reserve(changes);
+        self.effects.restamped.reserve(changes);
     }
 
     /// Adds a mutation. An error leaves other mutations valid, but may leave a multi-write one partly added.
@@ -145,12 +143,14 @@ impl<'a> BatchBuilder<'a> {
             Mutation::DropTombstones { tombstones, votes_before } => self.drop_tombstones(tombstones, *votes_before),
             Mutation::SelfTest => Ok(MutationOutcome::InBatch),
         };
-        self.published.corrupt += u64::from(outcome == Err(WriteError::Damaged));
+        if outcome == Err(WriteError::Damaged) {
+            self.effects.corrupt += 1;
+        }
         outcome
     }
 
     fn add_requests(&mut self, parts: &[RequestPart], replies: &Replies) -> MutationOutcome {
-        let mut all = MutationOutcome::Durable;
+        let mut combined = MutationOutcome::Durable;
         let reply_to = |part: &RequestPart| {
             let result = match part {
                 RequestPart::Write(write) => self.merge(write).map(|outcome| (ReplicaReply::Written, outcome)),
@@ -158,17 +158,19 @@ impl<'a> BatchBuilder<'a> {
                 RequestPart::Decide(vote) => self.decide(vote),
             };
             // A part that failed may have left a change in the batch.
-            all = all.and(result.as_ref().map_or(MutationOutcome::InBatch, |(_, outcome)| *outcome));
-            self.published.corrupt += u64::from(matches!(result, Err(WriteError::Damaged)));
+            combined = combined.and(result.as_ref().map_or(MutationOutcome::InBatch, |(_, outcome)| *outcome));
+            if matches!(result, Err(WriteError::Damaged)) {
+                self.effects.corrupt += 1;
+            }
             result.map(|(reply, _)| reply)
         };
         *replies.lock() = parts.iter().map(reply_to).collect();
-        all
+        combined
     }
 
     /// The batch, and what to publish once it is durable.
     pub(in crate::storage) fn finish(mut self) -> (Batch, BatchEffects) {
-        for (target, count) in &self.published.targets {
+        for (target, count) in &self.effects.targets {
             // Counters must be written atomically with the hints that they count.
             self.batch.join();
             let row = keyspace::hint_counter_row(*target);
@@ -179,13 +181,15 @@ impl<'a> BatchBuilder<'a> {
                 self.batch.put(row, stored);
             }
         }
-        for change in &mut self.published.changes {
-            let now = self.changed_rows.get(&change.row).copied().flatten();
-            change.after = now.map_or(0, |stored| stored.fingerprint);
+
+        for change in &mut self.effects.changes {
+            let final_head = self.changed_rows.get(&change.row).copied().flatten();
+            change.after = final_head.map_or(0, |stored| stored.fingerprint);
         }
-        (self.batch, self.published)
+        (self.batch, self.effects)
     }
 
+    /// Stores a record unless its row already has the same or a higher stamp.
     fn merge(&mut self, write: &EncodedRecord) -> Result<MutationOutcome, WriteError> {
         let before = self.stored(&write.row)?;
         let restores = write.restores_erased && before.is_some_and(|stored| write.version.is_erased_in(stored.version));
@@ -196,22 +200,29 @@ impl<'a> BatchBuilder<'a> {
                 MutationOutcome::Durable
             });
         }
+
         // After the comparison: a read may need a full replica to confirm a record that it already has.
         if write.version.is_value {
             self.spend(write.size())?;
         }
-        self.published.expiring += u64::from(write.version.expires_at.is_some());
+        if write.version.expires_at.is_some() {
+            self.effects.expiring += 1;
+        }
         self.replace(before, write);
-        if write.version.stamp.rmw > 0 {
+
+        let is_conditional = write.version.stamp.rmw > 0;
+        if is_conditional {
             self.settle(write, before.is_none())?;
         }
         Ok(MutationOutcome::InBatch)
     }
 
     fn spend(&mut self, bytes: usize) -> Result<(), WriteError> {
-        let fits = self.allowance.spend(bytes);
-        self.published.refused += u64::from(!fits);
-        if fits { Ok(()) } else { Err(WriteError::BelowFloor) }
+        if !self.allowance.spend(bytes) {
+            self.effects.refused += 1;
+            return Err(WriteError::BelowFloor);
+        }
+        Ok(())
     }
 
     fn add_hint(
@@ -232,20 +243,22 @@ impl<'a> BatchBuilder<'a> {
         let limits = self.limits;
         let now = self.now_micros;
         let size = hint.size() as u64;
-        let count = self.target(target);
-        let mut after = count.clone();
-        before.iter().for_each(|stored| after.subtract(stored.size));
-        if count.would_exceed(limits, 0, now) || after.would_exceed(limits, size, now) {
+        let counts = self.target(target);
+        let mut new_counts = counts.clone();
+        if let Some(replaced) = before {
+            new_counts.subtract(replaced.size);
+        }
+        if counts.would_exceed(limits, 0, now) || new_counts.would_exceed(limits, size, now) {
             return Ok(self.mark_dirty(target, partition));
         }
 
         // Replacing a target's only hint would restart the age of its hints, so the old start time is kept.
-        after.add(size, now);
+        new_counts.add(size, now);
         if before.is_some() {
-            after.since_micros = count.since_micros;
+            new_counts.since_micros = counts.since_micros;
         }
 
-        *count = after;
+        *counts = new_counts;
         self.replace(before, hint);
         Ok(MutationOutcome::InBatch)
     }
@@ -262,21 +275,21 @@ impl<'a> BatchBuilder<'a> {
 
     fn mark_dirty(&mut self, target: NodeId, partition: PartitionId) -> MutationOutcome {
         // Mark numbers are never reused, even once all is clean, so a delayed `clear_dirty` cannot match a newer mark.
-        self.published.marks += 1;
-        let marks = self.published.marks;
-        let count = self.target(target);
-        count.marks = marks;
-        if count.dirty.insert(partition) {
+        self.effects.marks += 1;
+        let marks = self.effects.marks;
+        let hints = self.target(target);
+        hints.marks = marks;
+        if hints.dirty.insert(partition) {
             self.batch.put(keyspace::dirty_row(target, partition), Bytes::from_static(&[1]));
         }
         MutationOutcome::InBatch
     }
 
     fn clear_dirty(&mut self, target: NodeId, partition: PartitionId, marks: u64) -> MutationOutcome {
-        let count = self.target(target);
-        if count.marks == marks && count.dirty.remove(&partition) {
-            if count.dirty.is_empty() {
-                count.marks = 0;
+        let hints = self.target(target);
+        if hints.marks == marks && hints.dirty.remove(&partition) {
+            if hints.dirty.is_empty() {
+                hints.marks = 0;
             }
             self.batch.remove(keyspace::dirty_row(target, partition));
         }
@@ -297,7 +310,7 @@ impl<'a> BatchBuilder<'a> {
                 self.replace(before, &EncodedRecord::new(row, &record));
             }
         }
-        self.published.documents.push((name.to_owned(), bytes.cloned()));
+        self.effects.documents.push((name.to_owned(), bytes.cloned()));
         Ok(MutationOutcome::InBatch)
     }
 
@@ -318,20 +331,24 @@ impl<'a> BatchBuilder<'a> {
             if self.has_unsettled_votes(row, stored.version.stamp) && Safeguard::UnsettledValuesStay.is_on() {
                 continue;
             }
-            if !Safeguard::ExpiryKeepsStamp.is_on() {
+            if Safeguard::ExpiryKeepsStamp.is_on() {
+                self.replace_with_tombstone(row, stored);
+            } else {
                 self.remove(row, stored);
-                continue;
             }
-            let record = Record { stamp: stored.version.stamp, content: Content::Tombstone };
-            self.published.expired += 1;
-            self.replace(Some(stored), &EncodedRecord::new(row.clone(), &record));
         }
         Ok(MutationOutcome::InBatch)
     }
 
+    fn replace_with_tombstone(&mut self, row: &Bytes, expired: HeadSummary) {
+        let tombstone = Record { stamp: expired.version.stamp, content: Content::Tombstone };
+        self.effects.expired += 1;
+        self.replace(Some(expired), &EncodedRecord::new(row.clone(), &tombstone));
+    }
+
     fn target(&mut self, target: NodeId) -> &mut TargetHints {
         let ledger = self.ledger;
-        self.published.targets.entry(target).or_insert_with(|| ledger.get(&target).cloned().unwrap_or_default())
+        self.effects.targets.entry(target).or_insert_with(|| ledger.get(&target).cloned().unwrap_or_default())
     }
 
     fn stored(&self, row: &Bytes) -> Result<Option<HeadSummary>, WriteError> {
@@ -341,20 +358,31 @@ impl<'a> BatchBuilder<'a> {
         summary::lookup(self.store, row).map_err(from_chunk_error)
     }
 
-    fn replace(&mut self, before: Option<HeadSummary>, with: &EncodedRecord) {
+    fn replace(&mut self, before: Option<HeadSummary>, record: &EncodedRecord) {
         if let Some(stored) = before {
-            self.remove_chunks(&with.row, stored);
+            debug_assert!(
+                !keyspace::is_record(&record.row) || stored.version.stamp <= record.version.stamp,
+                "the store keeps the record with the highest stamp"
+            );
+            self.remove_chunks(&record.row, stored);
         }
-        if !with.chunks.is_empty() {
+
+        // A head and its chunks must be written atomically.
+        if !record.chunks.is_empty() {
             self.batch.join();
         }
-        self.batch.put(with.row.clone(), with.head.clone());
-        with.chunks.iter().for_each(|(row, chunk)| self.batch.put(row.clone(), chunk.clone()));
-        let version = with.version;
-        let chunked_bytes = with.chunked_bytes;
-        let size = with.size() as u64;
-        let stored = HeadSummary { version, chunked_bytes, size, fingerprint: with.fingerprint };
-        self.record_change(&with.row, before, Some(stored));
+        self.batch.put(record.row.clone(), record.head.clone());
+        for (row, chunk) in &record.chunks {
+            self.batch.put(row.clone(), chunk.clone());
+        }
+
+        let stored = HeadSummary {
+            version: record.version,
+            chunked_bytes: record.chunked_bytes,
+            size: record.size() as u64,
+            fingerprint: record.fingerprint,
+        };
+        self.record_change(&record.row, before, Some(stored));
     }
 
     /// Records a row's new state, and its state before the batch.
@@ -364,10 +392,13 @@ impl<'a> BatchBuilder<'a> {
         let was_tombstone = before.is_some_and(|stored| !stored.version.is_value);
         let restamped =
             StampChange { row: row.clone(), before: stamp(before), was_tombstone, after: stamp(after), version };
-        self.published.restamped.push(restamped);
-        if self.changed_rows.insert(row.clone(), after).is_none() {
+        self.effects.restamped.push(restamped);
+
+        let is_first_change = self.changed_rows.insert(row.clone(), after).is_none();
+        if is_first_change {
+            // `finish` fills in `after`, because the row may change again in this batch.
             let before = before.map_or(0, |stored| stored.fingerprint);
-            self.published.changes.push(HeadChange { row: row.clone(), before, after: 0 });
+            self.effects.changes.push(HeadChange { row: row.clone(), before, after: 0 });
         }
     }
 

@@ -67,7 +67,7 @@ struct UnsyncedBatch {
     /// `None` for a self-test, which leaves no entry in the log.
     number: Option<u64>,
     bytes: usize,
-    published: BatchEffects,
+    effects: BatchEffects,
     completions: PendingCompletions,
 }
 
@@ -93,12 +93,14 @@ impl Worker for Committer {
             self.sync(batch);
         } else if let Some(operations) = self.shared.queue.take() {
             self.shared.set_busy(true);
-            self.taken = operations.iter().map(|it| it.mutation.operations()).sum();
+            self.taken = operations.iter().map(|operation| operation.mutation.operations()).sum();
             self.apply(operations);
         } else {
             self.close();
             return false;
         }
+
+        // Without a sync to wait for, the batch has ended.
         if self.unsynced.is_none() {
             if LINGER_BATCH_SIZES.contains(&self.taken) {
                 clock::pause_thread(self.shared.counters.last_sync().min(MAX_LINGER));
@@ -115,9 +117,17 @@ impl Committer {
         let flusher = shared.disk.as_ref().map(|disk| Flusher::new(Arc::clone(&disk.wal), Arc::clone(&shared)));
         let flusher = flusher.map(|flusher| worker::spawn("storage-flush", flusher)).transpose()?;
         let ledger = shared.ledger.lock().clone();
-        let (down_since, marking, marks, unsynced, taken) = Default::default();
-        let _alarm = FailOnPanic(Arc::clone(&shared));
-        Ok(Self { shared, ledger, down_since, marking, marks, unsynced, taken, flusher, _alarm })
+        Ok(Self {
+            _alarm: FailOnPanic(Arc::clone(&shared)),
+            shared,
+            ledger,
+            down_since: None,
+            marking: BTreeSet::new(),
+            marks: 0,
+            unsynced: None,
+            taken: 0,
+            flusher,
+        })
     }
 
     /// Commits the last batch, which saves pending dirty marks, empties the log and closes the engine.
@@ -129,20 +139,26 @@ impl Committer {
                 self.sync(batch);
             }
         }
+
         // On a full disk the log stays: a flush would use the reserve, and the next start needs the log's blocks.
-        if let (Some(disk), None) = (&self.shared.disk, self.shared.failure.get())
+        if let Some(disk) = &self.shared.disk
+            && self.shared.failure.get().is_none()
             && !self.shared.guard.is_below_hard_floor()
             && let Err(error) = disk.wal.empty()
         {
             tracing::warn!(%error, "the write-ahead log was not emptied; the next start of this release applies it");
         }
+
         self.shared.readers.close();
         self.shared.store.close();
-        self.flusher.take().into_iter().for_each(worker::Thread::join);
+        if let Some(flusher) = self.flusher.take() {
+            flusher.join();
+        }
     }
 
     /// Hands the operations to the engine as one batch, and leaves it in `unsynced` if it needs a sync.
     fn apply(&mut self, operations: Vec<QueuedOperation>) {
+        debug_assert!(self.unsynced.is_none(), "a batch is written only after the previous one is synced");
         if let Some(reason) = self.shared.failure.get() {
             let failed = WriteError::Failed { reason: Arc::clone(reason) };
             return self.refuse(operations, &failed);
@@ -150,12 +166,14 @@ impl Committer {
 
         let operations = self.refuse_client_data_if_files_are_lost(operations);
         self.reopen_if_down();
-        if self.down_since.is_some() || self.shared.disk.as_ref().is_some_and(|disk| disk.wal.retry_if_due()) {
+        let is_engine_down =
+            self.down_since.is_some() || self.shared.disk.as_ref().is_some_and(|disk| disk.wal.retry_if_due());
+        if is_engine_down {
             return self.refuse(operations, &WriteError::DiskFull);
         }
 
         let shared = Arc::clone(&self.shared);
-        let (mut batch, published, mut completions) = self.build_batch(&shared, operations);
+        let (mut batch, effects, mut completions) = self.build_batch(&shared, operations);
         if batch.is_empty() {
             return self.finish_without_changes(completions);
         }
@@ -173,29 +191,33 @@ impl Committer {
             }
         }
 
-        let tally = shared.applied.lock().tally.seal(&mut batch, &published.changes);
+        let tally = shared.applied.lock().tally.seal(&mut batch, &effects.changes);
         let bytes = batch.bytes();
         #[cfg(test)]
         if shared.config.acknowledge_before_sync {
-            shared.store.apply(batch).expect("only tests get here");
-            self.complete(completions);
-            return drop(shared.store.sync());
+            return self.commit_with_early_acknowledgement(batch, completions);
         }
 
-        match self.make_visible(batch, tally, &published) {
-            Ok(()) => {
-                if !Safeguard::SyncBeforeAck.is_on() {
-                    self.complete(std::mem::take(&mut completions));
-                }
-                self.unsynced = Some(UnsyncedBatch {
-                    written_at: clock::monotonic_now(),
-                    number: Some(tally.batch),
-                    bytes,
-                    published,
-                    completions,
-                });
-            }
-            Err(error) => self.abort_batch(&error, completions),
+        if let Err(error) = self.make_visible(batch, tally, &effects) {
+            return self.abort_batch(&error, completions);
+        }
+        self.acknowledge_early_if_safeguard_is_off(&mut completions);
+        let written_at = clock::monotonic_now();
+        self.unsynced = Some(UnsyncedBatch { written_at, number: Some(tally.batch), bytes, effects, completions });
+    }
+
+    /// A deliberate fault that the storage tests must detect.
+    #[cfg(test)]
+    fn commit_with_early_acknowledgement(&self, batch: Batch, completions: PendingCompletions) {
+        self.shared.store.apply(batch).expect("only tests get here");
+        self.complete(completions);
+        drop(self.shared.store.sync());
+    }
+
+    /// A deliberate fault that the simulator must detect.
+    fn acknowledge_early_if_safeguard_is_off(&self, completions: &mut PendingCompletions) {
+        if !Safeguard::SyncBeforeAck.is_on() {
+            self.complete(std::mem::take(completions));
         }
     }
 
@@ -205,23 +227,23 @@ impl Committer {
         if !self.shared.guard.files.check_log_paths() {
             return operations;
         }
-        let (refused, rest) = operations.into_iter().partition(|it| it.mutation.stores_client_data());
+        let (refused, rest) = operations.into_iter().partition(|operation| operation.mutation.stores_client_data());
         self.refuse(refused, &WriteError::FilesLost);
         rest
     }
 
     /// Completes operations that change no row. A self-test among them still writes to the log, and waits for a sync.
     fn finish_without_changes(&mut self, completions: PendingCompletions) {
-        let has_self_test = completions.iter().any(|(it, _)| matches!(it.mutation, Mutation::SelfTest));
+        let has_self_test = completions.iter().any(|(operation, _)| matches!(operation.mutation, Mutation::SelfTest));
         match &self.shared.disk {
             Some(disk) if has_self_test => match disk.wal.write_test_page() {
                 Ok(()) => {
-                    let published = BatchEffects::default();
+                    let effects = BatchEffects::default();
                     self.unsynced = Some(UnsyncedBatch {
                         written_at: clock::monotonic_now(),
                         number: None,
                         bytes: 0,
-                        published,
+                        effects,
                         completions,
                     });
                 }
@@ -231,16 +253,21 @@ impl Committer {
         }
     }
 
-    fn sync(&mut self, UnsyncedBatch { written_at, number, bytes, published, completions }: UnsyncedBatch) {
+    fn sync(&mut self, UnsyncedBatch { written_at, number, bytes, effects, completions }: UnsyncedBatch) {
         if let Err(error) = self.shared.store.sync() {
             return self.abort_batch(&error, completions);
         }
-        let operations = completions.iter().map(|(it, _)| it.mutation.operations()).sum();
+
+        let operations = completions.iter().map(|(operation, _)| operation.mutation.operations()).sum();
         self.shared.counters.committed(operations, bytes, written_at.elapsed());
         if let Some(number) = number {
+            debug_assert!(
+                self.shared.disk.as_ref().is_none_or(|disk| disk.wal.has_synced(number)),
+                "batch {number} is acknowledged only after the sync that covers it"
+            );
             self.shared.acknowledged.record(number);
-            self.publish(published);
-            if completions.iter().any(|(it, _)| it.mutation.stores_client_data()) {
+            self.publish(effects);
+            if completions.iter().any(|(operation, _)| operation.mutation.stores_client_data()) {
                 self.shared.commit_results.record_success();
             }
         }
@@ -263,7 +290,7 @@ impl Committer {
             clock::wall_micros(),
             self.marks,
         );
-        builder.reserve(operations.iter().map(|it| it.mutation.operations()).sum());
+        builder.reserve(operations.iter().map(|operation| operation.mutation.operations()).sum());
 
         let mut completions = PendingCompletions::with_capacity(operations.len());
         let mut durable = PendingCompletions::new();
@@ -281,42 +308,42 @@ impl Committer {
             self.marking.insert((target, partition));
         }
 
-        let (mut batch, mut published) = builder.finish();
-        self.marks = published.marks;
+        let (mut batch, mut effects) = builder.finish();
+        self.marks = effects.marks;
         // This count triggers a scrub. Otherwise a job that retries such a change would fail until the daily scrub.
-        shared.counters.corrupt_reads.fetch_add(published.corrupt, Ordering::Relaxed);
-        shared.counters.refused_disk_full.fetch_add(published.refused, Ordering::Relaxed);
+        shared.counters.corrupt_reads.fetch_add(effects.corrupt, Ordering::Relaxed);
+        shared.counters.refused_disk_full.fetch_add(effects.refused, Ordering::Relaxed);
 
         self.complete(durable);
-        shared.applied.lock().save_totals(&mut batch, &mut published);
-        (batch, published, completions)
+        shared.applied.lock().save_totals(&mut batch, &mut effects);
+        (batch, effects, completions)
     }
 
-    fn make_visible(&self, batch: Batch, tally: Tally, published: &BatchEffects) -> Result<(), engine::Error> {
-        self.shared.gc_run.note_writes(&published.restamped);
+    fn make_visible(&self, batch: Batch, tally: Tally, effects: &BatchEffects) -> Result<(), engine::Error> {
+        self.shared.gc_run.note_writes(&effects.restamped);
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
-        self.shared.applied.lock().advance(tally, published);
-        self.shared.digests.lock().advance(&published.restamped);
-        self.shared.dead_ranges.lock().advance(&published.restamped);
+        self.shared.applied.lock().advance(tally, effects);
+        self.shared.digests.lock().advance(&effects.restamped);
+        self.shared.dead_ranges.lock().advance(&effects.restamped);
         Ok(())
     }
 
-    fn publish(&mut self, published: BatchEffects) {
+    fn publish(&mut self, effects: BatchEffects) {
         self.marking.clear();
         let shared = &self.shared;
-        shared.index.advance(&published.restamped);
-        *shared.counters.totals.lock() = published.totals;
-        shared.counters.expiring.fetch_add(published.expiring, Ordering::Relaxed);
-        shared.counters.expired.fetch_add(published.expired, Ordering::Relaxed);
-        shared.counters.collected.fetch_add(published.collected, Ordering::Relaxed);
-        shared.counters.orphaned_votes.fetch_add(published.orphaned_votes, Ordering::Relaxed);
-        if !published.targets.is_empty() {
-            self.ledger.extend(published.targets);
+        shared.index.advance(&effects.restamped);
+        *shared.counters.totals.lock() = effects.totals;
+        shared.counters.expiring.fetch_add(effects.expiring, Ordering::Relaxed);
+        shared.counters.expired.fetch_add(effects.expired, Ordering::Relaxed);
+        shared.counters.collected.fetch_add(effects.collected, Ordering::Relaxed);
+        shared.counters.orphaned_votes.fetch_add(effects.orphaned_votes, Ordering::Relaxed);
+        if !effects.targets.is_empty() {
+            self.ledger.extend(effects.targets);
             self.ledger.retain(|_, target| *target != super::hint::TargetHints::default());
             shared.ledger.lock().clone_from(&self.ledger);
         }
-        for (name, bytes) in published.documents {
+        for (name, bytes) in effects.documents {
             match bytes {
                 Some(bytes) => shared.documents.write().insert(name, bytes),
                 None => shared.documents.write().remove(&name),
@@ -356,24 +383,26 @@ impl Committer {
     /// failed sync, fails the store.
     fn reopen(&mut self) {
         let shared = &self.shared;
-        let reopened = shared.store.reopen().and_then(|()| shared.reload_counts());
-        self.down_since = reopened.err().map(|error| {
+        let Err(error) = shared.store.reopen().and_then(|()| shared.reload_counts()) else {
+            self.down_since = None;
+            return;
+        };
+
+        let is_transient = match &error {
+            engine::Error::Full | engine::Error::Busy => true,
             // Engines report corruption if they cannot write while opening on a full disk.
-            let is_transient = match &error {
-                engine::Error::Full | engine::Error::Busy => true,
-                engine::Error::Damaged { .. } => self.shared.guard.is_full(),
-                engine::Error::Failed { .. } | engine::Error::Closed => false,
-            };
-            if !is_transient {
-                fail_store(&self.shared, &error.to_string());
-            }
-            clock::monotonic_now()
-        });
+            engine::Error::Damaged { .. } => shared.guard.is_full(),
+            engine::Error::Failed { .. } | engine::Error::Closed => false,
+        };
+        if !is_transient {
+            fail_store(shared, &error.to_string());
+        }
+        self.down_since = Some(clock::monotonic_now());
     }
 
     /// Fails operations that are in no batch, or in one that was not written.
     fn refuse(&self, operations: Vec<QueuedOperation>, error: &WriteError) {
-        if operations.iter().any(|it| it.mutation.stores_client_data()) {
+        if operations.iter().any(|operation| operation.mutation.stores_client_data()) {
             self.shared.commit_results.record_failure(error.clone());
         }
         self.complete(operations.into_iter().map(|operation| (operation, Err(error.clone()))).collect());
@@ -385,10 +414,12 @@ impl Committer {
         let mut writes = 0;
         let mut bytes = 0;
         for (operation, outcome) in &completions {
-            let weight = operation.mutation.weight();
-            writes += weight.0;
-            bytes += weight.1;
-            if let (Mutation::Hint { target, partition, .. }, Err(_)) = (&operation.mutation, outcome) {
+            let (operation_writes, operation_bytes) = operation.mutation.weight();
+            writes += operation_writes;
+            bytes += operation_bytes;
+            if outcome.is_err()
+                && let Mutation::Hint { target, partition, .. } = &operation.mutation
+            {
                 // The hint was not stored, so mark its partition dirty instead.
                 self.shared.pending_dirty_marks.lock().insert((*target, *partition));
             }
@@ -397,8 +428,8 @@ impl Committer {
             for write in operation.mutation.writes() {
                 self.shared.in_flight.finish(&write.row, write.version.stamp, &mut waiters);
             }
-            let reported = |error: &WriteError| Arc::from(error.to_string());
-            woken.extend(waiters.into_iter().map(|waiter| (waiter, outcome.as_ref().map(|_| ()).map_err(reported))));
+            let to_reason = |error: &WriteError| Arc::from(error.to_string());
+            woken.extend(waiters.into_iter().map(|waiter| (waiter, outcome.as_ref().map(|_| ()).map_err(to_reason))));
         }
 
         self.shared.queue.release(writes, bytes);

@@ -58,7 +58,8 @@ impl GcRunSlot {
     /// Notes the conditional writes of a batch, before it becomes visible.
     pub(super) fn note_writes(&self, changes: &[StampChange]) {
         let Some(run) = self.0.lock().clone() else { return };
-        let is_conditional = |it: &&StampChange| it.after != it.before && it.after.is_some_and(|stamp| stamp.rmw > 0);
+        let is_conditional =
+            |change: &&StampChange| change.after != change.before && change.after.is_some_and(|stamp| stamp.rmw > 0);
         run.written.add(changes.iter().filter(is_conditional).map(|change| &change.row[..]));
     }
 }

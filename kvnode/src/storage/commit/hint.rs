@@ -84,7 +84,8 @@ impl TargetHints {
         self.count = self.count.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(size);
         if self.count == 0 {
-            (self.bytes, self.since_micros) = (0, 0);
+            self.bytes = 0;
+            self.since_micros = 0;
         }
     }
 
@@ -110,12 +111,13 @@ pub(in crate::storage) fn load(store: &dyn Store) -> Result<HintLedger, engine::
     let (start, end) = keyspace::hint_counter_range();
     for row in store.scan(&start, &end) {
         let (row, stored) = row?;
-        if let (Some(target), Some([count, bytes, since_micros])) =
-            (keyspace::parse_hint_counter(&row), counter::decode(&row, &stored))
+        if let Some(target) = keyspace::parse_hint_counter(&row)
+            && let Some([count, bytes, since_micros]) = counter::decode(&row, &stored)
         {
             ledger.insert(target, TargetHints { count, bytes, since_micros, ..TargetHints::default() });
         }
     }
+
     let (start, end) = keyspace::dirty_range();
     for row in store.scan(&start, &end) {
         if let Some((target, partition)) = keyspace::parse_dirty(&row?.0) {

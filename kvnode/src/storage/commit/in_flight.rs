@@ -39,6 +39,13 @@ impl InFlightRow {
     }
 }
 
+/// Why a submission leaves the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SubmissionEnd {
+    Finished,
+    Withdrawn,
+}
+
 impl InFlightWrites {
     pub(in crate::storage) fn new() -> Self {
         Self { shards: Default::default(), hasher: DefaultHashBuilder::default() }
@@ -85,23 +92,24 @@ impl InFlightWrites {
 
     /// Removes a submission whose batch has completed, and moves the waiters for its stamp to `woken`.
     pub(in crate::storage) fn finish(&self, row: &[u8], stamp: Stamp, woken: &mut Vec<Waiter>) {
-        self.take_out(row, stamp, true, woken);
+        self.remove_submission(row, stamp, SubmissionEnd::Finished, woken);
     }
 
     /// Removes a submission that never reached a batch. Any waiters saw an earlier submission of the same stamp, so
     /// they are woken only if none remains.
     pub(in crate::storage) fn withdraw(&self, row: &[u8], stamp: Stamp, woken: &mut Vec<Waiter>) {
-        self.take_out(row, stamp, false, woken);
+        self.remove_submission(row, stamp, SubmissionEnd::Withdrawn, woken);
     }
 
-    fn take_out(&self, row: &[u8], stamp: Stamp, ended: bool, woken: &mut Vec<Waiter>) {
+    fn remove_submission(&self, row: &[u8], stamp: Stamp, end: SubmissionEnd, woken: &mut Vec<Waiter>) {
         let (mut shard, hash) = self.shard(row);
         let Ok(mut found) = shard.find_entry(hash, |entry| entry.row == row) else { return };
         let entry = found.get_mut();
         if let Some(at) = entry.versions.iter().position(|version| version.stamp == stamp) {
             entry.versions.swap_remove(at);
         }
-        if !ended && entry.has(stamp) {
+
+        if end == SubmissionEnd::Withdrawn && entry.has(stamp) {
             return;
         }
         woken.extend(entry.waiters.extract_if(.., |(waits_for, _)| *waits_for == stamp).map(|(_, waiter)| waiter));

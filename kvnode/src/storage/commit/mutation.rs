@@ -46,7 +46,8 @@ impl EncodedRecord {
     /// Returns the most that a record needs of a shared buffer; 0 for a long head, which the log would keep and so pin
     /// it.
     pub(in crate::storage) fn shared_bytes(record: &Record) -> usize {
-        Some(record::max_bytes(record)).filter(|bytes| *bytes <= MAX_COPIED_BYTES).unwrap_or(0)
+        let bytes = record::max_bytes(record);
+        if bytes <= MAX_COPIED_BYTES { bytes } else { 0 }
     }
 
     fn with_head(head: Bytes, row: Bytes, record: &Record) -> Self {

@@ -109,13 +109,15 @@ impl CommitQueue {
             self.ready.wait(&mut state);
         }
         state.committer_idle = false;
+
         let mut operations = 0;
         let mut bytes = 0;
         let mut taken = Vec::with_capacity(state.waiting.len().min(MAX_BATCH_OPERATIONS));
         while operations < MAX_BATCH_OPERATIONS && bytes < MAX_BATCH_BYTES {
             let Some(operation) = state.waiting.pop_front() else { break };
             operations += operation.mutation.operations();
-            bytes += operation.mutation.weight().1;
+            let (_, operation_bytes) = operation.mutation.weight();
+            bytes += operation_bytes;
             taken.push(operation);
         }
         Some(taken)

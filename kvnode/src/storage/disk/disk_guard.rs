@@ -49,7 +49,9 @@ pub(in crate::storage) struct BatchSpaceBudget {
 impl BatchSpaceBudget {
     /// Deducts a row, which is written to the log and to the engine. False if it does not fit.
     pub(in crate::storage) fn spend(&mut self, bytes: usize) -> bool {
-        self.room_bytes.checked_sub(2 * bytes as u64).map(|left| self.room_bytes = left).is_some()
+        let Some(remaining) = self.room_bytes.checked_sub(2 * bytes as u64) else { return false };
+        self.room_bytes = remaining;
+        true
     }
 }
 
@@ -109,11 +111,11 @@ impl DiskGuard {
 
     /// Measures the space for the next batch.
     pub(in crate::storage) fn allowance(&self) -> BatchSpaceBudget {
-        match self.measure().filter(|_| Safeguard::HardFloor.is_on()) {
-            Some(space) => {
+        match self.measure() {
+            Some(space) if Safeguard::HardFloor.is_on() => {
                 BatchSpaceBudget { room_bytes: space.room_bytes(), takes_hints: space.free_bytes >= space.floor_bytes }
             }
-            None => BatchSpaceBudget { room_bytes: u64::MAX, takes_hints: true },
+            _ => BatchSpaceBudget { room_bytes: u64::MAX, takes_hints: true },
         }
     }
 
@@ -125,19 +127,20 @@ impl DiskGuard {
     pub(in crate::storage) fn measure(&self) -> Option<DiskSpace> {
         // Read before and after, so that space on its way into or out of the reserve never counts as free.
         let deficit = self.reserve.deficit();
-        let found = statvfs(self.dir.as_deref()?).ok()?;
+        let file_system = statvfs(self.dir.as_deref()?).ok()?;
         let set_aside = deficit.max(self.reserve.deficit()) + self.unflushed_bytes.load(Ordering::Relaxed);
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-        let free_bytes = bytes(found.blocks_available()).saturating_sub(set_aside);
-        let floor_bytes = self.floor.of(bytes(found.blocks()));
+        let bytes = |blocks: u64| blocks.saturating_mul(file_system.fragment_size());
+        let free_bytes = bytes(file_system.blocks_available()).saturating_sub(set_aside);
+        let floor_bytes = self.floor.of(bytes(file_system.blocks()));
         let mut space = self.space.lock();
         self.full.store(free_bytes < floor_bytes, Ordering::Relaxed);
-        *space = Some(DiskSpace { free_bytes, floor_bytes, size_bytes: bytes(found.blocks()) });
+        *space = Some(DiskSpace { free_bytes, floor_bytes, size_bytes: bytes(file_system.blocks()) });
         *space
     }
 
     /// Returns a recent measurement, or `None` without a directory or if `statvfs` has never succeeded.
     pub(in crate::storage) fn space(&self) -> Option<DiskSpace> {
+        // Measures again if the last measurement is too old.
         self.is_full();
         *self.space.lock()
     }
@@ -147,9 +150,8 @@ impl DiskGuard {
         let now = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let due = self.next_check.load(Ordering::Relaxed);
         let next = now.saturating_add(u64::try_from(MAX_MEASUREMENT_AGE.as_millis()).unwrap_or(u64::MAX));
-        let mine =
-            now >= due && self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        if mine {
+        // Of several concurrent callers, only the one that moves the due time measures.
+        if now >= due && self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
             self.measure();
         }
         self.full.load(Ordering::Relaxed)

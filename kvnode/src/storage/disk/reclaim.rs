@@ -58,7 +58,9 @@ impl Reclaim {
         state.is_stopped = true;
         let thread = state.thread.take();
         drop(state);
-        thread.into_iter().for_each(worker::Thread::join);
+        if let Some(thread) = thread {
+            thread.join();
+        }
     }
 }
 
@@ -67,17 +69,29 @@ impl Storage {
     pub fn reclaim(&self) -> ReclaimProgress {
         let shared = self.shared();
         let mut state = shared.reclaim.0.lock();
-        if !state.progress.running && !state.is_stopped {
-            let bytes_before = shared.store.size_on_disk();
-            let outcome = shared.disk.as_ref().map_or(Some(Ok(bytes_before)), |disk| {
-                let wal = Arc::clone(&disk.wal);
-                let engine = Arc::clone(&disk.engine);
-                let job = ReclaimJob { alarm: FailOnPanic(Arc::clone(shared)), wal, engine, limit: None, loan: None };
-                let spawned = worker::spawn("storage-reclaim", job).map(|thread| state.thread = Some(thread));
-                spawned.err().map(|error| Err(format!("cannot start a thread: {error}")))
-            });
-            state.progress = ReclaimProgress { running: outcome.is_none(), bytes_before, bytes_copied: 0, outcome };
+        if state.progress.running || state.is_stopped {
+            return state.progress.clone();
         }
+
+        let bytes_before = shared.store.size_on_disk();
+        let mut progress = ReclaimProgress { bytes_before, ..ReclaimProgress::default() };
+        if let Some(disk) = &shared.disk {
+            let wal = Arc::clone(&disk.wal);
+            let engine = Arc::clone(&disk.engine);
+            let job = ReclaimJob { alarm: FailOnPanic(Arc::clone(shared)), wal, engine, limit: None, loan: None };
+            match worker::spawn("storage-reclaim", job) {
+                Ok(thread) => {
+                    state.thread = Some(thread);
+                    progress.running = true;
+                }
+                Err(error) => progress.outcome = Some(Err(format!("cannot start a thread: {error}"))),
+            }
+        } else {
+            // A store in memory has no disk space to return.
+            progress.outcome = Some(Ok(bytes_before));
+        }
+
+        state.progress = progress;
         state.progress.clone()
     }
 
@@ -130,16 +144,18 @@ impl ReclaimJob {
         let Some(limit) = self.limit else {
             self.wal.revive_engine()?;
             self.empty_log(shared)?;
-            self.limit = Some(
-                guard
-                    .measure()
-                    .map_or(AbortThreshold::Free(0), |space| AbortThreshold::new(space, guard.reserve.target())),
-            );
+            self.limit = Some(match guard.measure() {
+                Some(space) => AbortThreshold::new(space, guard.reserve.target()),
+                None => AbortThreshold::Free(0),
+            });
             return Ok(RewriteStep::More(0));
         };
 
-        self.loan = matches!(limit, AbortThreshold::Spendable(_)).then(|| guard.reserve.borrow(STEP_LOAN_BYTES));
-        let copied = self.engine.rewrite_step(&|row| self.wal.latest_change(row))?;
+        self.loan = match limit {
+            AbortThreshold::Spendable(_) => Some(guard.reserve.borrow(STEP_LOAN_BYTES)),
+            AbortThreshold::Free(_) => None,
+        };
+        let step = self.engine.rewrite_step(&|row| self.wal.latest_change(row))?;
         // The copied rows may include unsynced changes of the log, which must be durable before the copy can take over.
         self.wal.sync()?;
 
@@ -147,17 +163,18 @@ impl ReclaimJob {
             AbortThreshold::Free(bytes) => guard.measure().is_some_and(|space| space.free_bytes < bytes),
             AbortThreshold::Spendable(bytes) => guard.reserve.spendable_bytes() < bytes,
         };
-        match copied {
+        match step {
             RewriteStep::More(1..) if is_at_limit() => return Err(Error::Full),
+            // A step that copies nothing may have switched to the new engine, whose cache is empty.
             RewriteStep::More(0) | RewriteStep::Done => shared.readers.expect_misses(shared.store.size_on_disk()),
             RewriteStep::More(_) => {}
         }
 
-        if copied == RewriteStep::Done && self.loan.take().is_some() {
+        if step == RewriteStep::Done && self.loan.take().is_some() {
             guard.refill_reserve(shared.store.size_on_disk());
             self.empty_log(shared)?;
         }
-        Ok(copied)
+        Ok(step)
     }
 
     /// Does nothing on a full disk, where a flush would take the space that the copy needs.
@@ -198,7 +215,8 @@ impl Worker for ReclaimJob {
             Err(reason) => tracing::warn!(%reason, "could not reclaim disk space"),
         }
         let progress = &mut shared.reclaim.0.lock().progress;
-        (progress.running, progress.outcome) = (false, Some(outcome));
+        progress.running = false;
+        progress.outcome = Some(outcome);
         false
     }
 }

@@ -133,17 +133,19 @@ impl DiskReserve {
         loan: &mut Option<ReserveLoan>,
         has_unsynced_rows: bool,
     ) -> bool {
-        let wanted = MAX_FLUSH_LOAN_BYTES.min(self.target() / 8);
+        let loan_bytes = MAX_FLUSH_LOAN_BYTES.min(self.target() / 8);
         let (free, held) = self.free_and_held();
-        let is_spent = free.saturating_add(held) < self.withheld_bytes() + 2 * wanted;
-        if is_spent && !has_unsynced_rows {
+        let is_reserve_spent = free.saturating_add(held) < self.withheld_bytes() + 2 * loan_bytes;
+        if is_reserve_spent && !has_unsynced_rows {
             return false;
         }
-        if !is_spent && free >= 4 * wanted {
+        let has_ample_space = !is_reserve_spent && free >= 4 * loan_bytes;
+        if has_ample_space {
             return true;
         }
-        *loan = Some(self.borrow(wanted));
-        self.free_bytes() >= wanted / 2
+
+        *loan = Some(self.borrow(loan_bytes));
+        self.free_bytes() >= loan_bytes / 2
     }
 
     /// Whether the log may still grow for deletes. It continues after flushes have stopped.
@@ -189,9 +191,10 @@ impl DiskReserve {
         bytes
     }
 
-    fn grow(&self, loans: &mut Loans, most_bytes: u64, left_free: u64) {
+    /// Grows the file toward its target by up to `max_bytes`, and leaves `min_free_bytes` of the disk free.
+    fn grow(&self, loans: &mut Loans, max_bytes: u64, min_free_bytes: u64) {
         let held = self.held();
-        let bytes = most_bytes.min(self.deficit()).min(self.free_bytes().saturating_sub(left_free));
+        let bytes = max_bytes.min(self.deficit()).min(self.free_bytes().saturating_sub(min_free_bytes));
         if bytes == 0 {
             return;
         }
@@ -200,7 +203,7 @@ impl DiskReserve {
             // From the start, which also fills the holes of a file that was copied.
             if posix_fallocate(file, 0, length.try_into().map_err(io::Error::other)?).is_err() {
                 // Less was free than reported. ext4 has then extended the file as far as it could.
-                length = file.metadata()?.len().saturating_sub(left_free).max(held);
+                length = file.metadata()?.len().saturating_sub(min_free_bytes).max(held);
                 file.set_len(length)?;
             }
             self.held.store(length, Ordering::SeqCst);

@@ -49,12 +49,13 @@ pub(in crate::storage) fn unmark(engine: &Path, number: u64) -> io::Result<()> {
 /// Deletes the files of every copy but this one.
 pub(in crate::storage) fn remove_unused(engine: &Path, number: u64) -> io::Result<()> {
     let mut unused: Vec<PathBuf> =
-        list_copies(engine)?.into_iter().filter(|it| it.0 != number).map(|it| it.1).collect();
+        list_copies(engine)?.into_iter().filter(|(copy, _)| *copy != number).map(|(_, path)| path).collect();
     if number > 0 {
-        let is_ours = |path: &PathBuf| {
+        // Copy 0 is the engine's own directory, which also holds the store's bookkeeping files.
+        let is_bookkeeping = |path: &PathBuf| {
             [OPEN_MARK, acknowledged::FILE, quarantine::DISTRUSTED].iter().any(|name| path.ends_with(name))
         };
-        unused.extend(list_dir(engine)?.into_iter().filter(|path| !is_ours(path)));
+        unused.extend(list_dir(engine)?.into_iter().filter(|path| !is_bookkeeping(path)));
     }
     for path in unused {
         if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;

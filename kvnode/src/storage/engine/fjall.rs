@@ -61,24 +61,34 @@ struct Memtable {
     limit: u64,
 }
 
+/// Whether fjall runs the worker that flushes and compacts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BackgroundWork {
+    Running,
+    Paused,
+}
+
 impl Fjall {
-    fn load(files: &Path, cache_bytes: u64, is_paused: bool) -> ::fjall::Result<Self> {
-        Self::load_with(::fjall::Database::builder(files), files, cache_bytes, is_paused)
+    fn load(files: &Path, cache_bytes: u64, work: BackgroundWork) -> ::fjall::Result<Self> {
+        Self::load_with(::fjall::Database::builder(files), files, cache_bytes, work)
     }
 
     fn load_with(
         builder: DatabaseBuilder<::fjall::Database>,
         files: &Path,
         cache_bytes: u64,
-        is_paused: bool,
+        work: BackgroundWork,
     ) -> ::fjall::Result<Self> {
         // A table must fit below the floor of a small disk.
         let limit = (disk_bytes(files.parent().unwrap_or(files)) / 128)
             .clamp(MIN_MEMTABLE_BYTES, MAX_MEMTABLE_BYTES)
             .min(cache_bytes / 4);
         // Use at most one worker: a second one would spin while the first compacts.
-        let builder = builder.worker_threads_unchecked(usize::from(!is_paused)).max_cached_files(Some(OPEN_TABLES));
+        let is_paused = work == BackgroundWork::Paused;
+        let workers = if is_paused { 0 } else { 1 };
+        let builder = builder.worker_threads_unchecked(workers).max_cached_files(Some(OPEN_TABLES));
         let db = builder.cache_size(cache_bytes).open()?;
+
         // With filters and indexes in memory a read takes one block from the disk.
         let options = KeyspaceCreateOptions::default()
             .max_memtable_size(limit)
@@ -136,21 +146,25 @@ impl Fjall {
         if new.exists() {
             std::fs::remove_dir_all(&new).map_err(|error| from_io(&error))?;
         }
-        Self::load(&new, cache_bytes, false).map_err(|error| from_fjall(&error))?.close()?;
+        Self::load(&new, cache_bytes, BackgroundWork::Running).map_err(|error| from_fjall(&error))?.close()?;
         let renamed = std::fs::rename(new, dir.join(DB_DIR));
         renamed.and_then(|()| engine_dir::sync_dir(dir)).map_err(|error| from_io(&error))
     }
 
     /// Recovers from a torn last journal entry. fjall drops an entry whose end is missing but rejects one with a hole,
     /// so this zeroes the last byte. If that batch was acknowledged, the tally detects the loss.
-    fn load_without_last_entry(files: &Path, cache_bytes: u64, is_paused: bool) -> io::Result<::fjall::Result<Self>> {
+    fn load_without_last_entry(
+        files: &Path,
+        cache_bytes: u64,
+        work: BackgroundWork,
+    ) -> io::Result<::fjall::Result<Self>> {
         let (_, path) = list_journals(files)?.pop_last().ok_or(io::ErrorKind::NotFound)?;
         let bytes = std::fs::read(&path)?;
         let last = bytes.iter().rposition(|byte| *byte != 0);
-        let Some(last) = last else { return Ok(Self::load(files, cache_bytes, is_paused)) };
+        let Some(last) = last else { return Ok(Self::load(files, cache_bytes, work)) };
         let journal = OpenOptions::new().write(true).open(path)?;
         journal.write_all_at(&[0], last as u64)?;
-        let loaded = Self::load(files, cache_bytes, is_paused);
+        let loaded = Self::load(files, cache_bytes, work);
         if matches!(loaded, Err(::fjall::Error::JournalRecovery(_))) {
             // The corruption is elsewhere, so restore the byte.
             journal.write_all_at(&bytes[last..=last], last as u64)?;
@@ -165,14 +179,14 @@ impl Fjall {
         matches!(error, ::fjall::Error::Poisoned) && DiskGuard::new(Some(self.files.clone()), floor).is_full()
     }
 
-    fn recover(dir: &Path, cache_bytes: u64, is_paused: bool) -> Result<Self, Error> {
+    fn recover(dir: &Path, cache_bytes: u64, work: BackgroundWork) -> Result<Self, Error> {
         let files = dir.join(DB_DIR);
         if !files.try_exists().map_err(|error| from_io(&error))? {
             Self::create(dir, cache_bytes)?;
         }
-        let mut loaded = Self::load(&files, cache_bytes, is_paused);
+        let mut loaded = Self::load(&files, cache_bytes, work);
         if matches!(loaded, Err(::fjall::Error::JournalRecovery(_))) {
-            loaded = Self::load_without_last_entry(&files, cache_bytes, is_paused).map_err(|error| from_io(&error))?;
+            loaded = Self::load_without_last_entry(&files, cache_bytes, work).map_err(|error| from_io(&error))?;
         }
         loaded.map_err(|error| from_fjall(&error))
     }
@@ -180,16 +194,19 @@ impl Fjall {
 
 impl Database for Fjall {
     fn open(dir: &Path, cache_bytes: u64) -> Result<Self, Error> {
-        Self::recover(dir, cache_bytes, false)
+        Self::recover(dir, cache_bytes, BackgroundWork::Running)
     }
 
     fn open_paused(dir: &Path, cache_bytes: u64) -> Result<Self, Error> {
-        let paused = Self::recover(dir, cache_bytes, true)?;
-        let stalls =
+        let paused = Self::recover(dir, cache_bytes, BackgroundWork::Paused)?;
+        let would_stall_writes =
             paused.rows.sealed_memtable_count() > MAX_SEALED + 1 || paused.rows.tree.l0_run_count() >= STALLING_RUNS;
-        if !stalls && !paused.must_resume(true) {
+        let is_short_of_space = true;
+        if !would_stall_writes && !paused.must_resume(is_short_of_space) {
             return Ok(paused);
         }
+
+        // The store cannot take writes without its worker.
         drop(paused);
         Self::open(dir, cache_bytes)
     }
@@ -218,7 +235,8 @@ impl Database for Fjall {
         self.make_room(&mut memtable)?;
         let active = self.rows.tree.active_memtable();
         entry.commit().map_err(|error| self.write_error(&error))?;
-        (memtable.id, memtable.bytes) = (active.id(), active.size());
+        memtable.id = active.id();
+        memtable.bytes = active.size();
         Ok(())
     }
 
@@ -312,7 +330,8 @@ mod tests {
         let factory: Arc<dyn Factory> = Arc::new(brake.clone());
         let builder = ::fjall::Database::builder(dir.path());
         let builder = builder.with_compaction_filter_factories(Arc::new(move |_| Some(Arc::clone(&factory))));
-        let mut store = Fjall::load_with(builder, dir.path(), 4 * MIN_MEMTABLE_BYTES, false).expect("opens");
+        let mut store =
+            Fjall::load_with(builder, dir.path(), 4 * MIN_MEMTABLE_BYTES, BackgroundWork::Running).expect("opens");
         // Small, so that more commits fit into a memtable than requests into the worker's queue.
         let put = |store: &Fjall, number: u32| {
             let mut batch = Batch::default();

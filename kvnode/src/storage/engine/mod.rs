@@ -79,6 +79,14 @@ pub enum Error {
     Closed,
 }
 
+/// What the write-ahead log has done to a row, which the engine may not show yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum LoggedChange {
+    Unchanged,
+    Replaced(Bytes),
+    Removed,
+}
+
 /// A list of row changes. If a row is changed twice, the later change wins.
 #[derive(Debug, Clone, Default)]
 pub struct Batch {

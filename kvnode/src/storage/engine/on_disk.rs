@@ -78,8 +78,18 @@ impl<D: Database> DiskEngine<D> {
     pub(in crate::storage) fn open(dir: PathBuf, cache_bytes: u64, guard: Arc<DiskGuard>) -> Result<Self, Error> {
         engine_copies::finish_switch(&dir).map_err(|error| from_io(&error))?;
         let database = RwLock::new(Ok(Self::load(&dir, 0, cache_bytes, &guard)?));
-        let (failed, copy_number, files, rewrite, is_undecided, scans) = Default::default();
-        Ok(Self { dir, cache_bytes, guard, database, failed, copy_number, files, rewrite, is_undecided, scans })
+        Ok(Self {
+            dir,
+            cache_bytes,
+            guard,
+            database,
+            failed: AtomicBool::new(false),
+            copy_number: AtomicU64::new(0),
+            files: Mutex::default(),
+            rewrite: Mutex::default(),
+            is_undecided: AtomicBool::new(false),
+            scans: Mutex::default(),
+        })
     }
 
     fn load(dir: &Path, copy_number: u64, cache_bytes: u64, guard: &DiskGuard) -> Result<D, Error> {
@@ -131,13 +141,14 @@ impl<D: Database> Store for DiskEngine<D> {
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8]) -> Rows<'a> {
         let opened = self.with(|database| Ok((database.scan(start, end), Arc::clone(&self.scans.lock()))));
-        let (mut rows, count) = match opened {
+        let (mut rows, scan_count) = match opened {
             Ok(opened) => opened,
             Err(error) => return Box::new(std::iter::once(Err(error))),
         };
         let mut ended = false;
         Box::new(std::iter::from_fn(move || {
-            let _counted = &count;
+            // The iterator owns this reference, so a rewrite keeps the old engine until the scan is dropped.
+            let _counted = &scan_count;
             if ended {
                 return None;
             }

@@ -23,7 +23,10 @@ pub(crate) fn encode<const N: usize>(row: &[u8], numbers: [u64; N]) -> Bytes {
 pub(crate) fn decode<const N: usize>(row: &[u8], stored: &[u8]) -> Option<[u64; N]> {
     let numbers = stored.get(HEADER_BYTES..)?;
     let intact = stored[0] == FORMAT && checksum(row, stored).to_be_bytes() == stored[2..HEADER_BYTES];
-    (intact && numbers.len() == 8 * N).then_some(())?;
+    if !intact || numbers.len() != 8 * N {
+        return None;
+    }
+
     let (numbers, _) = numbers.as_chunks::<8>();
     let mut out = [0; N];
     out.iter_mut().zip(numbers).for_each(|(out, number)| *out = u64::from_be_bytes(*number));

@@ -29,6 +29,9 @@ const HINT_COUNTER: u8 = b'h';
 
 /// The bytes before the key in the row of a record or of its votes.
 pub(crate) const KEY_OFFSET: usize = 3;
+/// The offsets of the partition and of the key in a hint's row.
+const HINT_PARTITION_OFFSET: usize = 17;
+const HINT_KEY_OFFSET: usize = 19;
 
 /// A half-open range of rows: inclusive start, exclusive end.
 pub(crate) type RowRange = (Vec<u8>, Vec<u8>);
@@ -96,7 +99,7 @@ pub(crate) fn key_of_row(row: &Bytes) -> Option<Key> {
 /// The row of a hint's head.
 pub(crate) fn hint_row(target: NodeId, partition: PartitionId, key: &Key) -> Bytes {
     let key = key.as_bytes();
-    let mut row = Vec::with_capacity(19 + key.len());
+    let mut row = Vec::with_capacity(HINT_KEY_OFFSET + key.len());
     row.push(HINT);
     row.put_u128(target.bits());
     row.put_u16(partition.0);
@@ -114,9 +117,11 @@ pub(crate) fn hint_range(target: NodeId) -> RowRange {
 
 /// Partition and key in a hint's row.
 pub(crate) fn parse_hint(row: &Bytes) -> Option<(PartitionId, Key)> {
-    let partition = row.get(17..19)?.try_into().ok()?;
-    (row.first() == Some(&HINT)).then_some(())?;
-    Some((PartitionId(u16::from_be_bytes(partition)), Key::parse(row.slice(19..)).ok()?))
+    if row.first() != Some(&HINT) {
+        return None;
+    }
+    let partition = row.get(HINT_PARTITION_OFFSET..HINT_KEY_OFFSET)?.try_into().ok()?;
+    Some((PartitionId(u16::from_be_bytes(partition)), Key::parse(row.slice(HINT_KEY_OFFSET..)).ok()?))
 }
 
 /// The row of a document's head.
@@ -203,6 +208,11 @@ pub(crate) fn put_stamp(out: &mut impl BufMut, stamp: Stamp) {
     out.put_u64(stamp.time);
     out.put_u64(stamp.writer);
     out.put_u32(stamp.rmw);
+}
+
+/// Returns the smallest row that sorts after this one.
+pub(crate) fn successor(row: &[u8]) -> Vec<u8> {
+    [row, &[0]].concat()
 }
 
 /// Returns the smallest row that sorts after all rows with this prefix.

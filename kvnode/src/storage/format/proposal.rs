@@ -31,8 +31,8 @@ const OUTCOME_BYTES: usize = 38;
 pub(crate) const MAX_OVERHEAD_BYTES: usize = 12 << 10;
 
 pub(crate) fn encode(acceptor: &Acceptor) -> Bytes {
-    let record_bytes = acceptor.accepted.as_ref().and_then(|accepted| accepted.proposal.record.as_ref());
-    let mut out = Vec::with_capacity(512 + record_bytes.map_or(0, Record::value_bytes));
+    let record = acceptor.accepted.as_ref().and_then(|accepted| accepted.proposal.record.as_ref());
+    let mut out = Vec::with_capacity(512 + record.map_or(0, Record::value_bytes));
     out.put_u8(FORMAT);
     put_ballot(&mut out, acceptor.promised);
     out.put_u8(u8::from(acceptor.accepted.is_some()));
@@ -66,8 +66,9 @@ fn put_content(out: &mut Vec<u8>, content: Option<&Content>) {
     };
     // The API rejects longer content types. Dropping one here is better than writing an undecodable row.
     let content_type = value.content_type.as_ref().and_then(|text| Some((text, u8::try_from(text.len()).ok()?)));
-    let expires = if value.expires_at.is_some() { EXPIRES } else { 0 };
-    out.put_slice(&[VALUE, expires | if content_type.is_some() { CONTENT_TYPE } else { 0 }]);
+    let expiry_flag = if value.expires_at.is_some() { EXPIRES } else { 0 };
+    let type_flag = if content_type.is_some() { CONTENT_TYPE } else { 0 };
+    out.put_slice(&[VALUE, expiry_flag | type_flag]);
     if let Some(at) = value.expires_at {
         out.put_u64(at);
     }
@@ -115,9 +116,15 @@ fn decode_proposal(bytes: &mut Bytes) -> Option<Proposal> {
     if length * OUTCOME_BYTES > bytes.len() {
         return None;
     }
-    let decided: Option<Vec<RecordedOutcome>> = (0..length).map(|_| decode_outcome(bytes)).collect();
-    let record = decode_content(bytes)?.map(|content| Record { stamp, content });
-    Some(Proposal { stamp, record, count, decided: decided? })
+    let decided = (0..length).map(|_| decode_outcome(bytes)).collect::<Option<Vec<_>>>()?;
+
+    let record = match bytes.try_get_u8().ok()? {
+        NO_RECORD => None,
+        TOMBSTONE => Some(Record { stamp, content: Content::Tombstone }),
+        VALUE => Some(Record { stamp, content: Content::Value(decode_value(bytes)?) }),
+        _ => return None,
+    };
+    Some(Proposal { stamp, record, count, decided })
 }
 
 fn decode_outcome(bytes: &mut Bytes) -> Option<RecordedOutcome> {
@@ -126,24 +133,19 @@ fn decode_outcome(bytes: &mut Bytes) -> Option<RecordedOutcome> {
     Some(RecordedOutcome { id, took_place, stamp: decode_stamp(bytes)?, found_value: bytes.try_get_u8().ok()? == 1 })
 }
 
-#[expect(clippy::option_option, reason = "the outer None means corruption, and the inner None means no record")]
-fn decode_content(bytes: &mut Bytes) -> Option<Option<Content>> {
-    match bytes.try_get_u8().ok()? {
-        NO_RECORD => return Some(None),
-        TOMBSTONE => return Some(Some(Content::Tombstone)),
-        VALUE => {}
-        _ => return None,
-    }
+fn decode_value(bytes: &mut Bytes) -> Option<Value> {
     let flags = bytes.try_get_u8().ok().filter(|flags| flags & !(EXPIRES | CONTENT_TYPE) == 0)?;
     let expires_at = if flags & EXPIRES == 0 { None } else { Some(bytes.try_get_u64().ok()?) };
     let content_type = if flags & CONTENT_TYPE == 0 { None } else { Some(decode_text(bytes)?) };
-    let value = Value { bytes: std::mem::take(bytes), content_type, expires_at };
-    Some(Some(Content::Value(value)))
+    Some(Value { bytes: std::mem::take(bytes), content_type, expires_at })
 }
 
 fn decode_text(bytes: &mut Bytes) -> Option<Arc<str>> {
     let length = usize::from(bytes.try_get_u8().ok()?);
-    let text = (length <= bytes.len()).then(|| bytes.split_to(length))?;
+    if length > bytes.len() {
+        return None;
+    }
+    let text = bytes.split_to(length);
     std::str::from_utf8(&text).ok().map(Arc::from)
 }
 

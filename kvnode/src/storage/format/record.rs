@@ -79,6 +79,7 @@ pub(crate) fn encode_into(out: &mut BytesMut, row: &[u8], record: &Record) {
     out[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
 }
 
+/// Appends the fields of a value, and returns the flags that announce them.
 fn encode_value(out: &mut BytesMut, value: &Value) -> u8 {
     let mut flags = 0;
     if let Some(at) = value.expires_at {
@@ -86,8 +87,8 @@ fn encode_value(out: &mut BytesMut, value: &Value) -> u8 {
         out.put_u64(at);
     }
     // The API rejects longer content types. Dropping one here is better than storing an undecodable head.
-    if let Some((text, length)) =
-        value.content_type.as_ref().and_then(|text| Some((text, u8::try_from(text.len()).ok()?)))
+    if let Some(text) = &value.content_type
+        && let Ok(length) = u8::try_from(text.len())
     {
         flags |= CONTENT_TYPE;
         out.put_u8(length);

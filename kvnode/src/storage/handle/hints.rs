@@ -24,11 +24,11 @@ impl Storage {
     /// its partition is marked dirty instead. A store that is failed or closed keeps nothing.
     pub fn add_hint(&self, target: NodeId, partition: PartitionId, key: &Key, record: &Record) {
         let hint = encode(keyspace::hint_row(target, partition, key), record);
-        let refused = hint.and_then(|record| {
+        let queued = hint.and_then(|record| {
             let operation = QueuedOperation { mutation: Mutation::Hint { target, partition, record }, done: None };
             self.shared().queue.push(operation, QueueClass::Internal).map_err(|refused| refused.error)
         });
-        if refused.is_err() {
+        if queued.is_err() {
             self.shared().pending_dirty_marks.lock().insert((target, partition));
         }
     }
@@ -44,7 +44,7 @@ impl Storage {
         let shared = self.shared();
         let (mut start, end) = keyspace::hint_range(target);
         if let Some((partition, key)) = after {
-            start = [&keyspace::hint_row(target, *partition, key)[..], &[0]].concat();
+            start = keyspace::successor(&keyspace::hint_row(target, *partition, key));
         }
 
         let mut page = HintPage::default();
@@ -96,13 +96,18 @@ impl Storage {
     /// delivered.
     #[must_use]
     pub fn hint_counts(&self) -> BTreeMap<NodeId, HintCount> {
-        let (ledger, damaged) = (self.shared().ledger.lock(), self.shared().corrupt_hints.lock());
-        let counts = ledger.iter().map(|(target, kept)| {
-            let known = damaged.get(target).map_or(0, |rows| rows.len() as u64);
-            let count = kept.count();
-            (*target, HintCount { count: count.count.saturating_sub(known), ..count })
-        });
-        counts.filter(|(_, count)| count.count > 0 || !count.dirty.is_empty()).collect()
+        let ledger = self.shared().ledger.lock();
+        let corrupt_hints = self.shared().corrupt_hints.lock();
+
+        let mut summaries = BTreeMap::new();
+        for (target, hints) in ledger.iter() {
+            let corrupt = corrupt_hints.get(target).map_or(0, |rows| rows.len() as u64);
+            let summary = HintCount { count: hints.count.saturating_sub(corrupt), ..hints.count() };
+            if summary.count > 0 || !summary.dirty.is_empty() {
+                summaries.insert(*target, summary);
+            }
+        }
+        summaries
     }
 
     /// Clears a partition's dirty mark, unless the target was marked again since [`HintCount::marks`] was read before

@@ -12,24 +12,30 @@ use crate::storage::commit::queue::CommitCallback;
 
 /// One completion for several operations: the first error, else success, once all have ended.
 pub(super) struct JoinedCompletion {
-    left: AtomicUsize,
-    state: Mutex<(Result<(), WriteError>, Option<CommitCallback>)>,
+    remaining: AtomicUsize,
+    state: Mutex<JoinedOutcome>,
+}
+
+struct JoinedOutcome {
+    outcome: Result<(), WriteError>,
+    done: Option<CommitCallback>,
 }
 
 impl JoinedCompletion {
     pub(super) fn new(operations: usize, done: CommitCallback) -> Arc<Self> {
-        Arc::new(Self { left: AtomicUsize::new(operations), state: Mutex::new((Ok(()), Some(done))) })
+        let state = Mutex::new(JoinedOutcome { outcome: Ok(()), done: Some(done) });
+        Arc::new(Self { remaining: AtomicUsize::new(operations), state })
     }
 
     pub(super) fn complete_one(&self, outcome: Result<(), WriteError>) {
         let mut state = self.state.lock();
-        if state.0.is_ok() {
-            state.0 = outcome;
+        if state.outcome.is_ok() {
+            state.outcome = outcome;
         }
-        if self.left.fetch_sub(1, Ordering::AcqRel) == 1
-            && let Some(done) = state.1.take()
-        {
-            let outcome = state.0.clone();
+
+        let is_last = self.remaining.fetch_sub(1, Ordering::AcqRel) == 1;
+        if is_last && let Some(done) = state.done.take() {
+            let outcome = state.outcome.clone();
             drop(state);
             done(outcome);
         }

@@ -51,33 +51,12 @@ impl Storage {
     /// Returns one page of a partition, with values, for repairing another replica. Corrupt records are counted and
     /// skipped, so that they do not block the records after them.
     pub fn scan_intact(&self, partition: PartitionId, start: &[u8], limit: usize) -> Result<ScanPage, ReadError> {
-        let rows = RowKind::Records;
-        let partitions = &[partition][..];
-        let end = &b""[..];
-        let query = ScanQuery {
-            rows,
-            partitions,
-            start,
-            end,
-            page: PageOptions::new(limit, true),
-            on_corrupt: OnCorrupt::Skip,
-        };
-        scan::read_page(self.shared(), &query)
+        self.scan_with_values(RowKind::Records, &[partition], start, limit, OnCorrupt::Skip)
     }
 
     /// Returns one page of votes, encoded as records, for [`Storage::take_over_votes`].
     pub fn scan_votes(&self, partitions: &[PartitionId], start: &[u8], limit: usize) -> Result<ScanPage, ReadError> {
-        let rows = RowKind::Votes;
-        let end = &b""[..];
-        let query = ScanQuery {
-            rows,
-            partitions,
-            start,
-            end,
-            page: PageOptions::new(limit, true),
-            on_corrupt: OnCorrupt::Fail,
-        };
-        scan::read_page(self.shared(), &query)
+        self.scan_with_values(RowKind::Votes, partitions, start, limit, OnCorrupt::Fail)
     }
 
     /// Like [`Storage::scan`], but a corrupt record appears as a tombstone with the zero stamp. An unreadable block
@@ -104,13 +83,20 @@ impl Storage {
         start: &[u8],
         limit: usize,
     ) -> Result<ScanPage, ReadError> {
-        let rows = RowKind::Votes;
-        let end = &b""[..];
-        let on_corrupt = OnCorrupt::Mark;
-        scan::read_page(
-            self.shared(),
-            &ScanQuery { rows, partitions, start, end, page: PageOptions::new(limit, true), on_corrupt },
-        )
+        self.scan_with_values(RowKind::Votes, partitions, start, limit, OnCorrupt::Mark)
+    }
+
+    /// Reads one page from `start`, with no upper bound.
+    fn scan_with_values(
+        &self,
+        rows: RowKind,
+        partitions: &[PartitionId],
+        start: &[u8],
+        limit: usize,
+        on_corrupt: OnCorrupt,
+    ) -> Result<ScanPage, ReadError> {
+        let page = PageOptions::new(limit, true);
+        scan::read_page(self.shared(), &ScanQuery { rows, partitions, start, end: &[], page, on_corrupt })
     }
 
     /// Returns a partition's digest, including records that are not durable yet. After an open, the first calls each

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::Record;
@@ -61,37 +61,18 @@ impl Storage {
         changes: Vec<(PartitionId, Key, KeyChange)>,
         done: impl FnOnce(Vec<Result<ReplicaReply, WriteError>>) + Send + 'static,
     ) {
-        let buffered = |(_, key, change): &(_, Key, KeyChange)| {
+        let buffer_bytes = |(_, key, change): &(_, Key, KeyChange)| {
             let head = if let KeyChange::Write(record) = change { EncodedRecord::shared_bytes(record) } else { 0 };
             keyspace::KEY_OFFSET + key.as_bytes().len() + head
         };
-        let mut buffer = BytesMut::with_capacity(changes.iter().map(buffered).sum());
+        let mut buffer = BytesMut::with_capacity(changes.iter().map(buffer_bytes).sum());
         let is_full = self.disk_full();
 
         let mut parts = Vec::with_capacity(changes.len());
         let mut refused = Vec::new();
         for (index, (partition, key, change)) in changes.into_iter().enumerate() {
             let row = keyspace::record_row_in(&mut buffer, partition, &key);
-            let part = match change {
-                KeyChange::Write(record) => self
-                    .admit(Some(&record), is_full, 0)
-                    .map(|()| RequestPart::Write(EncodedRecord::new_in(&mut buffer, row, &record))),
-                KeyChange::Vote(ballot, None) => Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Prepare(ballot)))),
-                KeyChange::Decide(ballot, Proposal { record: Some(record), stamp, count, decided }) => {
-                    self.admit(Some(&record), is_full, 0).map(|()| {
-                        let proposal = Proposal { record: None, stamp, count, decided };
-                        RequestPart::Decide(Box::new(DecidingVote {
-                            ballot,
-                            proposal,
-                            record: EncodedRecord::new(row, &record),
-                        }))
-                    })
-                }
-                KeyChange::Vote(ballot, Some(proposal)) | KeyChange::Decide(ballot, proposal) => self
-                    .admit(proposal.record.as_ref(), is_full, proposal::MAX_OVERHEAD_BYTES)
-                    .map(|()| RequestPart::Vote(Vote::new(row, VoteRequest::Accept(ballot, proposal)))),
-            };
-            match part {
+            match self.encode_change(&mut buffer, row, change, is_full) {
                 Ok(part) => parts.push(part),
                 Err(error) => refused.push((index, error)),
             }
@@ -99,12 +80,17 @@ impl Storage {
 
         let count = parts.len();
         let replies = Replies::default();
-        let left = Arc::clone(&replies);
+        let committed_replies = Arc::clone(&replies);
         let done = move |outcome: Result<(), WriteError>| {
-            let mut all = outcome.map_or_else(|error| vec![Err(error); count], |()| std::mem::take(&mut *left.lock()));
+            let mut results = match outcome {
+                Ok(()) => std::mem::take(&mut *committed_replies.lock()),
+                Err(error) => vec![Err(error); count],
+            };
             // The indexes ascend, so each refusal lands at the position of its change.
-            refused.into_iter().for_each(|(index, error)| all.insert(index, Err(error)));
-            done(all);
+            for (index, error) in refused {
+                results.insert(index, Err(error));
+            }
+            done(results);
         };
 
         if parts.is_empty() {
@@ -112,5 +98,33 @@ impl Storage {
         }
         let bytes = parts.iter().map(RequestPart::size).sum();
         self.submit(Mutation::Requests { parts, bytes, replies }, QueueClass::External, Some(Box::new(done)));
+    }
+
+    /// Converts a change for the committer, unless its value is too long or the disk is full.
+    fn encode_change(
+        &self,
+        buffer: &mut BytesMut,
+        row: Bytes,
+        change: KeyChange,
+        is_full: bool,
+    ) -> Result<RequestPart, WriteError> {
+        match change {
+            KeyChange::Write(record) => {
+                self.admit(Some(&record), is_full, 0)?;
+                Ok(RequestPart::Write(EncodedRecord::new_in(buffer, row, &record)))
+            }
+            KeyChange::Vote(ballot, None) => Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Prepare(ballot)))),
+            KeyChange::Decide(ballot, Proposal { record: Some(record), stamp, count, decided }) => {
+                self.admit(Some(&record), is_full, 0)?;
+                let proposal = Proposal { record: None, stamp, count, decided };
+                let record = EncodedRecord::new(row, &record);
+                Ok(RequestPart::Decide(Box::new(DecidingVote { ballot, proposal, record })))
+            }
+            // Without a record to store, a deciding vote is an ordinary one.
+            KeyChange::Vote(ballot, Some(proposal)) | KeyChange::Decide(ballot, proposal) => {
+                self.admit(proposal.record.as_ref(), is_full, proposal::MAX_OVERHEAD_BYTES)?;
+                Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Accept(ballot, proposal))))
+            }
+        }
     }
 }

@@ -61,13 +61,14 @@ pub(crate) struct SweptPage {
 }
 
 impl SweptPage {
-    fn erasing(&self, partition: PartitionId, ended_by: u64) -> Mutation {
-        let rows = self.selected.iter().map(|it| keyspace::record_row(partition, &it.key)).collect();
+    fn expiry_mutation(&self, partition: PartitionId, ended_by: u64) -> Mutation {
+        let rows = self.selected.iter().map(|swept| keyspace::record_row(partition, &swept.key)).collect();
         Mutation::ReclaimExpired { rows, ended_by }
     }
 
-    fn dropping(&self, partition: PartitionId, votes_before: VoteCutoff) -> Mutation {
-        let tombstones = self.selected.iter().map(|it| (keyspace::record_row(partition, &it.key), it.stamp)).collect();
+    fn gc_mutation(&self, partition: PartitionId, votes_before: VoteCutoff) -> Mutation {
+        let tombstones =
+            self.selected.iter().map(|swept| (keyspace::record_row(partition, &swept.key), swept.stamp)).collect();
         Mutation::DropTombstones { tombstones, votes_before }
     }
 }
@@ -134,9 +135,11 @@ impl Storage {
         };
         let page = self.select_rows(&range, limit, |key, head| self.examine(sweep, partition, key, head));
         match sweep {
-            Sweep::ExpiredValues { expired_by } => self.commit_page(page, |it| it.erasing(partition, expired_by), done),
+            Sweep::ExpiredValues { expired_by } => {
+                self.commit_page(page, |page| page.expiry_mutation(partition, expired_by), done);
+            }
             Sweep::Tombstones(horizon) | Sweep::OrphanedVotes(horizon) => {
-                self.commit_page(page, |it| it.dropping(partition, self.vote_cutoff(horizon)), done);
+                self.commit_page(page, |page| page.gc_mutation(partition, self.vote_cutoff(horizon)), done);
             }
             Sweep::UnsettledVotes { .. } => done(page),
         }
@@ -150,6 +153,7 @@ impl Storage {
         }
     }
 
+    /// Decides whether a row is due for a sweep; `None` if it is not of the kind that the sweep looks for.
     /// `head` is the version of the scanned row, which means nothing if that is a row of votes.
     fn examine(&self, sweep: Sweep, partition: PartitionId, key: &Key, head: Version) -> Option<Candidate> {
         let row = || keyspace::record_row(partition, key);
@@ -160,8 +164,8 @@ impl Storage {
         };
 
         match sweep {
+            Sweep::ExpiredValues { .. } if head.expires_at.is_none() => None,
             Sweep::ExpiredValues { expired_by } => {
-                head.expires_at?;
                 let is_settled = || self.votes_of(partition, key).is_some_and(|votes| !votes.is_unsettled(head.stamp));
                 let is_due = head.ended_by(expired_by) && (is_settled() || !Safeguard::UnsettledValuesStay.is_on());
                 Some(Candidate { stamp: head.stamp, is_due })
@@ -200,7 +204,9 @@ impl Storage {
             page.scanned += 1;
             let Some(key) = keyspace::key_of_row(&row) else { continue };
             let head = record::decode(&row, &stored);
-            page.corrupt += u64::from(head.is_err());
+            if head.is_err() {
+                page.corrupt += 1;
+            }
 
             if let Ok(head) = head
                 && let Some(Candidate { stamp, is_due }) = examine(&key, head.version)
@@ -269,7 +275,11 @@ impl Storage {
         let examine =
             |key: &Key, head: Version| Some(Candidate { stamp: head.stamp, is_due: is_collectable(key, head) });
         let page = self.select_rows(&keyspace::record_range(partition, start, &[]), limit, examine);
-        self.commit_page(page, |it| it.dropping(partition, votes_before), move |page| done(page.map(|it| it.last)));
+        self.commit_page(
+            page,
+            |page| page.gc_mutation(partition, votes_before),
+            move |page| done(page.map(|page| page.last)),
+        );
     }
 }
 

@@ -78,11 +78,13 @@ pub(in crate::storage) fn move_to_quarantine(
     if list_notes(data, "json")?.len() >= MAX_QUARANTINED_STORES {
         return Err(Error::TooMany(parent));
     }
+
     let at = OffsetDateTime::from_unix_timestamp(i64::try_from(now_micros / 1_000_000).unwrap_or(0))
         .unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let at = at.format(&Rfc3339).unwrap_or_default();
     // Zero-padded microseconds make the names unique and sort them by time.
     let dir = parent.join(format!("{now_micros:020}"));
+    // A character takes up to four bytes.
     let reason = reason.chars().take(MAX_REASON_BYTES / 4).collect();
     let note =
         serde_json::to_vec_pretty(&QuarantinedStore { at, reason, folder: PathBuf::new() }).map_err(io::Error::from)?;

@@ -36,21 +36,23 @@ impl Storage {
         if !is_corrupt(&first) || matches!(config.engine, Engine::Memory(_)) {
             return first;
         }
+
         let dir = config.directory.clone();
         if DiskGuard::new(Some(dir.clone()), MIN_SPACE_FOR_CORRUPTION_CHECK).is_full() {
             let reason = "the disk is full, and a store cannot be opened or checked without free space".into();
             return Err(OpenError::Failed { folder: dir, reason });
         }
-        let again = open_once_unused(&config);
-        let Err(OpenError::Damaged { reason, .. }) = &again else { return again };
+        let second = open_once_unused(&config);
+        let Err(OpenError::Damaged { reason, .. }) = &second else { return second };
+
         tracing::error!(folder = %dir.display(), %reason, "quarantining the store");
-        let held = directory::lock_data_dir(&dir)?;
+        let dir_lock = directory::lock_data_dir(&dir)?;
         let engine = dir.join(engine_in_use(&config)?.name());
         quarantine::move_to_quarantine(&dir, &engine, reason, clock::wall_micros()).map_err(|error| {
             let reason = format!("{reason}; quarantining the store also failed: {error}").into();
             OpenError::Damaged { folder: dir.clone(), reason }
         })?;
-        drop(held);
+        drop(dir_lock);
         Self::open(config)
     }
 
@@ -92,9 +94,9 @@ fn open_once_unused(config: &StorageConfig) -> Result<Storage, OpenError> {
 pub(in crate::storage) fn engine_in_use(config: &StorageConfig) -> Result<Engine, OpenError> {
     let mut found = Engine::ON_DISK.into_iter().filter(|engine| config.directory.join(engine.name()).exists());
     match (found.next(), found.next()) {
-        (Some(one), Some(other)) => {
+        (Some(first), Some(second)) => {
             let reason =
-                format!("it contains two stores, {}/ and {}/; move the older one away", one.name(), other.name());
+                format!("it contains two stores, {}/ and {}/; move the older one away", first.name(), second.name());
             Err(OpenError::Failed { folder: config.directory.clone(), reason: reason.into() })
         }
         (found, _) => Ok(found.unwrap_or_else(|| config.engine.clone())),
@@ -135,6 +137,7 @@ fn open_on_disk<D: Database>(config: &StorageConfig, guard: &Arc<DiskGuard>) -> 
     if let Some(reason) = quarantine::read_distrust_reason(&engine) {
         return Err(open_error(config, &engine::Error::Damaged { reason: reason.into() }));
     }
+
     let limits = WalLimits::new(config.cache_bytes, disk_bytes(&config.directory));
     let store = DiskEngine::<D>::open(engine.clone(), limits.engine_cache(config.cache_bytes), Arc::clone(guard));
     let store = Arc::new(store.map_err(|error| open_error(config, &error))?);

@@ -31,7 +31,7 @@ pub(in crate::storage) struct AppliedState {
     totals: RecordTotals,
     /// The totals as stored. After a correction they differ from `totals` until the next batch.
     saved_totals: RecordTotals,
-    passed: Option<ScrubCursor>,
+    cursor: Option<ScrubCursor>,
     scrubs: u64,
 }
 
@@ -45,33 +45,41 @@ struct ScrubCursor {
 impl AppliedState {
     /// Resets to the values loaded from the store, which cancels a running scrub.
     pub(in crate::storage) fn restart(&mut self, tally: Tally, totals: RecordTotals) {
-        (self.tally, self.totals, self.saved_totals) = (tally, totals, totals);
-        self.passed = None;
+        self.tally = tally;
+        self.totals = totals;
+        self.saved_totals = totals;
+        self.cursor = None;
     }
 
     /// Works out the totals after a batch, and adds them to it if they have changed.
-    pub(in crate::storage) fn save_totals(&self, batch: &mut Batch, published: &mut BatchEffects) {
-        published.totals = self.totals.after(&published.restamped);
-        if published.totals != self.saved_totals && (Safeguard::TotalsInEveryBatch.is_on() || batch.is_empty()) {
-            published.totals.save(batch);
+    pub(in crate::storage) fn save_totals(&self, batch: &mut Batch, effects: &mut BatchEffects) {
+        effects.totals = self.totals.after(&effects.restamped);
+        if effects.totals != self.saved_totals && (Safeguard::TotalsInEveryBatch.is_on() || batch.is_empty()) {
+            effects.totals.save(batch);
         }
     }
 
     /// Notes a batch that was just applied.
-    pub(in crate::storage) fn advance(&mut self, mut tally: Tally, published: &BatchEffects) {
-        let BatchEffects { changes, restamped, totals, .. } = published;
+    pub(in crate::storage) fn advance(&mut self, mut tally: Tally, effects: &BatchEffects) {
+        let BatchEffects { changes, restamped, totals, .. } = effects;
         // Counted again, because a scrub may have corrected the totals since the batch was built.
-        (self.totals, self.saved_totals) = (self.totals.after(restamped), *totals);
+        self.totals = self.totals.after(restamped);
+        self.saved_totals = *totals;
+
         // The first scrub may have ended since the batch was sealed.
-        if let (None, Some(mut sums)) = (tally.sums, self.tally.sums) {
+        if tally.sums.is_none()
+            && let Some(mut sums) = self.tally.sums
+        {
             changes.iter().for_each(|change| sums.change(change.before, change.after));
             tally.sums = Some(sums);
         }
         self.tally = tally;
-        if let Some(passed) = &mut self.passed {
-            passed.totals = passed.totals.after(restamped.iter().filter(|change| change.row <= passed.last));
-            for change in changes.iter().filter(|change| change.row <= passed.last) {
-                passed.sums.change(change.before, change.after);
+
+        // A running scrub will not see changes to the rows that it has already visited.
+        if let Some(cursor) = &mut self.cursor {
+            cursor.totals = cursor.totals.after(restamped.iter().filter(|change| change.row <= cursor.last));
+            for change in changes.iter().filter(|change| change.row <= cursor.last) {
+                cursor.sums.change(change.before, change.after);
             }
         }
     }
@@ -107,13 +115,15 @@ impl Scrub {
         let mut applied = shared.applied.lock();
         applied.scrubs += 1;
         let number = applied.scrubs;
-        applied.passed = Some(ScrubCursor {
+        applied.cursor = Some(ScrubCursor {
             scrub: number,
             last: Bytes::new(),
             sums: HeadSums::default(),
             totals: RecordTotals::default(),
         });
-        filter_to_refill(&shared).inspect(|filter| filter.restart());
+        if let Some(filter) = filter_to_refill(&shared) {
+            filter.restart();
+        }
         drop(applied);
         let mut ranges = keyspace::head_ranges().to_vec().into_iter();
         let range = ranges.next();
@@ -126,7 +136,7 @@ impl Scrub {
         let Some((start, end)) = self.range.take() else { return self.compare().map(Some) };
         let rows = self.sum_next_heads(&start, &end)?;
         self.range = match rows.last() {
-            Some(last) => Some(([last, &[0][..]].concat(), end)),
+            Some(last) => Some((keyspace::successor(last), end)),
             None => self.ranges.next(),
         };
         for row in rows {
@@ -144,39 +154,48 @@ impl Scrub {
     fn sum_next_heads(&self, start: &[u8], end: &[u8]) -> Result<Vec<Bytes>, ReadError> {
         let _gate = self.shared.apply_gate.read();
         let mut applied = self.shared.applied.lock();
-        let passed = self.own_cursor(&mut applied)?;
+        let cursor = self.own_cursor(&mut applied)?;
         let mut rows = Vec::with_capacity(HEADS_PER_STEP);
         for step in self.shared.store.scan(start, end).take(HEADS_PER_STEP) {
             let (row, stored) = step.map_err(|error| self.shared.read_error(ChunkReadError::Engine(error)))?;
-            passed.sums.change(0, record::fingerprint(&stored));
+            cursor.sums.change(0, record::fingerprint(&stored));
             if keyspace::is_record(&row)
                 && let Ok(head) = record::decode(&row, &stored)
             {
-                passed.totals.count(head.version);
+                cursor.totals.count(head.version);
             }
-            passed.last = row.clone();
+            cursor.last = row.clone();
             rows.push(row);
         }
-        filter_to_refill(&self.shared).inspect(|filter| filter.add(rows.iter().map(|row| &row[..])));
+
+        if let Some(filter) = filter_to_refill(&self.shared) {
+            filter.add(rows.iter().map(|row| &row[..]));
+        }
         if rows.is_empty() {
             // Mark the whole range as visited, so that later writes to its tail update the sums.
-            passed.last = Bytes::copy_from_slice(end);
+            cursor.last = Bytes::copy_from_slice(end);
         }
         Ok(rows)
     }
 
+    /// Ends the scrub by comparing its sums with the tally.
     fn compare(&self) -> Result<ScrubReport, ReadError> {
         let lookup_fails = self.shared.disk.as_ref().is_some_and(|disk| disk.wal.lookup_still_fails());
         let _gate = self.shared.apply_gate.read();
         let mut applied = self.shared.applied.lock();
         let ScrubCursor { sums, totals, .. } = *self.own_cursor(&mut applied)?;
-        applied.passed = None;
+        applied.cursor = None;
+
         // A store that an earlier release wrote has no sums yet. This first count becomes the baseline.
         let expected = *applied.tally.sums.get_or_insert(sums);
+        // A corrupt head may have another fingerprint, so the XOR proves a loss only if there is no such head.
         let lost = sums.heads != expected.heads || (sums.xor != expected.xor && self.found.damaged == 0);
-        let damaged = self.found.damaged.max(lookup_fails.into());
+        let damaged = if lookup_fails { self.found.damaged.max(1) } else { self.found.damaged };
+
         if !lost && damaged == 0 {
-            filter_to_refill(&self.shared).inspect(|filter| filter.complete());
+            if let Some(filter) = filter_to_refill(&self.shared) {
+                filter.complete();
+            }
             if applied.totals != totals && Safeguard::ScrubRecounts.is_on() {
                 tracing::info!(totals.records, totals.tombstones, "corrected the stored counts");
                 applied.totals = totals;
@@ -190,6 +209,6 @@ impl Scrub {
         let ended = || ReadError::Failed {
             reason: "the scrub was superseded by another scrub, or the store was reopened".into(),
         };
-        applied.passed.as_mut().filter(|passed| passed.scrub == self.number).ok_or_else(ended)
+        applied.cursor.as_mut().filter(|cursor| cursor.scrub == self.number).ok_or_else(ended)
     }
 }

@@ -20,6 +20,8 @@ const HEADER_BYTES: usize = 6;
 /// Maximum size of the list of changed heads: about a hundred short keys. Beyond it, an atomic batch is cheaper and
 /// needs no list.
 const MAX_LIST_BYTES: usize = 4096;
+/// The size of a listed change besides its row: the row's length and two fingerprints.
+const CHANGE_OVERHEAD_BYTES: usize = 2 + 8 + 8;
 
 /// A head that a batch changes; a fingerprint of 0 stands for none.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,13 +71,15 @@ impl Tally {
                 next.writer = change.after;
             }
         }
-        let list_bytes: usize = changes.iter().map(|change| 18 + change.row.len()).sum();
+
+        let list_bytes: usize = changes.iter().map(|change| CHANGE_OVERHEAD_BYTES + change.row.len()).sum();
         if list_bytes > MAX_LIST_BYTES {
             batch.join();
         }
         let stored = if batch.is_joined() {
             encode(&row, &next, &[])
         } else {
+            // A crash may keep any prefix of the batch, so `load` needs the old sums and the list of changes.
             encode(&row, &Self { sums: self.sums, ..next }, changes)
         };
         batch.put_first(row, stored);
@@ -102,9 +106,8 @@ impl Tally {
 
         // A different `writer` document means that release 0.1.0 has written since, unless a crash cut off this
         // batch before it replaced that document.
-        let stored = |row: &[u8]| Ok(store.get(row)?.map_or(0, |stored| record::fingerprint(&stored)));
         let writer_row = keyspace::document_row(WRITER_DOCUMENT);
-        let writer = stored(&writer_row)?;
+        let writer = store.get(&writer_row)?.map_or(0, |stored| record::fingerprint(&stored));
         let cut_off = changes.iter().any(|change| change.row == writer_row && change.before == writer);
         if writer != tally.writer && !cut_off {
             return Ok(Self { sums: None, writer, ..tally });
@@ -115,19 +118,19 @@ impl Tally {
         for change in changes {
             // A head that fails its checksum is not missing. The scrub reports it, and only its key is affected.
             let is_corrupt = |stored: &Bytes| record::decode(&change.row, stored).is_err();
-            let now = match store.get(&change.row)? {
+            let fingerprint = match store.get(&change.row)? {
                 Some(stored) if change.after != 0 && is_corrupt(&stored) => change.after,
                 stored => stored.map_or(0, |stored| record::fingerprint(&stored)),
             };
 
-            if acknowledged == Some(tally.batch) && now != change.after {
+            if acknowledged == Some(tally.batch) && fingerprint != change.after {
                 return Err(corruption_error(&format!(
                     "a record of the acknowledged batch {} is missing",
                     tally.batch
                 )));
             }
             if let Some(sums) = &mut tally.sums {
-                sums.change(change.before, now);
+                sums.change(change.before, fingerprint);
             }
         }
 
@@ -137,7 +140,10 @@ impl Tally {
 
 /// The number of the batch whose tally this is; `None` for any other row.
 pub(in crate::storage) fn decode_batch_number(row: &Bytes, stored: &Bytes) -> Option<u64> {
-    (*row == keyspace::tally_row()).then(|| decode(row, stored))?.map(|(tally, _)| tally.batch)
+    if *row != keyspace::tally_row() {
+        return None;
+    }
+    decode(row, stored).map(|(tally, _)| tally.batch)
 }
 
 /// The number of the last batch in a store; 0 if it has no tally.
@@ -172,7 +178,11 @@ fn encode(row: &[u8], tally: &Tally, changes: &[HeadChange]) -> Bytes {
 
 pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, Vec<HeadChange>)> {
     let intact = stored.get(2..HEADER_BYTES)? == record::checksum(row, stored).to_be_bytes();
-    (intact && stored[0] == FORMAT).then_some(())?;
+    if !intact || stored[0] != FORMAT {
+        return None;
+    }
+    let is_counted = stored[1] != 0;
+
     let mut rest = stored.slice(HEADER_BYTES..);
     let batch = rest.try_get_u64().ok()?;
     let writer = rest.try_get_u64().ok()?;
@@ -180,9 +190,11 @@ pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, V
     let mut changes = Vec::new();
     while rest.has_remaining() {
         let length = usize::from(rest.try_get_u16().ok()?);
-        (rest.len() >= length).then_some(())?;
+        if rest.len() < length {
+            return None;
+        }
         let row = rest.split_to(length);
         changes.push(HeadChange { row, before: rest.try_get_u64().ok()?, after: rest.try_get_u64().ok()? });
     }
-    Some((Tally { batch, writer, sums: (stored[1] != 0).then_some(sums) }, changes))
+    Some((Tally { batch, writer, sums: is_counted.then_some(sums) }, changes))
 }

@@ -20,7 +20,8 @@ impl RecordTotals {
     /// Loads the totals, which are zero if their row is missing or corrupt.
     pub(in crate::storage) fn load(store: &dyn Store) -> Result<Self, Error> {
         let row = keyspace::totals_row();
-        let [records, tombstones] = store.get(&row)?.and_then(|it| counter::decode(&row, &it)).unwrap_or_default();
+        let [records, tombstones] =
+            store.get(&row)?.and_then(|stored| counter::decode(&row, &stored)).unwrap_or_default();
         Ok(Self { records, tombstones })
     }
 
@@ -38,9 +39,15 @@ impl RecordTotals {
     /// The totals after these changes. They saturate, because loaded totals may be too low.
     pub(in crate::storage) fn after<'a>(mut self, changes: impl IntoIterator<Item = &'a StampChange>) -> Self {
         for change in changes.into_iter().filter(|change| keyspace::is_record(&change.row)) {
-            self.records = self.records.saturating_sub(change.before.is_some().into());
-            self.tombstones = self.tombstones.saturating_sub(change.was_tombstone.into());
-            change.version.into_iter().for_each(|version| self.count(version));
+            if change.before.is_some() {
+                self.records = self.records.saturating_sub(1);
+            }
+            if change.was_tombstone {
+                self.tombstones = self.tombstones.saturating_sub(1);
+            }
+            if let Some(version) = change.version {
+                self.count(version);
+            }
         }
         self
     }

@@ -55,16 +55,16 @@ impl DeadRanges {
 
     /// Records that `start..end` has no live value from `dead_from` on, and merges it with the ranges that it touches.
     pub(in crate::storage) fn record(&mut self, start: &[u8], end: &[u8], dead_from: u64) {
-        let mut first = start.to_vec();
+        let mut merged_start = start.to_vec();
         let mut merged = DeadRange { end: end.to_vec(), dead_from };
-        while let Some((other, _)) = self.last_from(end).filter(|(_, range)| start <= range.end.as_slice()) {
-            let other = other.clone();
-            if let Some(range) = self.remove(&other) {
+        while let Some((neighbour_start, _)) = self.last_from(end).filter(|(_, range)| start <= range.end.as_slice()) {
+            let neighbour_start = neighbour_start.clone();
+            if let Some(range) = self.remove(&neighbour_start) {
                 merged = DeadRange { end: merged.end.max(range.end), dead_from: merged.dead_from.max(range.dead_from) };
             }
-            first = first.min(other);
+            merged_start = merged_start.min(neighbour_start);
         }
-        self.insert(first, merged);
+        self.insert(merged_start, merged);
     }
 
     /// Takes the rows that a batch has just written out of their ranges.
@@ -73,7 +73,8 @@ impl DeadRanges {
             return;
         }
         // A restored value has the stamp of the tombstone that it replaces.
-        let is_written = |it: &&StampChange| it.after.is_some() && (it.after != it.before || it.was_tombstone);
+        let is_written =
+            |change: &&StampChange| change.after.is_some() && (change.after != change.before || change.was_tombstone);
         for StampChange { row, .. } in restamped.iter().filter(is_written) {
             let Some((start, _)) = self.last_from(row).filter(|(_, range)| row[..] < range.end[..]) else { continue };
             let start = start.clone();

@@ -44,10 +44,10 @@ impl Digests {
     pub(in crate::storage) fn advance(&mut self, restamped: &[StampChange]) {
         for StampChange { row, before, after, .. } in restamped {
             if let Some((partition, key)) = keyspace::parse_record(row)
-                && let Some(counted) = self.0.get_mut(&partition)
-                && counted.next.as_deref().is_none_or(|next| key < next)
+                && let Some(progress) = self.0.get_mut(&partition)
+                && progress.next.as_deref().is_none_or(|next| key < next)
             {
-                counted.digest.change(key, *before, *after);
+                progress.digest.change(key, *before, *after);
             }
         }
     }
@@ -60,19 +60,24 @@ pub(in crate::storage) fn advance_digest_scan(
 ) -> Result<Option<PartitionDigest>, ReadError> {
     let _gate = shared.apply_gate.read();
     let mut digests = shared.digests.lock();
-    let uncounted = || Box::new(IncrementalDigest { digest: PartitionDigest::default(), next: Some(Vec::new()) });
-    let counted = digests.0.entry(partition).or_insert_with(uncounted);
-    let Some(next) = &counted.next else { return Ok(Some(counted.digest.clone())) };
+    let unscanned = || Box::new(IncrementalDigest { digest: PartitionDigest::default(), next: Some(Vec::new()) });
+    let progress = digests.0.entry(partition).or_insert_with(unscanned);
+    let Some(next) = &progress.next else { return Ok(Some(progress.digest.clone())) };
+
     let (start, end) = keyspace::record_range(partition, next, &[]);
     let rows: Result<Vec<_>, _> = shared.store.scan(&start, &end).take(RECORDS_PER_STEP).collect();
     let rows = rows.map_err(|error| shared.read_error(ChunkReadError::Engine(error)))?;
     for (row, stored) in &rows {
         // A corrupt record counts as missing.
-        if let (Some((_, key)), Ok(head)) = (keyspace::parse_record(row), record::decode(row, stored)) {
-            counted.digest.change(key, None, Some(head.version.stamp));
+        if let Some((_, key)) = keyspace::parse_record(row)
+            && let Ok(head) = record::decode(row, stored)
+        {
+            progress.digest.change(key, None, Some(head.version.stamp));
         }
     }
+
+    // A step with fewer rows has reached the end of the partition.
     let last = rows.get(RECORDS_PER_STEP - 1).and_then(|(row, _)| keyspace::parse_record(row));
-    counted.next = last.map(|(_, key)| [key, &[0]].concat());
-    Ok(counted.next.is_none().then(|| counted.digest.clone()))
+    progress.next = last.map(|(_, key)| keyspace::successor(key));
+    Ok(progress.next.is_none().then(|| progress.digest.clone()))
 }

@@ -104,7 +104,9 @@ impl IndexTables {
         }
         let (target, other) =
             if is_value { (&mut self.values, &mut self.dead) } else { (&mut self.dead, &mut self.values) };
-        if !target.set(place, version) {
+        // An entry is in at most one of the two maps.
+        let was_in_target = target.set(place, version);
+        if !was_in_target {
             other.set(place, None);
         }
     }
@@ -197,9 +199,11 @@ impl Storage {
         if state.whole.is_some() || records >= max_records || shared.index.is_claimed.swap(true, Ordering::SeqCst) {
             return None;
         }
+
         state.whole = Some(WholeIndex::default());
-        let range = |partition| keyspace::record_range(PartitionId(partition), &[], &[]);
-        Some(IndexBuild { shared: Arc::clone(shared), rest: (range(0).0, range(u16::MAX).1) })
+        let (start, _) = keyspace::record_range(PartitionId(0), &[], &[]);
+        let (_, end) = keyspace::record_range(PartitionId(u16::MAX), &[], &[]);
+        Some(IndexBuild { shared: Arc::clone(shared), rest: (start, end) })
     }
 
     /// Opens the index to listings, once the records that its build has read are durable.
@@ -226,20 +230,24 @@ impl IndexBuild {
     /// Indexes the next records. Returns true when done, or if the index was dropped. Blocks on disk I/O.
     pub(crate) fn step(&mut self) -> Result<bool, ReadError> {
         let shared = &self.shared;
+        let (start, end) = &mut self.rest;
         for _ in 0..HOLDS_PER_STEP {
             // No batch is applied between reading a record and entering it, so it cannot replace a newer entry.
             let _gate = shared.apply_gate.read();
-            let rows: Result<Vec<_>, _> =
-                shared.store.scan(&self.rest.0, &self.rest.1).take(RECORDS_PER_HOLD).collect();
+            let rows: Result<Vec<_>, _> = shared.store.scan(start, end).take(RECORDS_PER_HOLD).collect();
             let rows = rows.map_err(|error| {
                 shared.index.reset();
                 shared.read_error(ChunkReadError::Engine(error))
             })?;
+
             let version = |row, stored| record::decode(row, stored).map_or(CORRUPT, |head| head.version);
             let versions = rows.iter().map(|(row, stored)| (&row[..], Some(version(&row[..], &stored[..]))));
-            let exists = shared.index.update_whole(shared.index.state.lock(), versions);
-            let Some((last, _)) = rows.get(RECORDS_PER_HOLD - 1).filter(|_| exists) else { return Ok(true) };
-            self.rest.0 = [&last[..], &[0]].concat();
+            let index_exists = shared.index.update_whole(shared.index.state.lock(), versions);
+            if !index_exists || rows.len() < RECORDS_PER_HOLD {
+                return Ok(true);
+            }
+            let (last_row, _) = &rows[RECORDS_PER_HOLD - 1];
+            *start = keyspace::successor(last_row);
         }
         Ok(false)
     }

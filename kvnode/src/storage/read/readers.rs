@@ -66,8 +66,9 @@ impl ReaderPool {
 
     /// Runs the read of a row on a thread that may wait for the disk, and notes that the row is cached now.
     pub(in crate::storage) fn read_blocking<T>(&self, row: &[u8], read: impl FnOnce() -> T) -> T {
-        let _calmer =
-            self.hits_until_inline.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |wary| wary.checked_sub(1));
+        // Counts the read as a hit, down to 0. `detect_miss` restarts the count if it was not one.
+        let _counted =
+            self.hits_until_inline.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |hits| hits.checked_sub(1));
         let found = self.detect_miss(read);
         if self.expects_misses() {
             let (slot, hash) = self.slot(row);
@@ -126,7 +127,8 @@ impl SharedStore {
         then: impl FnOnce(&Arc<Self>, &[u8], Result<T, ReadError>) + Send + 'static,
     ) {
         let pending = self.in_flight.highest(&row).stamp;
-        if pending.rmw == 0 || self.busy_for().is_some_and(|busy| busy > MAX_AWAITED_SYNC) {
+        let is_conditional = pending.rmw > 0;
+        if !is_conditional || self.busy_for().is_some_and(|busy| busy > MAX_AWAITED_SYNC) {
             return self.read_row(row, read, then);
         }
         let shared = Arc::clone(self);
@@ -139,10 +141,12 @@ impl SharedStore {
 
     /// Whether reading this row is likely to wait for the disk.
     pub(in crate::storage) fn may_miss(&self, row: &[u8]) -> bool {
-        self.readers.expects_misses() && {
-            let (slot, hash) = self.readers.slot(row);
-            slot.load(Ordering::Relaxed) != hash && self.disk.as_ref().is_some_and(|disk| !disk.wal.knows(row))
+        if !self.readers.expects_misses() {
+            return false;
         }
+        let (slot, hash) = self.readers.slot(row);
+        let was_read_recently = slot.load(Ordering::Relaxed) == hash;
+        !was_read_recently && self.disk.as_ref().is_some_and(|disk| !disk.wal.knows(row))
     }
 
     /// Runs `read`, and `then` with its result: here, or on a reader thread if the row [may miss](Shared::may_miss).
@@ -158,26 +162,26 @@ impl SharedStore {
         }
 
         let mut queue = readers.queue.lock();
-        if !queue.is_closed && queue.waiting.len() >= queue.idle && queue.threads < MAX_THREADS {
-            queue.threads +=
-                usize::from(worker::spawn("storage-read", ReadWorker(FailOnPanic(Arc::clone(self)))).is_ok());
+        if queue.is_closed {
+            drop(queue);
+            return then(self, &row, Err(ReadError::Closed));
         }
 
-        let refusal = match &*queue {
-            ReadQueue { is_closed: true, .. } => ReadError::Closed,
-            ReadQueue { threads: 1.., waiting, .. } if waiting.len() < MAX_WAITING => {
-                queue.waiting.push_back(Box::new(move |shared| {
-                    let found = shared.readers.read_blocking(&row, || read(shared, &row));
-                    then(shared, &row, found);
-                }));
-                readers.ready.notify_one();
-                return;
-            }
-            _ => ReadError::Failed { reason: "too many reads are waiting for the disk".into() },
-        };
+        let needs_thread = queue.waiting.len() >= queue.idle && queue.threads < MAX_THREADS;
+        if needs_thread && worker::spawn("storage-read", ReadWorker(FailOnPanic(Arc::clone(self)))).is_ok() {
+            queue.threads += 1;
+        }
+        if queue.threads == 0 || queue.waiting.len() >= MAX_WAITING {
+            drop(queue);
+            let reason = "too many reads are waiting for the disk".into();
+            return then(self, &row, Err(ReadError::Failed { reason }));
+        }
 
-        drop(queue);
-        then(self, &row, Err(refusal));
+        queue.waiting.push_back(Box::new(move |shared| {
+            let found = shared.readers.read_blocking(&row, || read(shared, &row));
+            then(shared, &row, found);
+        }));
+        readers.ready.notify_one();
     }
 }
 
@@ -185,19 +189,21 @@ struct ReadWorker(FailOnPanic);
 
 impl Worker for ReadWorker {
     fn is_ready(&self) -> bool {
-        let queue = self.0.0.readers.queue.lock();
+        let FailOnPanic(shared) = &self.0;
+        let queue = shared.readers.queue.lock();
         queue.is_closed || !queue.waiting.is_empty()
     }
 
     fn step(&mut self) -> bool {
-        let readers = &self.0.0.readers;
+        let FailOnPanic(shared) = &self.0;
+        let readers = &shared.readers;
         let mut queue = readers.queue.lock();
         queue.idle += 1;
         readers.ready.wait_while(&mut queue, |queue| queue.waiting.is_empty() && !queue.is_closed);
         queue.idle -= 1;
         let Some(job) = queue.waiting.pop_front() else { return false };
         drop(queue);
-        job(&self.0.0);
+        job(shared);
         true
     }
 }

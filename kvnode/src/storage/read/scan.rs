@@ -143,10 +143,11 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
             break;
         }
 
-        let with_values = query.page.with_values;
-        let record = match stored
-            .map_or_else(|| Ok(unreadable_block_marker()), |it| read_record(shared, &row, &it, with_values))
-        {
+        let read = match stored {
+            Some(stored) => read_record(shared, &row, &stored, query.page.with_values),
+            None => Ok(unreadable_block_marker()),
+        };
+        let record = match read {
             Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Mark => {
                 Record { stamp: Stamp::ZERO, content: Content::Tombstone }
             }

@@ -30,9 +30,9 @@ impl Arena {
         if self.0.last().is_none_or(|block| block.capacity() - block.len() < bytes.len()) {
             self.0.push(Vec::with_capacity(BLOCK_BYTES.max(bytes.len())));
         }
-        let short = super::entry::length_u32;
+        let to_u32 = super::entry::length_u32;
         let last = self.0.len() - 1;
-        let span = Span { block: short(last), start: short(self.0[last].len()), length: short(bytes.len()) };
+        let span = Span { block: to_u32(last), start: to_u32(self.0[last].len()), length: to_u32(bytes.len()) };
         self.0[last].extend_from_slice(bytes);
         span
     }

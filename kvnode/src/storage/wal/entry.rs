@@ -45,6 +45,7 @@ pub(super) fn encode(number: u64, changes: &[RowChange]) -> Vec<u8> {
         payload.put_slice(row);
         payload.put_slice(value.as_deref().unwrap_or_default());
     }
+
     let checksum = crc32fast::hash(&payload);
     let mut pages = Vec::with_capacity(payload.len().div_ceil(PART_BYTES) * PAGE_BYTES);
     for (index, part) in (0..).zip(payload.chunks(PART_BYTES)) {
@@ -60,7 +61,10 @@ pub(super) fn encode(number: u64, changes: &[RowChange]) -> Vec<u8> {
 
 fn decode_header(page: &[u8]) -> Option<PageHeader> {
     let (mut fields, checksum) = page.get(..HEADER_BYTES)?.split_last_chunk::<4>()?;
-    (crc32fast::hash(fields).to_be_bytes() == *checksum).then(|| PageHeader {
+    if crc32fast::hash(fields).to_be_bytes() != *checksum {
+        return None;
+    }
+    Some(PageHeader {
         number: fields.get_u64(),
         length: fields.get_u32(),
         index: fields.get_u32(),
@@ -76,10 +80,17 @@ pub(super) fn decode(file: &[u8], start: usize) -> Option<WalEntry> {
     let pages = file.get(start..end)?;
     let mut payload = Vec::with_capacity(pages.len());
     for (index, page) in (0..).zip(pages.chunks(PAGE_BYTES)) {
-        (decode_header(page)? == PageHeader { index, ..first }).then_some(())?;
+        let expected = PageHeader { index, ..first };
+        if decode_header(page)? != expected {
+            return None;
+        }
         payload.put_slice(&page[HEADER_BYTES..]);
     }
-    let payload = Some(&payload[..length]).filter(|payload| crc32fast::hash(payload) == first.checksum)?;
+
+    let payload = &payload[..length];
+    if crc32fast::hash(payload) != first.checksum {
+        return None;
+    }
     Some(WalEntry { number: first.number, changes: decode_changes(payload)?, end })
 }
 
@@ -87,10 +98,13 @@ pub(super) fn decode(file: &[u8], start: usize) -> Option<WalEntry> {
 pub(super) fn decode_changes(mut rest: &[u8]) -> Option<Vec<RowChange>> {
     let mut changes = Vec::new();
     while !rest.is_empty() {
-        let row = rest.try_get_u32().ok()?;
-        let value = rest.try_get_u32().ok()?;
+        let row_length = rest.try_get_u32().ok()?;
+        let value_field = rest.try_get_u32().ok()?;
         let mut take = |length: u32| rest.split_off(..usize::try_from(length).ok()?).map(Bytes::copy_from_slice);
-        changes.push((take(row)?, if value == 0 { None } else { Some(take(value - 1)?) }));
+        let row = take(row_length)?;
+        // The field is 0 for a removal, and otherwise the value's length plus one.
+        let value = if value_field == 0 { None } else { Some(take(value_field - 1)?) };
+        changes.push((row, value));
     }
     Some(changes)
 }

@@ -37,6 +37,13 @@ pub(super) struct WalFiles {
     pub(super) fail_syncs: bool,
 }
 
+/// The consecutive entries of one half that the engine lacks.
+struct UnflushedRun {
+    half: usize,
+    first_number: u64,
+    entries: Vec<WalEntry>,
+}
+
 /// Reads the entries after `mark` into two tables, the newer one first. Changes nothing on disk.
 pub(super) fn replay(
     directory: &Path,
@@ -51,28 +58,33 @@ pub(super) fn replay(
         lengths[half] = bytes.len() as u64;
         store_files.watch(StoreFile::Log(half), directory.join(name));
         highest = highest.max(entry::highest_number(&bytes));
-        let run: Vec<WalEntry> =
+        let entries: Vec<WalEntry> =
             entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > mark).collect();
-        runs.extend(run.first().map(|first| first.number).map(|first| (first, half, run)));
+        if let Some(first) = entries.first() {
+            runs.push(UnflushedRun { half, first_number: first.number, entries });
+        }
     }
 
-    runs.sort_by_key(|(first, ..)| *first);
+    runs.sort_by_key(|run| run.first_number);
     // A write that failed may be complete in the older half, and its number reused in the newer one.
-    if let [(_, _, older), (first, ..)] = &mut runs[..] {
-        older.retain(|entry| entry.number < *first);
+    if let [older, newer] = &mut runs[..] {
+        older.entries.retain(|entry| entry.number < newer.first_number);
     }
 
     let mut half = 0;
     let mut position = 0;
     let mut number = mark;
     let mut tables = <[WalTable; 2]>::default();
-    for (first, in_half, run) in runs {
-        if first != number + 1 {
-            return Err(missing_batch_error(number + 1, first));
+    for run in runs {
+        if run.first_number != number + 1 {
+            return Err(missing_batch_error(number + 1, run.first_number));
         }
+        // The previous run becomes the older table.
         tables.swap(0, 1);
-        for entry in run {
-            (half, position, number) = (in_half, entry.end as u64, entry.number);
+        for entry in run.entries {
+            half = run.half;
+            position = entry.end as u64;
+            number = entry.number;
             tables[0].insert(number, entry.changes);
         }
     }
@@ -148,27 +160,33 @@ impl WalFiles {
         self.write_next(pages)?;
         self.position += pages.len() as u64;
         self.number += 1;
-        let length = &mut self.lengths[self.half];
-        if let Some(file) = &mut self.open[self.half]
-            && self.position > *length
-        {
-            *length = self.position;
-            let goal = half_bytes.min(self.position + self.position.min(MAX_GROWTH_BYTES));
-            while *length < goal {
-                let zeros = &ZEROS[..ZEROS.len().min(usize::try_from(goal - *length).unwrap_or(usize::MAX))];
-                // The zeros only make later syncs faster, so a disk without room for them is no error.
-                if file.write_at(zeros, *length).is_err() {
-                    break;
-                }
-                *length += zeros.len() as u64;
-            }
+        if self.position > self.length() {
+            self.extend_with_zeros(half_bytes);
         }
         Ok(())
     }
 
+    /// Doubles the active file, which ends at `position`, within the limits of one step and of the half.
+    fn extend_with_zeros(&mut self, half_bytes: u64) {
+        let Some(file) = &mut self.open[self.half] else { return };
+        let length = &mut self.lengths[self.half];
+        *length = self.position;
+        let goal = half_bytes.min(self.position + self.position.min(MAX_GROWTH_BYTES));
+        while *length < goal {
+            let zeros = &ZEROS[..ZEROS.len().min(usize::try_from(goal - *length).unwrap_or(usize::MAX))];
+            // The zeros only make later syncs faster, so a disk without room for them is no error.
+            if file.write_at(zeros, *length).is_err() {
+                break;
+            }
+            *length += zeros.len() as u64;
+        }
+    }
+
     /// Makes the last entry durable. An error is final, even if its cause is a full disk.
     pub(super) fn sync(&mut self) -> Result<(), Error> {
-        if let Some(file) = self.open[self.half].as_mut().filter(|_| self.is_unsynced) {
+        if self.is_unsynced
+            && let Some(file) = &mut self.open[self.half]
+        {
             #[cfg(test)]
             if self.fail_syncs {
                 return Err(from_sync_error(&"injected"));
@@ -181,14 +199,17 @@ impl WalFiles {
 
     /// Continues at the start of the other half, whose entries must all be durable in the engine.
     pub(super) fn switch(&mut self) {
-        (self.half, self.position) = (1 - self.half, 0);
+        debug_assert!(self.position == 0 || !self.is_unsynced, "only synced entries are left to the flush");
+        self.half = 1 - self.half;
+        self.position = 0;
     }
 
     /// Deletes the other half, whose entries must all be durable in the engine.
     pub(super) fn remove_other(&mut self) -> Result<(), Error> {
         let other = 1 - self.half;
         self.store_files.forget(StoreFile::Log(other));
-        (self.open[other], self.lengths[other]) = (None, 0);
+        self.open[other] = None;
+        self.lengths[other] = 0;
         ignore_not_found(std::fs::remove_file(self.directory.join(NAMES[other]))).map_err(|error| from_io(&error))
     }
 

@@ -58,13 +58,17 @@ impl RowBloomFilter {
     /// A row's four bits share one word, so a lookup costs one cache miss. Collisions cost only time, so the hash needs
     /// no key.
     fn word_and_mask(&self, row: &[u8]) -> Option<(usize, u64)> {
-        (keyspace::is_record(row) || keyspace::is_proposal(row)).then(|| {
-            let mut hasher = DefaultHasher::new();
-            hasher.write(row);
-            let hash = hasher.finish();
-            let bit = |shift: u32| 1 << ((hash >> shift) & 63);
-            ((hash >> 32) as usize % self.length, bit(0) | bit(6) | bit(12) | bit(18))
-        })
+        if !keyspace::is_record(row) && !keyspace::is_proposal(row) {
+            return None;
+        }
+        let mut hasher = DefaultHasher::new();
+        hasher.write(row);
+        let hash = hasher.finish();
+
+        // The upper half of the hash selects the word, and each group of six lower bits selects a bit in it.
+        let word = (hash >> 32) as usize % self.length;
+        let bit = |shift: u32| 1u64 << ((hash >> shift) & 63);
+        Some((word, bit(0) | bit(6) | bit(12) | bit(18)))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::runtime::safeguard::Safeguard;
 use crate::runtime::worker::Worker;
 use crate::storage::commit::committer::{FailOnPanic, fail_store};
 use crate::storage::disk::reserve::ReserveLoan;
-use crate::storage::engine::{Batch, Error};
+use crate::storage::engine::{Batch, Error, LoggedChange};
 use crate::storage::format::keyspace;
 use crate::storage::integrity::tally;
 use crate::storage::shared::SharedStore;
@@ -99,11 +99,15 @@ impl Wal {
         Ok(())
     }
 
+    /// Runs one step of the flush. [`Error::Full`] means that it has stalled, for space or for lost files.
     pub(super) fn flush_step(&self) -> Result<(), Error> {
         let mut progress = self.flush.lock();
         self.check_open()?;
         let Some(table) = self.tables.read().frozen.clone() else { return Ok(()) };
-        let FlushStatus { stalled_at: None, is_down } = *self.signal.lock() else { return Err(Error::Full) };
+        let FlushStatus { stalled_at, is_down } = *self.signal.lock();
+        if stalled_at.is_some() {
+            return Err(Error::Full);
+        }
 
         let has_unsynced_rows = progress.unsynced_bytes > 0;
         let mut outcome = if self.guard.files.is_lost() {
@@ -125,11 +129,13 @@ impl Wal {
 
         // The engine may have failed only because files are lost, so the error waits until they are back.
         if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.check() {
-            progress.deferred_error = std::mem::replace(&mut outcome, Err(Error::Full)).err();
+            progress.deferred_error = outcome.err();
+            outcome = Err(Error::Full);
         }
 
         if outcome == Err(Error::Full) {
-            (progress.loan, progress.has_reopened) = (None, false);
+            progress.loan = None;
+            progress.has_reopened = false;
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
         }
 
@@ -148,23 +154,33 @@ impl Wal {
         }
         let mut progress = self.flush.lock();
         self.check_open()?;
-        let outcome = match progress.unsynced_bytes {
-            _ if self.is_engine_down() => Err(Error::Full),
-            0 => self.sync_idle_engine(&mut progress),
-            // Syncing these needs space, which is left to the flush.
-            _ => Ok(()),
+
+        if self.is_engine_down() {
+            return self.record_fatal_error(self.reopen_engine(&mut progress));
+        }
+        // Syncing buffered rows needs space, which is left to the flush.
+        if progress.unsynced_bytes > 0 {
+            return Ok(());
+        }
+        let outcome = match self.sync_idle_engine(&mut progress) {
+            Err(Error::Full) => self.reopen_engine(&mut progress),
+            synced => synced,
         };
-        self.record_fatal_error(if outcome == Err(Error::Full) { self.reopen_engine(&mut progress) } else { outcome })
+        self.record_fatal_error(outcome)
     }
 
     /// Syncs the engine outside a flush. If it has grown, it gets a loan so that it can preallocate space again.
     fn sync_idle_engine(&self, progress: &mut FlushProgress) -> Result<(), Error> {
         self.engine.sync()?;
         let bytes = self.engine.size_on_disk();
+        let has_grown = bytes > progress.idle_bytes;
+        progress.idle_bytes = bytes;
+
         let reserve = &self.guard.reserve;
         let mut loan = None;
-        let has_grown = std::mem::replace(&mut progress.idle_bytes, bytes) < bytes;
-        if has_grown && reserve.has_room_for_deletes() && reserve.lend_to_flush(&mut loan, true) {
+        // Like buffered rows, this gets its room even from a reserve that is nearly spent.
+        let has_unsynced_rows = true;
+        if has_grown && reserve.has_room_for_deletes() && reserve.lend_to_flush(&mut loan, has_unsynced_rows) {
             self.engine.sync()?;
         }
         Ok(())
@@ -184,7 +200,8 @@ impl Wal {
         // The mark says that the log need not be replayed, so it is written only in a step after all rows are synced.
         let is_last = std::mem::take(&mut progress.unsynced_bytes) == 0;
         let mark_row = keyspace::tally_row();
-        if is_last && let Some(Some(mark)) = table.get(&mark_row) {
+        if is_last && let LoggedChange::Replaced(mark) = table.get(&mark_row) {
+            debug_assert_eq!(progress.passed_bytes, table.bytes() as u64, "a flush writes the tally last");
             let mut batch = Batch::default();
             batch.put(mark_row, mark);
             self.engine.apply(batch)?;
@@ -204,17 +221,23 @@ impl Wal {
 
     /// Advances by one step, and returns the rows of it that the engine needs; `None` at the end of the table.
     fn next_rows(&self, progress: &mut FlushProgress, table: &WalTable) -> Option<Batch> {
+        // A crash can lose an unsynced entry, so only a synced one makes a frozen row obsolete.
+        let active = Arc::clone(&self.tables.read().active);
+        let synced = self.synced.load(Ordering::Acquire);
+
+        let from = progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let (changes, bytes) = table.part(from, STEP_BYTES);
+        let (last_row, _) = changes.last()?;
+        progress.after = Some(last_row.clone());
+        progress.passed_bytes += bytes as u64;
+
         let mut batch = Batch::default();
         let mark_row = keyspace::tally_row();
-        // A crash can lose an unsynced entry, and then the frozen row is the newest again.
-        let (active, synced) = (Arc::clone(&self.tables.read().active), self.synced.load(Ordering::Acquire));
-        let (changes, bytes) =
-            table.part(progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded), STEP_BYTES);
-        progress.after = Some(changes.last()?.0.clone());
-        progress.passed_bytes += bytes as u64;
         for (row, value) in changes {
+            if row == mark_row || active.is_changed_by(&row, synced) {
+                continue;
+            }
             match value {
-                _ if row == mark_row || active.is_changed_by(&row, synced) => {}
                 Some(value) => batch.put(row, value),
                 None => batch.remove(row),
             }
@@ -233,7 +256,8 @@ impl Wal {
             return Err(Error::Full);
         }
 
-        let (mark, _loan) = (progress.mark, self.guard.reserve.borrow(self.guard.reserve.target()));
+        let _loan = self.guard.reserve.borrow(self.guard.reserve.target());
+        let mark = progress.mark;
         *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
         self.guard.measure();
 
@@ -257,9 +281,10 @@ impl Wal {
     fn level_at_end_of_flush(&self, position: u64) -> Option<u64> {
         let WalTables { active, frozen } = &*self.tables.read();
         let WalLimits { half_bytes, table_bytes } = self.limits;
-        let left = (frozen.as_ref()?.bytes() as u64).saturating_sub(self.flushed_bytes.load(Ordering::Relaxed));
+        let unflushed_bytes =
+            (frozen.as_ref()?.bytes() as u64).saturating_sub(self.flushed_bytes.load(Ordering::Relaxed));
         let filled = (FULL_LEVEL * position / half_bytes).max(FULL_LEVEL * active.bytes() as u64 / table_bytes);
-        Some(filled + FLUSH_SPREAD_LEVEL * left / table_bytes)
+        Some(filled + FLUSH_SPREAD_LEVEL * unflushed_bytes / table_bytes)
     }
 
     /// Makes a large batch wait until the flush can end before the active half is full. Many short waits replace one
@@ -279,9 +304,11 @@ impl Wal {
             || self.guard.is_below_hard_floor()
             || self.ended.get().is_some()
             || self.is_engine_down();
-        let may_rest = level < FLUSH_DUE_LEVEL && !is_urgent;
-        progress.pauses += u64::from(may_rest);
-        may_rest
+        if is_urgent || level >= FLUSH_DUE_LEVEL {
+            return false;
+        }
+        progress.pauses += 1;
+        true
     }
 
     fn has_work(&self, signal: &FlushStatus) -> bool {

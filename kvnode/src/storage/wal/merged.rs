@@ -47,15 +47,18 @@ impl Iterator for MergedRows<'_> {
             }
 
             // Among equal rows, `min_by_key` returns the first, which is the newest.
-            let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|change| &change.0);
-            let is_next = |row: &Bytes| row[..] < self.end[..] && self.stored.as_ref().is_none_or(|it| *row <= it.0);
+            let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|(row, _)| row);
+            let is_next = |row: &Bytes| {
+                row[..] < self.end[..] && self.stored.as_ref().is_none_or(|(stored_row, _)| row <= stored_row)
+            };
             let Some((row, value)) = change.filter(|(row, _)| is_next(row)).cloned() else {
                 return self.stored.take().map(Ok);
             };
 
-            self.stored.take_if(|stored| stored.0 == row);
+            // The change hides all older versions of its row, so every source moves past that row.
+            self.stored.take_if(|(stored_row, _)| *stored_row == row);
             for (table, next) in &mut self.tables {
-                if next.as_ref().is_some_and(|next| next.0 == row) {
+                if next.as_ref().is_some_and(|(next_row, _)| *next_row == row) {
                     *next = table.first(Bound::Excluded(&row[..]));
                 }
             }

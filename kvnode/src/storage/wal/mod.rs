@@ -34,7 +34,7 @@ use self::merged::MergedRows;
 pub(super) use self::table::MAX_COPIED_BYTES;
 use self::table::WalTable;
 use super::disk::disk_guard::DiskGuard;
-use super::engine::{Batch, Error, Rows, Store, ValueSource};
+use super::engine::{Batch, Error, LoggedChange, Rows, Store, ValueSource};
 use super::integrity::tally;
 use crate::runtime::wal_file;
 
@@ -190,23 +190,29 @@ impl Wal {
 
     fn peek_recent(&self, row: &[u8], look: &mut dyn FnMut(&[u8])) -> bool {
         let WalTables { active, frozen } = &*self.tables.read();
-        active.peek(row, look) || frozen.as_ref().is_some_and(|it| it.peek(row, look)) || self.filter.excludes(row)
+        active.peek(row, look)
+            || frozen.as_ref().is_some_and(|table| table.peek(row, look))
+            || self.filter.excludes(row)
     }
 
-    /// The log's latest change of a row, synced or not; `Some(None)` if it removes the row.
-    pub(super) fn latest_change(&self, row: &[u8]) -> Option<Option<Bytes>> {
+    /// Whether a sync of this process has covered the entry with this number.
+    pub(super) fn has_synced(&self, number: u64) -> bool {
+        self.synced.load(Ordering::Acquire) >= number
+    }
+
+    /// The log's latest change of a row, synced or not.
+    pub(super) fn latest_change(&self, row: &[u8]) -> LoggedChange {
         let tables = self.tables.read();
-        tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row))
+        match (tables.active.get(row), &tables.frozen) {
+            (LoggedChange::Unchanged, Some(frozen)) => frozen.get(row),
+            (change, _) => change,
+        }
     }
 
     /// The first row of a range that the log holds, without reading the engine.
     pub(super) fn first_logged(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
         let WalTables { active, frozen } = self.tables.read().clone();
         MergedRows::new(std::iter::once(active).chain(frozen), Box::new(std::iter::empty()), start, end).next()?.ok()
-    }
-
-    fn get_recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
-        self.latest_change(row).or_else(|| self.filter.excludes(row).then_some(None))
     }
 
     fn get_stored(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -226,10 +232,14 @@ impl Wal {
 
     fn ensure_room(&self, files: &mut WalFiles, bytes: usize) -> Result<(), Error> {
         self.check_open()?;
-        let (bytes, table) = (bytes as u64, self.tables.read().active.bytes() as u64);
-        let fits = files.position + bytes <= self.half_bytes(files) && table + bytes <= self.limits.table_bytes;
-        match if fits { Ok(()) } else { self.switch_halves(files) } {
-            Err(Error::Full) if self.may_overrun(files, table) => Ok(()),
+        let bytes = bytes as u64;
+        let table_bytes = self.tables.read().active.bytes() as u64;
+        if files.position + bytes <= self.half_bytes(files) && table_bytes + bytes <= self.limits.table_bytes {
+            return Ok(());
+        }
+
+        match self.switch_halves(files) {
+            Err(Error::Full) if self.may_overrun(files, table_bytes) => Ok(()),
             outcome => outcome,
         }
     }
@@ -251,7 +261,8 @@ impl Wal {
     /// Appends an entry, with space from the reserve if the disk has none.
     fn append(&self, files: &mut WalFiles, pages: &[u8]) -> Result<(), Error> {
         // A half that overruns also grows in steps, so that few entries need a loan.
-        let half_bytes = Some(self.half_bytes(files)).filter(|limit| files.position < *limit).unwrap_or(u64::MAX);
+        let limit = self.half_bytes(files);
+        let half_bytes = if files.position < limit { limit } else { u64::MAX };
         match files.append(pages, half_bytes) {
             Err(Error::Full) => {
                 let _loan = self.guard.reserve.borrow(pages.len() as u64 + 2 * files::MAX_GROWTH_BYTES);
@@ -266,6 +277,7 @@ impl Wal {
         self.guard.unflushed_bytes.store(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Freezes the active table for the flush, and continues in the other half of the log.
     fn switch_halves(&self, files: &mut WalFiles) -> Result<(), Error> {
         self.check_open()?;
         if files.position == 0 {
@@ -274,12 +286,16 @@ impl Wal {
         if self.guard.files.check() {
             return Err(Error::Full);
         }
+
+        // A frozen table holds only synced entries, and the other half is free only once its table is flushed.
         self.record_fatal_error(files.sync())?;
         self.flush_frozen()?;
         files.switch();
         self.position.store(0, Ordering::Relaxed);
+
         let _signal = self.signal.lock();
         let mut tables = self.tables.write();
+        debug_assert!(tables.frozen.is_none(), "a half is reused only after its table is in the engine");
         tables.frozen = Some(std::mem::take(&mut tables.active));
         self.changed.notify_all();
         Ok(())
@@ -304,7 +320,12 @@ impl Wal {
 impl Store for Arc<Wal> {
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
         self.check_open()?;
-        self.get_recent(row).map_or_else(|| self.get_stored(row), Ok)
+        match self.latest_change(row) {
+            LoggedChange::Replaced(value) => Ok(Some(value)),
+            LoggedChange::Removed => Ok(None),
+            LoggedChange::Unchanged if self.filter.excludes(row) => Ok(None),
+            LoggedChange::Unchanged => self.get_stored(row),
+        }
     }
 
     fn peek(&self, row: &[u8], look: &mut dyn FnMut(&[u8], ValueSource)) -> Result<(), Error> {
@@ -325,14 +346,18 @@ impl Store for Arc<Wal> {
             Err(Error::Full) if self.guard.is_full() => {}
             outcome => outcome?,
         }
+
         let number = files.number + 1;
         let changes = batch.into_changes();
-        if changes.first().and_then(|(row, value)| tally::decode_batch_number(row, value.as_ref()?)) != Some(number) {
+        let tally_number = changes.first().and_then(|(row, value)| tally::decode_batch_number(row, value.as_ref()?));
+        if tally_number != Some(number) {
             return Err(self.end(Error::Failed { reason: format!("batch {number} lacks its tally").into() }));
         }
+
         self.record_fatal_error(self.append(&mut files, &entry::encode(number, &changes)))?;
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
         self.position.store(files.position, Ordering::Relaxed);
+
         self.filter.add(changes.iter().filter(|(_, value)| value.is_some()).map(|(row, _)| &row[..]));
         let tables = self.tables.read();
         tables.active.insert(number, changes);

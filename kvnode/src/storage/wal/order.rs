@@ -25,7 +25,8 @@ struct Block {
 
 impl Block {
     fn sorted(&mut self, arena: &Arena) -> &[Span] {
-        if !std::mem::replace(&mut self.is_sorted, true) {
+        if !self.is_sorted {
+            self.is_sorted = true;
             // The stable sort finds the part that is sorted already.
             self.rows.sort_by_key(|row| arena.get(*row));
         }

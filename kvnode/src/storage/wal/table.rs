@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use super::arena::{Arena, Span};
 use super::entry::{RowChange, length_u32};
 use super::order::RowOrder;
+use crate::storage::engine::LoggedChange;
 
 /// The longest value that is copied. A longer one is kept as it is, so it must not be a slice of a larger buffer.
 pub(in crate::storage) const MAX_COPIED_BYTES: usize = 768;
@@ -83,6 +84,7 @@ impl Values {
     }
 
     fn set(&mut self, slot: &mut Slot, value: Option<Bytes>) {
+        // A long value's place is reused by another long one, and otherwise abandoned.
         if let SlotValue::Long(at) = slot.value {
             let kept = &mut self.long[at as usize];
             if let Some(long) = value.as_ref().filter(|value| value.len() > MAX_COPIED_BYTES) {
@@ -150,17 +152,22 @@ impl WalTable {
         changes.into_iter().for_each(|change| contents.insert(number, change));
     }
 
-    /// `None` if the table has no change of the row, and `Some(None)` if it removes it.
-    pub(super) fn get(&self, row: &[u8]) -> Option<Option<Bytes>> {
+    /// Returns the table's newest change of a row.
+    pub(super) fn get(&self, row: &[u8]) -> LoggedChange {
         let contents = self.0.read();
-        contents.find(row).map(|slot| contents.values.owned(slot))
+        let Some(slot) = contents.find(row) else { return LoggedChange::Unchanged };
+        contents.values.owned(slot).map_or(LoggedChange::Removed, LoggedChange::Replaced)
     }
 
     /// Shows the row's value to `look` without copying it, unless the table removes it. False if it has no change of
     /// it.
     pub(super) fn peek(&self, row: &[u8], look: &mut dyn FnMut(&[u8])) -> bool {
         let contents = self.0.read();
-        contents.find(row).map(|slot| contents.values.get(slot).map(look)).is_some()
+        let Some(slot) = contents.find(row) else { return false };
+        if let Some(value) = contents.values.get(slot) {
+            look(value);
+        }
+        true
     }
 
     /// Whether an entry up to this number changes the row.
@@ -176,16 +183,20 @@ impl WalTable {
     /// Returns changes from `from` onward until their weight (see [`WalTable::bytes`]) reaches `bytes`, and that
     /// weight.
     pub(super) fn part(&self, from: Bound<&[u8]>, bytes: usize) -> (Vec<RowChange>, usize) {
-        let (contents, mut changes, mut taken) = (self.0.read(), Vec::new(), 0);
-        let (values, mut order) = (&contents.values, contents.order.lock());
+        let contents = self.0.read();
+        let values = &contents.values;
+        let mut order = contents.order.lock();
+
+        let mut changes = Vec::new();
+        let mut weight = 0;
         for (row, slot) in order.starting_at(&values.arena, from).filter_map(|row| Some((row, contents.find(row)?))) {
             changes.push((Bytes::copy_from_slice(row), values.owned(slot)));
-            taken += values.weight(slot);
-            if taken >= bytes {
+            weight += values.weight(slot);
+            if weight >= bytes {
                 break;
             }
         }
-        (changes, taken)
+        (changes, weight)
     }
 
     /// An upper estimate of the table's memory use; 0 only if it is empty.
@@ -221,7 +232,12 @@ mod tests {
             for row in (0..900).map(row) {
                 let mut seen = None;
                 let peeked = table.peek(&row, &mut |value| seen = Some(Bytes::copy_from_slice(value))).then_some(seen);
-                prop_assert_eq!([table.get(&row), peeked], [(); 2].map(|()| model.get(&row).cloned()));
+                let got = match table.get(&row) {
+                    LoggedChange::Unchanged => None,
+                    LoggedChange::Replaced(value) => Some(Some(value)),
+                    LoggedChange::Removed => Some(None),
+                };
+                prop_assert_eq!([got, peeked], [(); 2].map(|()| model.get(&row).cloned()));
                 for from in [Bound::Included(&row[..]), Bound::Excluded(&row[..])] {
                     let expected = model.range::<[u8], _>((from, Bound::Unbounded)).next();
                     prop_assert_eq!(table.first(from), expected.map(|(row, value)| (row.clone(), value.clone())));

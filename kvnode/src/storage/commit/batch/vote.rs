@@ -71,6 +71,13 @@ impl Vote {
     }
 }
 
+/// A deliberate fault for the simulator: the acceptor then accepts any ballot.
+fn forget_promise_if_safeguard_is_off(acceptor: &mut Acceptor) {
+    if !Safeguard::PromiseCheck.is_on() {
+        acceptor.promised = Ballot::ZERO;
+    }
+}
+
 impl BatchBuilder<'_> {
     /// Stores both the vote and the record, or neither.
     pub(super) fn decide(
@@ -82,13 +89,9 @@ impl BatchBuilder<'_> {
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
         let was_orphaned = before.is_none() && acceptor != Acceptor::NEW;
 
-        if !Safeguard::PromiseCheck.is_on() {
-            acceptor.promised = Ballot::ZERO;
-        }
+        forget_promise_if_safeguard_is_off(&mut acceptor);
         if let Err(Outbid { promised }) = acceptor.accept(*ballot, proposal.clone()) {
-            let outcome =
-                if Safeguard::OutbidStoresNothing.is_on() { MutationOutcome::Durable } else { self.merge(record)? };
-            return Ok((ReplicaReply::Outbid { promised }, outcome));
+            return Ok((ReplicaReply::Outbid { promised }, self.discard_outbid(record)?));
         }
 
         // The space is charged before anything is stored, so that a refusal leaves neither the vote nor the record.
@@ -100,11 +103,20 @@ impl BatchBuilder<'_> {
         self.store_acceptor(row, acceptor)?;
         if is_newer {
             self.batch.join();
-            self.published.orphaned_votes -= i64::from(was_orphaned);
-            self.published.expiring += u64::from(record.version.expires_at.is_some());
+            if was_orphaned {
+                self.effects.orphaned_votes -= 1;
+            }
+            if record.version.expires_at.is_some() {
+                self.effects.expiring += 1;
+            }
             self.replace(before, record);
         }
         Ok((ReplicaReply::Written, MutationOutcome::InBatch))
+    }
+
+    /// Stores nothing, unless the simulator has switched that safeguard off.
+    fn discard_outbid(&mut self, record: &EncodedRecord) -> Result<MutationOutcome, WriteError> {
+        if Safeguard::OutbidStoresNothing.is_on() { Ok(MutationOutcome::Durable) } else { self.merge(record) }
     }
 
     pub(super) fn vote(&mut self, vote: &Vote) -> Result<(ReplicaReply, MutationOutcome), WriteError> {
@@ -123,21 +135,23 @@ impl BatchBuilder<'_> {
             return Ok((ReplicaReply::Promised { newest, accepted: None }, outcome));
         }
 
-        // A conditional delete needs votes too, but only on a key that exists.
+        // Deletes must work on a full disk. They need votes too, but only on a key that exists.
         let is_new_key = stored.is_none() && acceptor == Acceptor::NEW;
-        if vote.record().map_or(is_new_key, |record| record.version().is_value) {
+        let needs_space = match vote.record() {
+            Some(record) => record.version().is_value,
+            None => is_new_key,
+        };
+        if needs_space {
             self.spend(vote.size())?;
         }
 
-        if matches!(vote.request, VoteRequest::Accept(..)) && !Safeguard::PromiseCheck.is_on() {
-            acceptor.promised = Ballot::ZERO;
-        }
         let voted = match &vote.request {
             VoteRequest::Prepare(ballot) => acceptor.prepare(*ballot).map(|()| {
                 acceptor.settle(newest);
                 ReplicaReply::Promised { newest, accepted: acceptor.accepted.clone().map(Box::new) }
             }),
             VoteRequest::Accept(ballot, proposal) => {
+                forget_promise_if_safeguard_is_off(&mut acceptor);
                 acceptor.accept(*ballot, proposal.clone()).map(|()| ReplicaReply::Accepted)
             }
             VoteRequest::TakeOver(other) => {
@@ -147,7 +161,9 @@ impl BatchBuilder<'_> {
             }
         };
 
-        self.published.orphaned_votes += i64::from(is_new_key);
+        if is_new_key {
+            self.effects.orphaned_votes += 1;
+        }
         match voted {
             Ok(reply) => self.store_acceptor(row, acceptor).map(|()| (reply, MutationOutcome::InBatch)),
             Err(Outbid { promised }) => Ok((ReplicaReply::Outbid { promised }, MutationOutcome::Durable)),
@@ -167,21 +183,21 @@ impl BatchBuilder<'_> {
                 continue;
             }
 
-            let votes = keyspace::proposal_row(row);
-            match self.acceptor(&votes)? {
+            let votes_row = keyspace::proposal_row(row);
+            match self.acceptor(&votes_row)? {
                 Some(acceptor) if !acceptor.may_be_forgotten_with(*stamp, epoch, micros) => continue,
                 Some(_) => {
-                    if let Some(stored) = self.stored(&votes)? {
-                        self.remove(&votes, stored);
+                    if let Some(stored) = self.stored(&votes_row)? {
+                        self.remove(&votes_row, stored);
                     }
                     // The engine shows the old votes until the batch is applied.
-                    self.acceptors.insert(votes, Acceptor::NEW);
+                    self.acceptors.insert(votes_row, Acceptor::NEW);
                 }
                 None => {}
             }
 
             if let Some(stored) = stored {
-                self.published.collected += 1;
+                self.effects.collected += 1;
                 self.remove(row, stored);
             }
         }
@@ -193,12 +209,15 @@ impl BatchBuilder<'_> {
     pub(super) fn settle(&mut self, written: &EncodedRecord, is_new_key: bool) -> Result<(), WriteError> {
         let row = keyspace::proposal_row(&written.row);
         let Ok(Some(mut acceptor)) = self.acceptor(&row) else { return Ok(()) };
-        self.published.orphaned_votes -= i64::from(is_new_key && acceptor != Acceptor::NEW);
+        if is_new_key && acceptor != Acceptor::NEW {
+            self.effects.orphaned_votes -= 1;
+        }
+
         let holds_value =
             |acceptor: &Acceptor| acceptor.accepted.as_ref().is_some_and(|accepted| accepted.proposal.record.is_some());
-        let before = holds_value(&acceptor);
+        let held_value = holds_value(&acceptor);
         acceptor.settle(written.version);
-        if before && !holds_value(&acceptor) { self.store_acceptor(row, acceptor) } else { Ok(()) }
+        if held_value && !holds_value(&acceptor) { self.store_acceptor(row, acceptor) } else { Ok(()) }
     }
 
     /// Whether a conditional write may be half finished on top of a record. Unreadable votes count as unsettled.

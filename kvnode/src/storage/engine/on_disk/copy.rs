@@ -12,13 +12,17 @@ use bytes::Bytes;
 
 use super::{DATA_ENTRY, Database, DiskEngine, catch_engine_panic, from_io};
 use crate::storage::disk::store_files::StoreFile;
-use crate::storage::engine::{Batch, Error, Store, engine_copies};
+use crate::storage::engine::{Batch, Error, LoggedChange, Store, engine_copies};
 use crate::storage::format::keyspace;
 
 /// Bytes copied in one step, for which writes wait.
 const STEP_BYTES: usize = 256 << 10;
 /// Bytes of writes that are kept for a copy while it opens.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
+/// No row begins with this byte.
+const AFTER_ALL_ROWS: &[u8] = &[u8::MAX];
+/// Under load, a closed engine's threads may need several waits to release its files.
+const MAX_UNLOCK_WAITS: usize = 100;
 
 /// The result of one step of an engine rewrite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +33,8 @@ pub(in crate::storage) enum RewriteStep {
     Done,
 }
 
-/// Looks up a change that is in the log and perhaps not in the engine; `Some(None)` for a removed row.
-type LatestChange<'a> = &'a dyn Fn(&[u8]) -> Option<Option<Bytes>>;
+/// Looks up a change that is in the log and perhaps not in the engine.
+type LatestChange<'a> = &'a dyn Fn(&[u8]) -> LoggedChange;
 
 /// An engine that can rewrite itself.
 pub(in crate::storage) trait Rewrite: Send + Sync {
@@ -144,20 +148,27 @@ impl<D: Database> DiskEngine<D> {
         Ok(RewriteStep::More(0))
     }
 
-    /// The tally and the last row are copied unchanged: one marks where a replay begins, and both are compared.
+    /// Reads the rows of one step with their latest changes, and moves `last` to the last of them.
     fn rows_after(&self, last: &mut Bytes, latest: LatestChange<'_>) -> Result<Batch, Error> {
         let mut batch = Batch::default();
         let mut read_bytes = 0;
-        let mut rows = self.scan(&[&last[..], &[0]].concat(), &[u8::MAX]).peekable();
+        let start = keyspace::successor(last);
+        let mut rows = self.scan(&start, AFTER_ALL_ROWS).peekable();
         while let Some((row, value)) = rows.next().transpose()? {
             read_bytes += row.len() + value.len();
             if read_bytes >= STEP_BYTES || rows.peek().is_none() {
+                // `switch` compares the last row in both engines, so it is copied unchanged.
                 *last = row.clone();
                 batch.put(row, value);
                 break;
             }
-            if let Some(value) = latest(&row).filter(|_| row != keyspace::tally_row()).unwrap_or(Some(value)) {
-                batch.put(row, value);
+
+            // The tally marks where a replay begins, so it keeps its old value.
+            let change = if row == keyspace::tally_row() { LoggedChange::Unchanged } else { latest(&row) };
+            match change {
+                LoggedChange::Unchanged => batch.put(row, value),
+                LoggedChange::Replaced(newer) => batch.put(row, newer),
+                LoggedChange::Removed => {}
             }
         }
         Ok(batch)
@@ -167,11 +178,15 @@ impl<D: Database> DiskEngine<D> {
     fn reopen_copy(&self, copy: D) -> Result<D, Error> {
         let (_, path) = self.next_copy();
         copy.sync().and_then(|()| copy.close())?;
-        // Under load, the engine's threads may need several waits to release the files.
-        (0..100).find(|_| D::wait_until_unused(&path).is_ok()).ok_or(Error::Busy)?;
-        D::open(&path, self.cache_bytes)
+        for _ in 0..MAX_UNLOCK_WAITS {
+            if D::wait_until_unused(&path).is_ok() {
+                return D::open(&path, self.cache_bytes);
+            }
+        }
+        Err(Error::Busy)
     }
 
+    /// Makes the copy the store, if it passes a spot check and is smaller. `last` is the last row that was copied.
     fn switch(&self, copy: D, last: &[u8]) -> Result<RewriteStep, Error> {
         let (number, path) = self.next_copy();
         // Writes need this lock, so neither engine changes between the comparison and the switch.
@@ -218,11 +233,14 @@ impl<D: Database> DiskEngine<D> {
 impl<D: Database> Rewrite for DiskEngine<D> {
     fn rewrite_step(&self, latest: LatestChange<'_>) -> Result<RewriteStep, Error> {
         let _files = self.files.lock();
+        // Fails if the engine is down or closed.
         self.with(|_| Ok(()))?;
         let outcome = catch_engine_panic(|| self.advance(latest));
         if matches!(outcome, Ok(RewriteStep::More(_))) {
             return outcome;
         }
+
+        // The rewrite has finished or failed.
         self.interrupt(None);
         let removed = self.remove_unused();
         outcome.and_then(|done| removed.map(|()| done))

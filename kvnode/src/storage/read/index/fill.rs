@@ -127,11 +127,14 @@ impl<'a> Fill<'a> {
         // The existing ranges lack the keys of a new partition, so they are all dropped.
         let index = &storage.shared().index;
         let mut state = index.state.lock();
-        let _freed_without_the_lock = (!state.fills.covers(wanted)).then(|| {
+        let _freed_without_the_lock = if state.fills.covers(wanted) {
+            None
+        } else {
             state.fills.partitions.extend(wanted);
-            state.take_ranges()
-        });
+            Some(state.take_ranges())
+        };
 
+        // The scan covers all known partitions, so only a share of its records belongs to the page.
         let partitions: Vec<PartitionId> = state.fills.partitions.iter().copied().collect();
         let needed = page.limit.min(MAX_RECORDS) * partitions.len() / wanted.len().max(1) + SPARE_RECORDS;
         let is_walking = state.ranges.is_continued_at(Contents::of(page), start);
@@ -186,18 +189,21 @@ impl<'a> Fill<'a> {
             return;
         }
 
-        let scanned = |is_value: bool| {
-            let records = rows.iter().zip(&page.items).filter(|(_, (_, record))| record.version().is_value == is_value);
+        let pack_scanned = |is_included: fn(Version) -> bool| {
+            let records = rows.iter().zip(&page.items).filter(|(_, (_, record))| is_included(record.version()));
             PackedMap::from_sorted(records.filter_map(|(row, (_, record))| {
                 let (partition, key) = keyspace::parse_record(row)?;
                 keys.contains(key).then(|| ((key, partition), record.version()))
             }))
         };
-        let dead = if contents == Contents::All { scanned(false) } else { PackedMap::default() };
-        let dead_from = self.options.live_at.unwrap_or(0);
-        let mut tables = IndexTables { contents, values: scanned(true), dead, dead_from };
+        let values = pack_scanned(|version| version.is_value);
+        let dead = match contents {
+            Contents::All => pack_scanned(|version| !version.is_value),
+            Contents::Live => PackedMap::default(),
+        };
+        let mut tables = IndexTables { contents, values, dead, dead_from: self.options.live_at.unwrap_or(0) };
 
-        for Change { key, partition, version } in collected.changes.iter().filter(|it| keys.contains(&it.key)) {
+        for Change { key, partition, version } in collected.changes.iter().filter(|change| keys.contains(&change.key)) {
             tables.set((key, *partition), *version);
         }
 

@@ -46,7 +46,7 @@ impl Storage {
         end: &[u8],
         options: PageOptions,
     ) -> Option<ScanPage> {
-        let read = || PageCollector::new(partitions, start, end, options, false).page(self.shared());
+        let read = || PageCollector::new(partitions, start, end, options).page(self.shared());
         match read() {
             Err(Miss::NotCovered) => {
                 self.fill_index(partitions, start, end, options);
@@ -64,7 +64,8 @@ impl Storage {
         end: &[u8],
         options: PageOptions,
     ) -> Option<ScanPage> {
-        PageCollector::new(partitions, start, end, options, true).page(self.shared()).ok()
+        let collector = PageCollector { is_short: true, ..PageCollector::new(partitions, start, end, options) };
+        collector.page(self.shared()).ok()
     }
 }
 
@@ -76,6 +77,15 @@ enum Miss {
     Unusable,
 }
 
+/// Why a visit of index entries ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum VisitEnd {
+    /// The page is full, or there are no more entries for it.
+    Finished,
+    /// The lock has been held for long enough.
+    Paused,
+}
+
 /// The state for collecting one page.
 struct PageCollector<'a> {
     partitions: &'a [PartitionId],
@@ -85,76 +95,91 @@ struct PageCollector<'a> {
     position: (Vec<u8>, PartitionId),
     end: &'a [u8],
     options: PageOptions,
+    /// Whether the page must be cheap, and need no sync or disk read.
     is_short: bool,
     /// All keys of the page, in one allocation.
     keys: Vec<u8>,
     found: Vec<(Range<usize>, PartitionId, Version)>,
-    passed: usize,
+    skipped_expired: usize,
     /// The work done under the current hold of the lock.
     visits: usize,
     more: bool,
 }
 
 impl<'a> PageCollector<'a> {
-    fn new(partitions: &'a [PartitionId], start: &[u8], end: &'a [u8], options: PageOptions, is_short: bool) -> Self {
+    fn new(partitions: &'a [PartitionId], start: &[u8], end: &'a [u8], options: PageOptions) -> Self {
         let mut is_wanted = vec![false; partitions.iter().max().map_or(0, |last| usize::from(last.0) + 1)];
         partitions.iter().for_each(|partition| is_wanted[usize::from(partition.0)] = true);
-        let options = PageOptions { max_bytes: options.max_bytes.min(MAX_PAGE_BYTES), ..options };
-        let position = (start.to_vec(), PartitionId(0));
-        let keys = Vec::new();
-        let found = Vec::new();
-        let end = exclusive_end(end);
-        Self { partitions, is_wanted, position, end, options, is_short, keys, found, passed: 0, visits: 0, more: false }
+
+        Self {
+            partitions,
+            is_wanted,
+            position: (start.to_vec(), PartitionId(0)),
+            end: exclusive_end(end),
+            options: PageOptions { max_bytes: options.max_bytes.min(MAX_PAGE_BYTES), ..options },
+            is_short: false,
+            keys: Vec::new(),
+            found: Vec::new(),
+            skipped_expired: 0,
+            visits: 0,
+            more: false,
+        }
     }
 
     fn page(mut self, shared: &SharedStore) -> Result<ScanPage, Miss> {
         let generation = shared.generation();
         loop {
             let mut state = shared.index.state.lock();
-            if self.collect_during_hold(&mut state)? {
-                break;
-            } else if self.is_short {
-                return Err(Miss::Unusable);
+            match self.collect_during_hold(&mut state)? {
+                VisitEnd::Finished => break,
+                VisitEnd::Paused if self.is_short => return Err(Miss::Unusable),
+                VisitEnd::Paused => MutexGuard::unlock_fair(state),
             }
-            MutexGuard::unlock_fair(state);
         }
+
         let page = self.read(shared).ok_or(Miss::Unusable)?;
         shared.check_not_rolled_back(generation).map(|()| page).map_err(|_| Miss::Unusable)
     }
 
-    /// Visits some entries of the whole index, or else of adjacent ranges; true if no more are needed.
-    fn collect_during_hold(&mut self, state: &mut IndexState) -> Result<bool, Miss> {
+    /// Visits some entries of the whole index, or else of adjacent ranges.
+    fn collect_during_hold(&mut self, state: &mut IndexState) -> Result<VisitEnd, Miss> {
         self.visits = 0;
         if let Some(whole) = state.whole.as_mut().filter(|whole| whole.is_complete) {
-            return self.collect(&mut whole.tables).ok_or(Miss::Unusable);
+            return self.collect(&mut whole.tables);
         }
         if !state.fills.covers(self.partitions) {
             return Err(Miss::NotCovered);
         }
+
         while self.visits < VISITS_PER_HOLD {
             let key = self.position.0.clone();
             let contents = Contents::of(self.options);
             let visited =
                 state.ranges.read(contents, &key, |range| (self.collect(&mut range.tables), range.end.clone()));
-            match visited.ok_or(Miss::NotCovered)? {
-                (Some(true), end) if !self.more && &end[..] < self.end => {
-                    self.position = (end.to_vec(), PartitionId(0));
-                }
-                (is_complete, _) => return is_complete.ok_or(Miss::Unusable),
+            let (visit_end, range_end) = visited.ok_or(Miss::NotCovered)?;
+            if visit_end? == VisitEnd::Paused {
+                return Ok(VisitEnd::Paused);
             }
+            if self.more || &range_end[..] >= self.end {
+                return Ok(VisitEnd::Finished);
+            }
+
+            // The page continues in the next range.
+            self.position = (range_end.to_vec(), PartitionId(0));
             self.visits += VISITS_PER_RANGE;
         }
-        Ok(false)
+        Ok(VisitEnd::Paused)
     }
 
-    /// Visits some entries; true if these tables have no more for the page, none if the index cannot serve it.
-    fn collect(&mut self, tables: &mut IndexTables) -> Option<bool> {
+    /// Visits some entries, and moves the expired values among them out of the way of later listings.
+    fn collect(&mut self, tables: &mut IndexTables) -> Result<VisitEnd, Miss> {
         if self.options.live_at.is_some_and(|now| now < tables.dead_from) {
             // The clock was set back, so some of the dead values are live again.
-            return None;
+            return Err(Miss::Unusable);
         }
+
         let mut expired = Vec::new();
-        let is_complete = self.visit(tables, &mut expired);
+        let visit_end = self.visit(tables, &mut expired);
         for (key, partition, version) in expired {
             tables.values.set((&key, partition), None);
             if tables.contents == Contents::All {
@@ -162,58 +187,74 @@ impl<'a> PageCollector<'a> {
             }
             tables.dead_from = tables.dead_from.max(dead_ranges::visibility_end_time(version).unwrap_or(u64::MAX));
         }
-        is_complete
+        visit_end
     }
 
-    fn visit(&mut self, tables: &IndexTables, expired: &mut Vec<(Vec<u8>, PartitionId, Version)>) -> Option<bool> {
-        let from = (&self.position.0[..], self.position.1);
+    /// Adds entries to the page in key order. Values that expired a while ago go to `expired` instead.
+    fn visit(
+        &mut self,
+        tables: &IndexTables,
+        expired: &mut Vec<(Vec<u8>, PartitionId, Version)>,
+    ) -> Result<VisitEnd, Miss> {
+        let (start_key, start_partition) = &self.position;
+        let from = (&start_key[..], *start_partition);
         let live_at = self.options.live_at;
         let mut values = tables.values.seek(from);
-        let mut dead = live_at.is_none().then(|| tables.dead.seek(from));
+        let mut dead = if live_at.is_none() { Some(tables.dead.seek(from)) } else { None };
+
         loop {
             let cursor = match &mut dead {
                 Some(dead) if is_before(dead, &values) => dead,
                 _ => &mut values,
             };
             let entry = cursor.entry().filter(|((key, _), _)| *key < self.end);
-            let Some(((key, partition), version)) = entry else { return Some(true) };
+            let Some(((key, partition), version)) = entry else { return Ok(VisitEnd::Finished) };
 
             if self.visits >= VISITS_PER_HOLD {
                 self.position = (key.to_vec(), partition);
-                return Some(false);
+                return Ok(VisitEnd::Paused);
             }
             self.visits += 1;
 
             let is_wanted = self.is_wanted.get(usize::from(partition.0)) == Some(&true);
-            if let Some(now) = live_at.filter(|now| self.passed < MAX_SKIPPED_EXPIRED && version.ended_by(*now)) {
-                self.passed += 1;
+            if let Some(now) = live_at
+                && version.ended_by(now)
+                && self.skipped_expired < MAX_SKIPPED_EXPIRED
+            {
+                self.skipped_expired += 1;
                 if version.ended_by(now.saturating_sub(MOVE_DELAY_MICROS)) {
                     self.visits += VISITS_PER_MOVE;
                     expired.push((key.to_vec(), partition, version));
                 }
-            } else if is_wanted && !self.add((key, partition), version)? {
-                self.more = true;
-                return Some(true);
+            } else if is_wanted {
+                if !self.has_room_for(key) {
+                    self.more = true;
+                    return Ok(VisitEnd::Finished);
+                }
+                self.add((key, partition), version)?;
             }
 
             cursor.advance();
         }
     }
 
-    /// Adds an entry; false if it does not fit, none if the index cannot serve it.
-    fn add(&mut self, (key, partition): (&[u8], PartitionId), version: Version) -> Option<bool> {
+    /// The first key of a page may exceed the limit of bytes.
+    fn has_room_for(&self, key: &[u8]) -> bool {
+        let bytes_fit = self.found.is_empty() || self.keys.len() + key.len() <= self.options.max_bytes;
+        self.found.len() < self.options.limit && bytes_fit
+    }
+
+    /// Adds an entry, unless its record is corrupt or it is too much for a short page.
+    fn add(&mut self, (key, partition): (&[u8], PartitionId), version: Version) -> Result<(), Miss> {
         let count = self.found.len();
         let bytes = self.keys.len() + key.len();
-        if count >= self.options.limit || (count > 0 && bytes > self.options.max_bytes) {
-            return Some(false);
-        }
         let is_long = bytes > SHORT_KEY_BYTES || (self.options.with_values && count >= SHORT_VALUES);
         if version == CORRUPT || (self.is_short && is_long) {
-            return None;
+            return Err(Miss::Unusable);
         }
         self.found.push((self.keys.len()..bytes, partition, version));
         self.keys.extend_from_slice(key);
-        Some(true)
+        Ok(())
     }
 
     /// Turns the entries into records.
@@ -227,11 +268,15 @@ impl<'a> PageCollector<'a> {
             let record = if self.options.with_values && version.is_value {
                 let row = keyspace::record_row(partition, &key);
                 let read = || read_record(shared, &row, self.is_short);
-                let record = match self.is_short {
-                    true if shared.may_miss(&row) => return None,
-                    true => shared.readers.detect_miss(read)?,
-                    false => shared.readers.read_blocking(&row, read)?,
+                let record = if self.is_short {
+                    if shared.may_miss(&row) {
+                        return None;
+                    }
+                    shared.readers.detect_miss(read)?
+                } else {
+                    shared.readers.read_blocking(&row, read)?
                 };
+                // The index has only durable versions, but the engine may already show a newer one.
                 if record.stamp != version.stamp && shared.in_flight.contains(&row, record.stamp) {
                     in_flight.push((row, record.stamp));
                 }
@@ -249,15 +294,17 @@ impl<'a> PageCollector<'a> {
         }
 
         if !in_flight.is_empty() {
-            (!self.is_short).then_some(())?;
+            if self.is_short {
+                return None;
+            }
             scan::await_durable(shared, in_flight.iter().map(|(row, stamp)| (&row[..], *stamp))).ok()?;
         }
         Some(page)
     }
 }
 
-fn is_before(one: &Cursor<'_>, other: &Cursor<'_>) -> bool {
-    one.entry().is_some_and(|(one, _)| other.entry().is_none_or(|(other, _)| one < other))
+fn is_before(first: &Cursor<'_>, second: &Cursor<'_>) -> bool {
+    first.entry().is_some_and(|(first, _)| second.entry().is_none_or(|(second, _)| first < second))
 }
 
 fn read_record(shared: &SharedStore, row: &[u8], is_short: bool) -> Option<Record> {

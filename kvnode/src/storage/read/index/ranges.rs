@@ -75,23 +75,29 @@ impl ListedRanges {
         read: impl FnOnce(&mut ListedRange) -> T,
     ) -> Option<T> {
         self.uses += 1;
-        let now = self.uses;
-        let (last_use, found) =
-            self.change(contents, key, |range| (std::mem::replace(&mut range.last_use, now), read(range)))?;
-        if let Some(id) = self.by_use.remove(&last_use) {
-            self.by_use.insert(now, id);
+        let this_use = self.uses;
+        let (previous_use, result) = self.change(contents, key, |range| {
+            let previous_use = std::mem::replace(&mut range.last_use, this_use);
+            (previous_use, read(range))
+        })?;
+
+        if let Some(id) = self.by_use.remove(&previous_use) {
+            self.by_use.insert(this_use, id);
         }
-        Some(found)
+        Some(result)
     }
 
     /// Sets or removes an entry in the ranges that cover it.
     pub(super) fn set(&mut self, place: IndexKey<'_>, version: Option<Version>) {
+        let (key, _) = place;
         for contents in [Contents::All, Contents::Live] {
-            let outgrown = self.change(contents, place.0, |range| {
+            let changed = self.change(contents, key, |range| {
                 range.tables.set(place, version);
-                (range.tables.entries() > MAX_RANGE_ENTRIES).then_some(range.last_use)
+                (range.tables.entries(), range.last_use)
             });
-            if let Some(last_use) = outgrown.flatten() {
+            if let Some((entries, last_use)) = changed
+                && entries > MAX_RANGE_ENTRIES
+            {
                 self.remove(last_use);
             }
         }

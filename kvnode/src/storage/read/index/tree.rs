@@ -50,6 +50,7 @@ impl PackedMap {
             if block.len() >= BLOCK_BYTES * 3 / 4 && key != previous {
                 map.add_block(bound.into(), block[..].into());
                 block.clear();
+                // The shortest prefix that sorts after the previous block. A block's first key is stored in full.
                 bound = &key[..=shared];
                 shared = 0;
             }
@@ -76,6 +77,7 @@ impl PackedMap {
     pub(super) fn set(&mut self, index_key: IndexKey<'_>, version: Option<Version>) -> bool {
         let Some((bound, block)) = self.blocks.range_mut::<[u8], _>((Unbounded, Included(index_key.0))).next_back()
         else {
+            // No block covers the key, so a new one gets the lowest possible bound.
             if let Some((block, _)) = rewrite_block(&[], index_key, version) {
                 self.entries += 1;
                 self.add_block(Box::default(), block);
@@ -84,7 +86,12 @@ impl PackedMap {
         };
 
         let Some((rewritten, existed)) = rewrite_block(block, index_key, version) else { return false };
-        self.entries = self.entries + u64::from(version.is_some()) - u64::from(existed);
+        if existed {
+            self.entries -= 1;
+        }
+        if version.is_some() {
+            self.entries += 1;
+        }
         self.block_bytes = self.block_bytes + rewritten.len() - block.len();
         *block = rewritten;
 
@@ -168,15 +175,17 @@ impl<'a> BlockReader<'a> {
         }
         let rest = &mut self.rest;
         let head = rest.get_u16();
-        let length = usize::from(rest.get_u16());
-        self.key.truncate(usize::from(head & LENGTH_MASK));
-        self.key.extend_from_slice(&rest[..length]);
-        *rest = &rest[length..];
+        let suffix_len = usize::from(rest.get_u16());
+        let shared_len = usize::from(head & LENGTH_MASK);
+        self.key.truncate(shared_len);
+        self.key.extend_from_slice(&rest[..suffix_len]);
+        *rest = &rest[suffix_len..];
+
         let partition = PartitionId(rest.get_u16());
         let time = rest.get_u64();
         let writer = rest.get_u64();
         let stamp = Stamp { time, writer, rmw: if head & HAS_RMW == 0 { 0 } else { rest.get_u32() } };
-        let expires_at = (head & EXPIRES != 0).then(|| rest.get_u64());
+        let expires_at = if head & EXPIRES == 0 { None } else { Some(rest.get_u64()) };
         self.current = Some((partition, Version { stamp, is_value: head & IS_VALUE != 0, expires_at }));
     }
 }
@@ -202,18 +211,18 @@ fn put_entry(out: &mut Vec<u8>, shared: usize, (key, partition): IndexKey<'_>, v
     }
 }
 
-fn common_prefix_len(one: &[u8], other: &[u8]) -> usize {
-    one.iter().zip(other).take_while(|(one, other)| one == other).count()
+fn common_prefix_len(first: &[u8], second: &[u8]) -> usize {
+    first.iter().zip(second).take_while(|(first, second)| first == second).count()
 }
 
 /// The block with one entry set or removed, and whether it had that entry; none if there is nothing to remove.
 fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>) -> Option<(Box<[u8]>, bool)> {
     let mut reader = BlockReader::new(block);
-    let mut kept = 0;
+    let mut unchanged_len = 0;
     let mut shared = 0;
     reader.advance();
     while reader.entry().is_some_and(|(found, _)| found < index_key) {
-        kept = block.len() - reader.rest.len();
+        unchanged_len = block.len() - reader.rest.len();
         // The prefix shared with the target key only grows as the scan approaches it.
         shared += common_prefix_len(&reader.key[shared..], &index_key.0[shared..]);
         reader.advance();
@@ -233,29 +242,33 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
 
     // The next entry is stored relative to its predecessor, which has changed, so it is encoded again.
     if let Some((next, next_version)) = reader.entry() {
-        let with_place = common_prefix_len(index_key.0, next.0);
-        put_entry(&mut middle, if version.is_some() { with_place } else { with_place.min(shared) }, next, next_version);
+        let shared_with_target = common_prefix_len(index_key.0, next.0);
+        let shared_with_previous = if version.is_some() { shared_with_target } else { shared_with_target.min(shared) };
+        put_entry(&mut middle, shared_with_previous, next, next_version);
     }
 
-    Some(([&block[..kept], &middle[..], reader.rest].concat().into(), existed))
+    Some(([&block[..unchanged_len], &middle[..], reader.rest].concat().into(), existed))
 }
 
 /// The first half of a block, a bound between the halves, and the second half.
 fn split_block(block: &[u8]) -> Option<[Box<[u8]>; 3]> {
     let mut reader = BlockReader::new(block);
-    let mut before = Vec::new();
+    let mut previous_key = Vec::new();
     let mut count = 0;
     loop {
         let offset = block.len() - reader.rest.len();
         reader.advance();
-        let (index_key, version) = reader.entry()?;
-        if offset >= block.len() / 2 && count >= MIN_SPLIT_ENTRIES / 2 && index_key.0 != before {
+        let (index_key @ (key, _), version) = reader.entry()?;
+        let is_past_middle = offset >= block.len() / 2 && count >= MIN_SPLIT_ENTRIES / 2;
+        // Entries with the same key stay in one block.
+        if is_past_middle && key != previous_key {
+            // A block's first key is stored in full.
             let mut first = Vec::new();
             put_entry(&mut first, 0, index_key, version);
-            let bound = &index_key.0[..=common_prefix_len(&before, index_key.0)];
+            let bound = &key[..=common_prefix_len(&previous_key, key)];
             return Some([block[..offset].into(), bound.into(), [&first[..], reader.rest].concat().into()]);
         }
-        before.clone_from(&reader.key);
+        previous_key.clone_from(&reader.key);
         count += 1;
     }
 }

@@ -32,7 +32,7 @@ impl DeadRowSkipper {
     }
 
     /// Skips a row if it is a durable tombstone or expired value, and returns when it became dead.
-    fn pass(&mut self, shared: &SharedStore, row: &[u8], stored: &[u8]) -> Option<u64> {
+    fn try_skip(&mut self, shared: &SharedStore, row: &[u8], stored: &[u8]) -> Option<u64> {
         let version = record::decode_without_checksum(stored).ok()?.version;
         let dead_from = dead_ranges::visibility_end_time(version).filter(|from| *from <= self.now)?;
         // Only a skipped row is verified here. The others are verified when their records are read.
@@ -62,29 +62,31 @@ impl<'a> PartitionScan<'a> {
     /// The next row and its stored head.
     pub(super) fn next(
         &mut self,
-        skipping: Option<&mut DeadRowSkipper>,
+        skipper: Option<&mut DeadRowSkipper>,
     ) -> Result<Option<(Bytes, Bytes)>, engine::Error> {
-        let Some(skipping) = skipping else { return self.read() };
+        let Some(skipper) = skipper else { return self.read() };
 
-        let mut run = 0;
+        let mut dead_rows = 0;
         if self.rows.is_none()
-            && let Some(end) = self.shared.dead_ranges.lock().end_of(&self.position, skipping.now)
+            && let Some(end) = self.shared.dead_ranges.lock().end_of(&self.position, skipper.now)
         {
             // A known range is extended by every dead row behind it.
-            (self.position, run) = (end, MIN_RUN - 1);
+            self.position = end;
+            dead_rows = MIN_RUN - 1;
         }
 
         while let Some((row, stored)) = self.read()? {
-            if skipping.pass(self.shared, &row, &stored).is_none() {
+            if skipper.try_skip(self.shared, &row, &stored).is_none() {
                 self.move_past(&row);
                 return Ok(Some((row, stored)));
             }
 
-            run += 1;
-            if run == MIN_RUN {
+            dead_rows += 1;
+            if dead_rows == MIN_RUN {
+                // The run is long enough to record, so it is read again from its start, under the lock of the ranges.
                 self.rows = None;
-                while self.skip(skipping)? {}
-                run = 0;
+                while self.skip_and_record(skipper)? {}
+                dead_rows = 0;
             }
         }
         Ok(None)
@@ -96,27 +98,26 @@ impl<'a> PartitionScan<'a> {
         let mut read = self.read();
         if is_unreadable(&read) {
             // An iterator that reads ahead fails earlier than a new one.
-            (self.rows, self.position) = (None, unreadable::first_row_from(&self.position));
+            self.rows = None;
+            self.position = unreadable::first_row_from(&self.position);
             read = self.read();
         }
 
         if !is_unreadable(&read) {
             let next = read?;
-            next.iter().for_each(|(row, _)| self.move_past(row));
+            if let Some((row, _)) = &next {
+                self.move_past(row);
+            }
             return Ok(next.map(|(row, stored)| (row, Some(stored))));
         }
 
         self.rows = None;
         if self.block_end < self.position {
-            self.block_end = unreadable::last_row(&self.position, |start| {
-                let first = (start < &self.end[..]).then(|| self.shared.store.scan(start, &self.end).next());
-                let first = first.flatten().transpose();
-                if is_unreadable(&first) { Ok(true) } else { first.map(|_| false) }
-            })?;
+            self.block_end = unreadable::last_row(&self.position, |start| self.is_unreadable_from(start))?;
         }
 
         let logged = self.shared.disk.as_ref().and_then(|disk| disk.wal.first_logged(&self.position, &self.end));
-        let last = match logged.filter(|(row, _)| row[..] <= self.block_end[..]) {
+        let last_skipped = match logged.filter(|(row, _)| row[..] <= self.block_end[..]) {
             Some((row, stored)) if row == self.position => {
                 self.move_past(&row);
                 return Ok(Some((row, Some(stored))));
@@ -125,9 +126,24 @@ impl<'a> PartitionScan<'a> {
             None => self.block_end.clone(),
         };
 
-        self.move_past(&last);
-        // No key is empty, so nothing was skipped.
-        if last.len() == KEY_OFFSET { self.next_past_unreadable() } else { Ok(Some((last.into(), None))) }
+        self.move_past(&last_skipped);
+        if last_skipped.len() == KEY_OFFSET {
+            // That row would have the empty key, which does not exist, so nothing was skipped.
+            return self.next_past_unreadable();
+        }
+        Ok(Some((last_skipped.into(), None)))
+    }
+
+    /// Whether a scan from `start` meets corruption before its first row.
+    fn is_unreadable_from(&self, start: &[u8]) -> Result<bool, engine::Error> {
+        if start >= &self.end[..] {
+            return Ok(false);
+        }
+        match self.shared.store.scan(start, &self.end).next() {
+            Some(Err(engine::Error::Damaged { .. })) => Ok(true),
+            Some(Err(error)) => Err(error),
+            Some(Ok(_)) | None => Ok(false),
+        }
     }
 
     fn read(&mut self) -> Result<Option<(Bytes, Bytes)>, engine::Error> {
@@ -144,28 +160,30 @@ impl<'a> PartitionScan<'a> {
     }
 
     /// Moves over a known range or some dead rows, and records those; false at the end of the run.
-    fn skip(&mut self, skipping: &mut DeadRowSkipper) -> Result<bool, engine::Error> {
+    fn skip_and_record(&mut self, skipper: &mut DeadRowSkipper) -> Result<bool, engine::Error> {
         let shared = self.shared;
         let mut ranges = shared.dead_ranges.lock();
-        if let Some(end) = ranges.end_of(&self.position, skipping.now) {
+        if let Some(end) = ranges.end_of(&self.position, skipper.now) {
             self.position = end;
         }
         if self.position >= self.end {
             return Ok(false);
         }
+
         let start = self.position.clone();
-        let mut passed = 0;
+        let mut skipped = 0;
         let mut dead_from = 0;
         for found in shared.store.scan(&start, &self.end).take(ROWS_PER_STEP) {
             let (row, stored) = found?;
-            let Some(from) = skipping.pass(shared, &row, &stored) else { break };
-            (passed, dead_from) = (passed + 1, dead_from.max(from));
+            let Some(from) = skipper.try_skip(shared, &row, &stored) else { break };
+            skipped += 1;
+            dead_from = dead_from.max(from);
             self.move_past(&row);
         }
-        if passed > 0 {
+        if skipped > 0 {
             ranges.record(&start, &self.position, dead_from);
         }
-        Ok(passed == ROWS_PER_STEP)
+        Ok(skipped == ROWS_PER_STEP)
     }
 }
 

@@ -33,6 +33,7 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
         row.pop();
     }
 
+    // Each round appends the highest byte with which a scan still fails.
     while row.len() < MAX_ROW_BYTES {
         let mut fails_with = |byte: u8| fails_from(&[&row[..], &[byte]].concat());
         let mut failing = match first.strip_prefix(&row[..]) {
@@ -48,7 +49,11 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
         }
         while readable - failing > 1 {
             let middle = failing.midpoint(readable);
-            *(if fails_with(middle)? { &mut failing } else { &mut readable }) = middle;
+            if fails_with(middle)? {
+                failing = middle;
+            } else {
+                readable = middle;
+            }
         }
 
         row.push(failing);
