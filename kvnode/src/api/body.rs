@@ -71,8 +71,8 @@ pub(super) async fn read(body: RequestBody<'_>, max: usize) -> Result<Bytes, Api
     }
     let expected = expected_length(body, max)?;
     let deadline = clock::monotonic_now() + BODY_TIMEOUT;
-    let late = || Err(ApiError::new(TOO_SLOW, format!("the upload took over {} s", BODY_TIMEOUT.as_secs())));
-    clock::until(deadline, collect(body, expected, max)).await.unwrap_or_else(late)
+    let timed_out = || Err(ApiError::new(TOO_SLOW, format!("the upload took over {} s", BODY_TIMEOUT.as_secs())));
+    clock::until(deadline, collect(body, expected, max)).await.unwrap_or_else(timed_out)
 }
 
 /// Copies the frames into one buffer, so that a small value does not keep the connection's whole read buffer alive.
@@ -94,17 +94,17 @@ async fn collect(body: RequestBody<'_>, expected: usize, max: usize) -> Result<B
 
 /// Drains an unwanted body. Beyond the size or time limit, the client is cut off.
 pub(super) async fn discard<B: Body<Data = Bytes> + Unpin>(mut body: B) {
-    let mut left = MAX_DISCARDED_BYTES;
-    let all = async {
+    let mut remaining_bytes = MAX_DISCARDED_BYTES;
+    let drain = async {
         while let Some(Ok(frame)) = body.frame().await {
-            left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
-            if left == 0 {
+            remaining_bytes = remaining_bytes.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
+            if remaining_bytes == 0 {
                 return;
             }
         }
     };
     // A timeout does not affect the response.
-    let _ended = clock::until(clock::monotonic_now() + DISCARD_TIMEOUT, all).await;
+    let _ended = clock::until(clock::monotonic_now() + DISCARD_TIMEOUT, drain).await;
 }
 
 fn too_large_error(max: usize, found: &str) -> ApiError {
@@ -122,7 +122,12 @@ pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiErro
 /// Rewrites `5.0` as `5` in a small document, because JSON Schema counts both as integers. It works on the text, since
 /// a parsed object would have lost its duplicate fields, which must be refused.
 fn with_plain_integers(mut rest: &[u8]) -> Option<Vec<u8>> {
-    let mut plain = (rest.len() <= MAX_ADMIN_BYTES).then(Vec::new)?;
+    if rest.len() > MAX_ADMIN_BYTES {
+        return None;
+    }
+
+    // Strings are parsed too, so that the digits inside them are skipped.
+    let mut plain = Vec::new();
     while let Some(start) = rest.iter().position(|byte| matches!(byte, b'"' | b'-' | b'0'..=b'9')) {
         let mut scalars = Deserializer::from_slice(&rest[start..]).into_iter::<Value>();
         let mut scalar = scalars.next()?.ok()?;

@@ -39,7 +39,8 @@ impl ItemWriter {
         let start = self.text.len();
         serde_json::to_writer(&mut self.text, &item).expect("invariant: API bodies serialize");
         if !value.is_empty() {
-            let field = self.text[start..].windows(EMPTY_VALUE.len()).position(|it| it == EMPTY_VALUE);
+            // Set aside everything from the value's closing quote on, write the value, and put that tail back.
+            let field = self.text[start..].windows(EMPTY_VALUE.len()).position(|window| window == EMPTY_VALUE);
             let gap = start + field.expect("invariant: the item has an empty value") + EMPTY_VALUE.len() - 1;
             self.tail.extend_from_slice(&self.text[gap..]);
             self.text.truncate(gap);

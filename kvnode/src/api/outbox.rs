@@ -29,9 +29,9 @@ const READING_EXTENSION: Duration = Duration::from_secs(50);
 
 /// Tracks the unsent response bytes of one connection, and adds them to the node's total.
 pub(super) struct Outbox {
-    all: Gate,
-    own: Gate,
-    free: Gate,
+    node_bytes: Gate,
+    connection_bytes: Gate,
+    allowance: Gate,
     sent: Arc<Notify>,
     /// The last time that a waiting read saw the client consume a response.
     read_at: Mutex<Option<Instant>>,
@@ -47,8 +47,8 @@ pub(super) struct OutboxFull {
 /// A response body with its memory charges, which last until the transport drops the last slice of it.
 struct UnsentBody {
     bytes: Bytes,
-    _all: GatePermit,
-    _own: GatePermit,
+    _node_permit: GatePermit,
+    _connection_permit: GatePermit,
     _payer: MemoryCharge,
     /// Must be dropped last, so that waiters wake after the memory has been released.
     _sent: NotifyOnDrop,
@@ -78,27 +78,33 @@ impl AsRef<[u8]> for UnsentBody {
 }
 
 impl Outbox {
-    /// Creates the outbox of a new connection. `all` is the node-wide total.
-    pub(super) fn new(all: &Gate) -> Self {
-        let own = Gate::new(MAX_UNSENT_BYTES);
-        let free = Gate::new(CONNECTION_ALLOWANCE_BYTES);
-        Self { all: all.clone(), own, free, sent: Arc::default(), read_at: Mutex::new(None) }
+    /// Creates the outbox of a new connection. `node_bytes` is the node-wide total.
+    pub(super) fn new(node_bytes: &Gate) -> Self {
+        let connection_bytes = Gate::new(MAX_UNSENT_BYTES);
+        let allowance = Gate::new(CONNECTION_ALLOWANCE_BYTES);
+        Self {
+            node_bytes: node_bytes.clone(),
+            connection_bytes,
+            allowance,
+            sent: Arc::default(),
+            read_at: Mutex::new(None),
+        }
     }
 
     /// Bytes that this connection has not sent.
     pub(super) fn unsent(&self) -> usize {
-        self.own.count()
+        self.connection_bytes.count()
     }
 
     /// Whether any room is left. Check this before work whose response cannot be refused afterwards.
     pub(super) fn has_room(&self) -> bool {
-        self.own.count() < self.own.limit()
+        self.connection_bytes.count() < self.connection_bytes.limit()
     }
 
     /// Whether the connection has room for a response that may still be discarded.
     pub(super) fn room_for(&self, response: &Response<Full<Bytes>>) -> Result<(), OutboxFull> {
         let length = response_length(response);
-        if length > 0 && self.own.count().saturating_add(length) > self.own.limit() {
+        if length > 0 && self.connection_bytes.count().saturating_add(length) > self.connection_bytes.limit() {
             Err(OutboxFull { length })
         } else {
             Ok(())
@@ -116,14 +122,14 @@ impl Outbox {
             return response;
         }
         ticket.note_response(length);
-        let payer = self.free.enter(length.max(MIN_RESPONSE_CHARGE_BYTES)).map_or_else(
-            || {
+        let payer = match self.allowance.enter(length.max(MIN_RESPONSE_CHARGE_BYTES)) {
+            Some(permit) => MemoryCharge::Connection(permit),
+            None => {
                 ticket.finish();
                 ticket.hold(length + MIN_RESPONSE_CHARGE_BYTES);
                 MemoryCharge::Token(ticket)
-            },
-            MemoryCharge::Connection,
-        );
+            }
+        };
         response.map(|body| Full::new(self.track_bytes(into_body_bytes(body), payer)))
     }
 
@@ -136,8 +142,9 @@ impl Outbox {
     ) -> (Response<Full<Bytes>>, bool) {
         let length = response_length(&response);
         let mut ticket = AdmissionTicket::new(Arc::clone(account));
-        let is_free = self.free.count() + length.max(MIN_RESPONSE_CHARGE_BYTES) <= CONNECTION_ALLOWANCE_BYTES;
-        let fits = is_free || self.unsent() == 0 || ticket.try_hold(length + MIN_RESPONSE_CHARGE_BYTES);
+        let fits_allowance =
+            self.allowance.count() + length.max(MIN_RESPONSE_CHARGE_BYTES) <= CONNECTION_ALLOWANCE_BYTES;
+        let fits = fits_allowance || self.unsent() == 0 || ticket.try_hold(length + MIN_RESPONSE_CHARGE_BYTES);
         (self.track_reserved(response, ticket), fits)
     }
 
@@ -147,9 +154,15 @@ impl Outbox {
     }
 
     fn track_bytes(&self, bytes: Bytes, _payer: MemoryCharge) -> Bytes {
-        let _all = self.all.enter_anyway(bytes.len());
-        let _own = self.own.enter_anyway(bytes.len());
-        Bytes::from_owner(UnsentBody { bytes, _all, _own, _payer, _sent: NotifyOnDrop(Arc::clone(&self.sent)) })
+        let _node_permit = self.node_bytes.enter_anyway(bytes.len());
+        let _connection_permit = self.connection_bytes.enter_anyway(bytes.len());
+        Bytes::from_owner(UnsentBody {
+            bytes,
+            _node_permit,
+            _connection_permit,
+            _payer,
+            _sent: NotifyOnDrop(Arc::clone(&self.sent)),
+        })
     }
 
     /// Waits until this connection has room for `length` bytes. Returns false on a timeout.
@@ -157,7 +170,7 @@ impl Outbox {
         loop {
             let sent = self.sent.notified();
             let unsent = self.unsent();
-            if unsent.saturating_add(length) <= self.own.limit() {
+            if unsent.saturating_add(length) <= self.connection_bytes.limit() {
                 return true;
             }
             if clock::until(self.extended_deadline(deadline), sent).await.is_none() {

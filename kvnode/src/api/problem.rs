@@ -172,8 +172,10 @@ impl ApiError {
         let kind = api_error_kind(failed.failure.kind, unknown);
         let mut refused = Self::new(kind, failure_detail(failed, required, received)).with_epoch(failed.epoch.0);
         refused.0.outcome = if unknown { Outcome::Unknown } else { Outcome::NotApplied };
-        refused.0.required = (required > 0).then_some(required);
-        refused.0.received = (required > 0).then_some(received);
+        if required > 0 {
+            refused.0.required = Some(required);
+            refused.0.received = Some(received);
+        }
         refused.with_hint(error_hint(kind, unknown))
     }
 
@@ -200,6 +202,7 @@ impl ApiError {
         let body = serde_json::to_vec(&self.into_problem(Some(instance))).expect("invariant: a problem serializes");
         let mut response = Response::new(Full::new(Bytes::from(body)));
         *response.status_mut() = status;
+
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -210,8 +213,10 @@ impl ApiError {
             headers.insert(super::KV_EPOCH, HeaderValue::from(epoch));
         }
         if let Some((name, value)) = header {
-            let etag = value.to_str().ok().filter(|_| name == header::ETAG);
-            if let Some(Ok(version)) = etag.and_then(kvnode_api::version::of_etag).map(HeaderValue::try_from) {
+            if name == header::ETAG
+                && let Some(version) = value.to_str().ok().and_then(kvnode_api::version::of_etag)
+                && let Ok(version) = HeaderValue::try_from(version)
+            {
                 headers.insert(kvnode_api::headers::KV_VERSION, version);
             }
             headers.insert(name, value);
@@ -262,9 +267,10 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
         }
         _ => {
             let total = failed.replicas_total;
-            let of = failed.partition.map(|partition| format!(" of partition {partition}")).unwrap_or_default();
+            let of_partition =
+                failed.partition.map(|partition| format!(" of partition {partition}")).unwrap_or_default();
             let verb = if required == 1 { "is" } else { "are" };
-            Cow::Owned(format!("{received} of {total} replicas{of} responded, {required} {verb} needed"))
+            Cow::Owned(format!("{received} of {total} replicas{of_partition} responded, {required} {verb} needed"))
         }
     }
 }

@@ -32,8 +32,12 @@ struct AccountTable {
 
 impl Accounts {
     pub(super) fn new(capacity: &Arc<NodeCapacity>) -> Self {
-        let (capacity, anonymous) = (Arc::clone(capacity), capacity.open_account());
-        Self { capacity, anonymous, table: ArcSwap::default(), reloading: Mutex::new(()) }
+        Self {
+            capacity: Arc::clone(capacity),
+            anonymous: capacity.open_account(),
+            table: ArcSwap::default(),
+            reloading: Mutex::new(()),
+        }
     }
 
     /// Returns the account of the token at `position` in the token file.
@@ -61,10 +65,15 @@ impl Accounts {
         if Arc::ptr_eq(&old.tokens, tokens) {
             return old;
         }
+
+        // A token that keeps its name keeps its account.
         let by_name: BTreeMap<_, _> = old.tokens.entries().iter().map(Entry::owner).zip(&old.accounts).collect();
         let account = |name| by_name.get(name).map_or_else(|| self.capacity.open_account(), |known| Arc::clone(known));
         let accounts: Vec<_> = tokens.entries().iter().map(|entry| account(entry.owner())).collect();
-        accounts.iter().zip(tokens.terms()).for_each(|(account, terms)| account.set_pacing(!terms.is_unpaced));
+        for (account, terms) in accounts.iter().zip(tokens.terms()) {
+            account.set_pacing(!terms.is_unpaced);
+        }
+
         let table = Arc::new(AccountTable { tokens: Arc::clone(tokens), accounts });
         self.table.store(Arc::clone(&table));
         table

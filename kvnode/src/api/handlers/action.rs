@@ -21,7 +21,8 @@ pub(super) const STATE_PREFIX: &str = "/v1/terraform/";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) enum ApiAction {
     Get,
-    Put,
+    /// A PUT of a key, or an update of it by POST. Both have the same role, scope and metrics.
+    Write,
     Delete,
     List,
     Batch,
@@ -64,7 +65,7 @@ pub(in crate::api) enum StateAction {
 }
 
 impl StateAction {
-    fn of(method: &Method) -> Result<Self, ApiError> {
+    fn from_method(method: &Method) -> Result<Self, ApiError> {
         match method.as_str() {
             "GET" | "HEAD" => Ok(Self::Read),
             "POST" => Ok(Self::Write),
@@ -112,20 +113,22 @@ impl ApiAction {
         if path.starts_with(KEY_PREFIX) {
             return match *method {
                 Method::GET | Method::HEAD => Ok(Self::Get),
-                // An update is a write of the key, with the same role, scope and metrics.
-                Method::PUT | Method::POST => Ok(Self::Put),
+                Method::PUT | Method::POST => Ok(Self::Write),
                 Method::DELETE => Ok(Self::Delete),
                 _ => Err(ApiError::method_not_allowed(method, "GET, HEAD, PUT, POST, DELETE")),
             };
         }
         if path.starts_with(STATE_PREFIX) {
-            return StateAction::of(method).map(Self::Terraform);
+            return StateAction::from_method(method).map(Self::Terraform);
         }
-        let fixed = FIXED_ROUTES.iter().find(|(fixed, _)| *fixed == path).map(|(_, action)| action);
-        let page = ui::is_dashboard_path(path).then_some(&Self::Dashboard);
-        let action = fixed.or(page).ok_or_else(ApiError::no_such_resource)?;
+
+        let action = match FIXED_ROUTES.iter().find(|(route, _)| *route == path) {
+            Some((_, action)) => *action,
+            None if ui::is_dashboard_path(path) => Self::Dashboard,
+            None => return Err(ApiError::no_such_resource()),
+        };
         match (action.is_post(), method) {
-            (true, &Method::POST) | (false, &Method::GET | &Method::HEAD) => Ok(*action),
+            (true, &Method::POST) | (false, &Method::GET | &Method::HEAD) => Ok(action),
             (true, _) => Err(ApiError::method_not_allowed(method, "POST")),
             (false, _) => Err(ApiError::method_not_allowed(method, "GET, HEAD")),
         }
@@ -143,7 +146,7 @@ impl ApiAction {
             Self::Metrics => Some(Role::Metrics),
             Self::RecordBackup | Self::Terraform(StateAction::Read) => Some(Role::Read),
             Self::Terraform(_) => Some(Role::Write),
-            Self::Put | Self::Delete => Some(Role::Write),
+            Self::Write | Self::Delete => Some(Role::Write),
             _ if matches!(self.operation(), Operation::Admin) => Some(Role::Admin),
             _ => Some(Role::Read),
         }
@@ -156,14 +159,14 @@ impl ApiAction {
 
     /// Whether this is a client operation on keys.
     pub(super) fn is_on_keys(self) -> bool {
-        matches!(self, Self::Get | Self::Put | Self::Delete | Self::List | Self::Batch | Self::Terraform(_))
+        matches!(self, Self::Get | Self::Write | Self::Delete | Self::List | Self::Batch | Self::Terraform(_))
     }
 
     /// Returns the operation label for metrics and logs.
     pub(super) fn operation(self) -> Operation {
         match self {
             Self::Get => Operation::Get,
-            Self::Put => Operation::Put,
+            Self::Write => Operation::Put,
             Self::Delete => Operation::Delete,
             Self::List => Operation::List,
             Self::Batch => Operation::Batch,
@@ -208,7 +211,7 @@ mod tests {
         }
         check("GET", "/v1/kv/a/b", Ok(ApiAction::Get));
         check("HEAD", "/v1/kv/", Ok(ApiAction::Get));
-        check("PUT", "/v1/kv//", Ok(ApiAction::Put));
+        check("PUT", "/v1/kv//", Ok(ApiAction::Write));
         check("DELETE", "/v1/kv/../x", Ok(ApiAction::Delete));
         check("GET", "/v1/kv", Ok(ApiAction::List));
         check("POST", "/v1/batch", Ok(ApiAction::Batch));
@@ -217,7 +220,7 @@ mod tests {
         check("GET", "/ui/style.css", Ok(ApiAction::Dashboard));
         check("GET", "/ui/../v1/kv", Err("unknown path"));
         check("POST", "/ui/", Err("POST is not one of GET, HEAD"));
-        check("POST", "/v1/kv/a", Ok(ApiAction::Put));
+        check("POST", "/v1/kv/a", Ok(ApiAction::Write));
         check("PATCH", "/v1/kv/a", Err("PATCH is not one of GET, HEAD, PUT, POST, DELETE"));
         check("PATCH", "/v1/kv", Err("PATCH is not one of GET, HEAD"));
         check("GET", "/v1/admin/drain", Err("GET is not one of POST"));

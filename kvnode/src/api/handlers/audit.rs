@@ -122,13 +122,15 @@ impl AuditLog {
 
         // Only the body shows whether a batch or an unlock needs a line, so their handlers set the kind later.
         let may_need_line = matches!(action, ApiAction::Batch | ApiAction::Terraform(StateAction::Unlock));
-        let notes = (kind.is_some() || may_need_line).then(|| {
+        let notes = if kind.is_some() || may_need_line {
             let token = token_name(access, authorization.as_ref());
-            let notes =
-                Arc::new(AuditContext { token, client, line: Mutex::new(AuditLine { kind, ..AuditLine::default() }) });
+            let line = Mutex::new(AuditLine { kind, ..AuditLine::default() });
+            let notes = Arc::new(AuditContext { token, client, line });
             parts.extensions.insert(Arc::clone(&notes));
-            notes
-        });
+            Some(notes)
+        } else {
+            None
+        };
 
         AuditGuard { log: self, access, action, client, authorization, notes }
     }
@@ -298,11 +300,13 @@ fn validate_claimed_prefix(claimed: &HeaderValue, operations: &[BatchOperation])
         let BatchOperation::Delete { key, .. } = operation else { return false };
         key_text::decode(key.as_bytes()).is_ok_and(|key| key.starts_with(prefix))
     };
-    let prefix = key_text::decode(claimed.as_bytes()).ok();
-    let prefix = prefix.filter(|prefix| operations.iter().all(|operation| is_inside(prefix, operation)));
+    if let Ok(prefix) = key_text::decode(claimed.as_bytes())
+        && operations.iter().all(|operation| is_inside(&prefix, operation))
+    {
+        return Ok(prefix.to_vec());
+    }
     let detail = "a batch with kv-delete-prefix may only delete keys with that prefix";
-    let refused = || ApiError::new(INVALID_HEADER, detail).with_hint("leave the header out");
-    prefix.map(|prefix| prefix.to_vec()).ok_or_else(refused)
+    Err(ApiError::new(INVALID_HEADER, detail).with_hint("leave the header out"))
 }
 
 /// Adds the results of a batch's deletes to its line.

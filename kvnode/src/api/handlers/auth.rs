@@ -185,7 +185,10 @@ pub(super) fn convert_basic_to_bearer(action: ApiAction, headers: &mut HeaderMap
 
 fn password_as_bearer(authorization: &HeaderValue) -> Option<HeaderValue> {
     let (scheme, encoded) = authorization.as_bytes().split_at_checked("Basic ".len())?;
-    let credentials = STANDARD.decode(encoded.trim_ascii()).ok().filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
+    if !scheme.eq_ignore_ascii_case(b"Basic ") {
+        return None;
+    }
+    let credentials = STANDARD.decode(encoded.trim_ascii()).ok()?;
     let password = credentials.splitn(2, |byte| *byte == b':').nth(1)?;
     let mut bearer = HeaderValue::from_bytes(&[b"Bearer ", password.trim_ascii()].concat()).ok()?;
     bearer.set_sensitive(true);

@@ -84,7 +84,7 @@ pub(super) async fn batch<S: NodeService>(
     if !request.operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. })) {
         api.shared.access.require(Role::Write, &parts.headers)?;
     }
-    let prefix = audit::mark_bulk_delete(parts, &request.operations)?;
+    let audited_deletes = audit::mark_bulk_delete(parts, &request.operations)?;
 
     let is_idempotent = request.operations.iter().any(|operation| retries.covers(operation));
     let shed = |refused| conditional::adjust_overload_outcome(is_idempotent, refused);
@@ -116,8 +116,8 @@ pub(super) async fn batch<S: NodeService>(
         .collect()
         .await;
 
-    if let Some(prefix) = prefix {
-        audit::describe_deletes(parts, &prefix, &results);
+    if let Some(audited_deletes) = audited_deletes {
+        audit::describe_deletes(parts, &audited_deletes, &results);
     }
 
     let value_bytes = results.iter().filter_map(|result| result.value.as_ref()).map(String::len).sum();
@@ -141,22 +141,21 @@ async fn run_small_operations<S: NodeService>(
     ticket: &mut AdmissionTicket,
 ) -> Vec<OperationStage> {
     // A small batch does not queue behind large ones.
-    let permits = u32::try_from(operations.len()).ok().filter(|_| operations.len() > BATCH_CONCURRENCY);
-    let _room = match permits {
-        None => None,
-        Some(permits) => match clock::until(options.deadline, api.shared.batched.acquire_many(permits)).await {
-            None => {
-                return operations
-                    .into_iter()
-                    .map(|operation| OperationStage::Done(overloaded_result(api, operation, retries)))
-                    .collect();
-            }
-            room => room,
-        },
+    let _permits = if operations.len() > BATCH_CONCURRENCY
+        && let Ok(count) = u32::try_from(operations.len())
+    {
+        let Some(permits) = clock::until(options.deadline, api.shared.batched.acquire_many(count)).await else {
+            let refuse = |operation| OperationStage::Done(overloaded_result(api, operation, retries));
+            return operations.into_iter().map(refuse).collect();
+        };
+        Some(permits)
+    } else {
+        None
     };
 
+    // Plain operations go to the node together, and conditional ones run beside them. The rest is left to the caller.
     let mut items = Vec::new();
-    let mut shared = Vec::new();
+    let mut plain = Vec::new();
     let mut conditional = Vec::new();
     let mut stages = Vec::new();
     for (index, operation) in operations.into_iter().enumerate() {
@@ -166,15 +165,16 @@ async fn run_small_operations<S: NodeService>(
             });
         } else if let Some(item) = to_batch_item(api, &operation, ticket) {
             items.push(item);
-            shared.push((index, operation));
+            plain.push((index, operation));
         } else {
             stages.push((index, OperationStage::Waiting(operation)));
         }
     }
 
-    let (outcomes, changed) = future::join(api.node.batch(items, options), future::join_all(conditional)).await;
-    stages.extend(changed);
-    stages.extend(shared.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
+    let (outcomes, conditional_stages) =
+        future::join(api.node.batch(items, options), future::join_all(conditional)).await;
+    stages.extend(conditional_stages);
+    stages.extend(plain.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
         Some(outcome) => (index, OperationStage::Done(to_batch_result(api, operation, outcome))),
         None => (index, OperationStage::Waiting(operation)),
     }));
@@ -204,9 +204,9 @@ fn to_batch_item<S: NodeService>(
         BatchOperation::Get { key } => BatchItem::Get(kv::parse_key(key).ok()?),
         BatchOperation::Delete { key, .. } => BatchItem::Write(kv::parse_key(key).ok()?, None),
         BatchOperation::Put { key, value, content_type, content_encoding, ttl, .. } => {
-            let kind = (content_type.as_deref(), content_encoding.as_deref());
+            let media = (content_type.as_deref(), content_encoding.as_deref());
             let key = kv::parse_key(key).ok()?;
-            let value = parse_put_value(api, value, kind, ttl.as_deref()).ok()?;
+            let value = parse_put_value(api, value, media, ttl.as_deref()).ok()?;
             let bytes = body::attach_reservation(value.bytes, ticket, &api.shared.bodies);
             BatchItem::Write(key, Some(PutValue { bytes, ..value }))
         }
@@ -241,7 +241,9 @@ fn overloaded_result<S: NodeService>(api: &Api<S>, operation: BatchOperation, re
 
 /// Returns the worst-case memory for the values that these operations read.
 fn max_response_bytes(operations: &[BatchOperation], max_value_bytes: usize) -> usize {
-    let reads = operations.iter().filter(|it| matches!(it, BatchOperation::Get { .. } | BatchOperation::Renew { .. }));
+    let reads = operations
+        .iter()
+        .filter(|operation| matches!(operation, BatchOperation::Get { .. } | BatchOperation::Renew { .. }));
     (reads.count() * 4 * max_value_bytes).min(MAX_RESPONSE_MEMORY_BYTES)
 }
 
@@ -272,17 +274,15 @@ async fn run_operation<S: NodeService>(
             (key, result)
         }
         BatchOperation::Put { key, value, content_type, content_encoding, ttl, if_match, if_none_match, operation } => {
-            let if_match = if_match.as_deref();
-            let if_none_match = if_none_match.as_deref();
             let conditions = conditional::RawConditions {
-                if_match,
-                if_none_match,
+                if_match: if_match.as_deref(),
+                if_none_match: if_none_match.as_deref(),
                 operation: operation.as_deref(),
                 issued,
                 standard_key,
             };
-            let kind = (content_type.as_deref(), content_encoding.as_deref());
-            let value = parse_put_value(api, &value, kind, ttl.as_deref());
+            let media = (content_type.as_deref(), content_encoding.as_deref());
+            let value = parse_put_value(api, &value, media, ttl.as_deref());
             let result = write(api, &key, value.map(Some), conditions, options).await;
             (key, result)
         }
@@ -365,31 +365,31 @@ async fn write<S: NodeService>(
     let value = value?;
     let is_put = value.is_some();
 
-    let wrote = match (conditional::parse(conditions, options.consistency)?, value) {
+    let receipt = match (conditional::parse(conditions, options.consistency)?, value) {
         (Some(conditional), value) => {
             let applied = Box::pin(conditional::write(api, key, conditional, value, options)).await?;
             return Ok(BatchResult { etag: Some(applied.etag), ..put_or_delete_result(&applied.receipt, is_put) });
         }
         (None, Some(value)) => {
-            let wrote = api.node.put(key, value, options).await;
-            wrote.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?
+            let receipt = api.node.put(key, value, options).await;
+            receipt.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?
         }
         (None, None) => {
-            let wrote = api.node.delete(key, options).await;
-            wrote.map_err(|failed| outcome::record_failure(api, Operation::Delete, &failed))?
+            let receipt = api.node.delete(key, options).await;
+            receipt.map_err(|failed| outcome::record_failure(api, Operation::Delete, &failed))?
         }
     };
-    Ok(put_or_delete_result(&wrote, is_put))
+    Ok(put_or_delete_result(&receipt, is_put))
 }
 
-fn put_or_delete_result(wrote: &WriteReceipt, is_put: bool) -> BatchResult {
-    write_result(wrote, if is_put && !wrote.replaced { StatusCode::CREATED } else { StatusCode::NO_CONTENT })
+fn put_or_delete_result(receipt: &WriteReceipt, is_put: bool) -> BatchResult {
+    write_result(receipt, if is_put && !receipt.replaced { StatusCode::CREATED } else { StatusCode::NO_CONTENT })
 }
 
-fn write_result(wrote: &WriteReceipt, status: StatusCode) -> BatchResult {
+fn write_result(receipt: &WriteReceipt, status: StatusCode) -> BatchResult {
     BatchResult {
-        etag: Some(outcome::format_etag(wrote.stamp)),
-        acks: Some(kv::format_acks(wrote)),
+        etag: Some(outcome::format_etag(receipt.stamp)),
+        acks: Some(kv::format_acks(receipt)),
         ..empty_result(status)
     }
 }

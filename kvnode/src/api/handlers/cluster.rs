@@ -86,11 +86,12 @@ pub(super) async fn bootstrap<S: NodeService>(
     body: RequestBody<'_>,
 ) -> Result<HttpResponse, ApiError> {
     query::reject_parameters(parts.uri.query())?;
-    let held = body::read(body, MAX_ADMIN_BYTES).await?;
-    let request: BootstrapRequest = body::parse_json(&held)?;
+    let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
+    let request: BootstrapRequest = body::parse_json(&bytes)?;
     let names = request.nodes.iter().map(|name| name.parse()).collect::<Result<_, _>>();
     let nodes = names.map_err(|error| ApiError::new(INVALID_BODY, format!("nodes: {error}")))?;
     audit::describe(parts, || format!("nodes {}", request.nodes.join(",")));
+
     let parameters = BootstrapParams { nodes, replicas: request.replicas, partitions: request.partitions };
     let formed = clock::until(clock::monotonic_now() + BOOTSTRAP_TIMEOUT, api.node.bootstrap(parameters)).await;
     let formed = formed.ok_or_else(bootstrap_timeout_error)?.map_err(|error| bootstrap_error(&error))?;
@@ -159,8 +160,8 @@ pub(super) async fn lease<S: NodeService>(
     body: RequestBody<'_>,
 ) -> Result<HttpResponse, ApiError> {
     query::reject_parameters(parts.uri.query())?;
-    let held = body::read(body, MAX_ADMIN_BYTES).await?;
-    let LeaseRequest { id, holder, seconds } = body::parse_json(&held)?;
+    let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
+    let LeaseRequest { id, holder, seconds } = body::parse_json(&bytes)?;
     audit::describe(parts, || format!("{seconds} s for {holder}"));
     let request =
         LeaseClaim::new(id, holder, seconds).map_err(|error| ApiError::new(INVALID_BODY, error.to_string()))?;
@@ -225,16 +226,16 @@ fn this_node(view: &ClusterView) -> ThisNode {
 }
 
 fn ring_document(view: &ClusterView) -> RingDocument {
-    let mut held: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut partition_counts: BTreeMap<NodeId, usize> = BTreeMap::new();
     for replica in view.assignment.iter().flatten() {
-        *held.entry(*replica).or_default() += 1;
+        *partition_counts.entry(*replica).or_default() += 1;
     }
     let nodes = view.nodes.iter().filter(|node| node.in_ring).map(|node| RingNode {
         id: node.id.to_string(),
         name: node.name.to_string(),
         zone: node.zone.to_string(),
         state: node.state.into(),
-        partitions: held.get(&node.id).copied().unwrap_or(0),
+        partitions: partition_counts.get(&node.id).copied().unwrap_or(0),
     });
     RingDocument {
         cluster: view.cluster.map(|cluster| cluster.to_string()),
@@ -334,8 +335,10 @@ fn count_by_status(partitions: &[PartitionDocument]) -> PartitionCounts {
 
 /// Counts partitions by live replicas alone, for `/readyz`, so that a survivor stays ready while its peers are rebuilt.
 pub(super) fn partition_counts(view: &ClusterView) -> PartitionCounts {
-    let by_liveness =
-        |one: PartitionDocument| PartitionDocument { status: classify_partition(one.alive, one.replicas.len()), ..one };
+    let by_liveness = |partition: PartitionDocument| PartitionDocument {
+        status: classify_partition(partition.alive, partition.replicas.len()),
+        ..partition
+    };
     count_by_status(&partition_documents(view).into_iter().map(by_liveness).collect::<Vec<_>>())
 }
 

@@ -15,16 +15,13 @@ use sha2::{Digest as _, Sha256};
 use super::idempotency_key::IdempotencyKey;
 use super::issue_time::{self, Issued};
 use super::keyed_write::KeyedWrite;
-use super::outcome::{self, AppliedWrite, format_etag, record_failure};
+use super::outcome::{self, AppliedWrite, ConditionalOutcome, format_etag};
 use super::query::DataQuery;
 use super::state::Api;
 use crate::api::problem::{ApiError, CONDITIONAL_WRITE, INVALID_HEADER, RATE_LIMITED, UNCONFIRMED};
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
-use crate::metrics::Operation;
-use crate::node::operation::{
-    CasCondition, ConditionalResult, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateId,
-};
+use crate::node::operation::{CasCondition, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateId};
 use crate::node::service::NodeService;
 
 pub use kvnode_api::headers::KV_OPERATION;
@@ -73,12 +70,12 @@ pub(super) fn parse_write_headers(parts: &Parts, query: &DataQuery) -> Result<Op
         return Err(invalid_condition("kv-sequence is only for increments, renewals and puts with keep_ttl")
             .with_hint("give this write a kv-operation of its own, and number it with kv-session"));
     }
-    let texts = raw_conditions_of(parts, query)?;
+    let raw = raw_conditions_of(parts, query)?;
     let session = single_header(headers, &KV_SESSION)?.map(parse_session).transpose()?;
-    if session.is_some() && (texts.operation.is_none() || texts.issued.is_none()) {
+    if session.is_some() && (raw.operation.is_none() || raw.issued.is_none()) {
         return Err(invalid_condition("kv-session needs kv-operation and kv-issued"));
     }
-    Ok(parse(texts, query.consistency)?.map(|conditional| ParsedCondition { session, ..conditional }))
+    Ok(parse(raw, query.consistency)?.map(|conditional| ParsedCondition { session, ..conditional }))
 }
 
 /// Parses the issue time of a batch, which applies to all of its operations with an idempotency key.
@@ -118,19 +115,19 @@ pub(super) fn parse_update_headers(parts: &Parts, query: &DataQuery) -> Result<U
     if query.consistency == Consistency::One {
         return Err(invalid_condition("an update needs a quorum, so it cannot be used with consistency=one"));
     }
-    let texts = raw_conditions_of(parts, query)?;
-    let condition = parse_condition(texts, query.consistency)?;
+    let raw = raw_conditions_of(parts, query)?;
+    let condition = parse_condition(raw, query.consistency)?;
     let sequence = match single_header(headers, &KV_SEQUENCE)? {
         None => 0,
-        Some(_) if texts.operation.is_none() => {
+        Some(_) if raw.operation.is_none() => {
             return Err(invalid_condition("kv-sequence needs a session id in kv-operation"));
         }
         Some(text) => {
             parse_sequence(text).ok_or_else(|| invalid_condition("kv-sequence is not a positive 64-bit integer"))?
         }
     };
-    let name = texts.operation.map(hash_idempotency_key).transpose()?.map(|id| UpdateId { slot: id.0, sequence });
-    Ok(UpdateHeaders { condition, name, issued: texts.issued, standard_key: texts.standard_key })
+    let name = raw.operation.map(hash_idempotency_key).transpose()?.map(|id| UpdateId { slot: id.0, sequence });
+    Ok(UpdateHeaders { condition, name, issued: raw.issued, standard_key: raw.standard_key })
 }
 
 fn single_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, ApiError> {
@@ -162,29 +159,34 @@ fn raw_conditions_of<'a>(parts: &'a Parts, query: &DataQuery) -> Result<RawCondi
 }
 
 /// Parses the condition of a write. Returns `None` for a write that needs no vote.
-pub(super) fn parse(texts: RawConditions<'_>, consistency: Consistency) -> Result<Option<ParsedCondition>, ApiError> {
-    let condition = parse_condition(texts, consistency)?;
-    if condition.is_none() && texts.operation.is_some() {
+pub(super) fn parse(raw: RawConditions<'_>, consistency: Consistency) -> Result<Option<ParsedCondition>, ApiError> {
+    let condition = parse_condition(raw, consistency)?;
+    if condition.is_none() && raw.operation.is_some() {
         return Err(invalid_condition(
             "only a conditional write or an update can have an idempotency key in kv-operation",
         )
         .with_hint("for a plain write, use the header idempotency-key"));
     }
-    if condition.is_none() && (texts.standard_key.is_none() || consistency == Consistency::One) {
+    // A plain write needs a vote only so that its retries are recognized, and a vote needs a quorum.
+    let recognizes_retries = raw.standard_key.is_some() && consistency != Consistency::One;
+    if condition.is_none() && !recognizes_retries {
         return Ok(None);
     }
-    let has_weak = texts.if_match.is_some_and(outcome::has_weak_etag);
-    let id = texts.operation.map(hash_idempotency_key).transpose()?;
-    let standard_key = if id.is_some() { None } else { texts.standard_key };
-    Ok(Some(ParsedCondition { condition, id, issued: id.and(texts.issued), standard_key, session: None, has_weak }))
+
+    let has_weak = raw.if_match.is_some_and(outcome::has_weak_etag);
+    let id = raw.operation.map(hash_idempotency_key).transpose()?;
+    // `Kv-Operation` takes precedence over `Idempotency-Key`, which carries its own issue time.
+    let standard_key = if id.is_some() { None } else { raw.standard_key };
+    let issued = if id.is_some() { raw.issued } else { None };
+    Ok(Some(ParsedCondition { condition, id, issued, standard_key, session: None, has_weak }))
 }
 
 /// Parses `If-Match` and `If-None-Match`.
 pub(super) fn parse_condition(
-    texts: RawConditions<'_>,
+    raw: RawConditions<'_>,
     consistency: Consistency,
 ) -> Result<Option<CasCondition>, ApiError> {
-    let condition = match (texts.if_match, texts.if_none_match) {
+    let condition = match (raw.if_match, raw.if_none_match) {
         (None, None) => return Ok(None),
         (Some(_), Some(_)) => return Err(invalid_condition("if-match and if-none-match cannot be used together")),
         (None, Some("*")) => CasCondition::Absent,
@@ -203,10 +205,13 @@ pub(super) fn parse_condition(
 /// Adapts a refusal for lack of capacity. A 503 promises `not_applied`, which cannot be promised for a write with an
 /// idempotency key: it may be a retry of one that took effect.
 pub(super) fn adjust_overload_outcome(has_idempotency_key: bool, refused: ApiError) -> ApiError {
-    if has_idempotency_key && refused.kind() == RATE_LIMITED {
+    if !has_idempotency_key {
+        return refused;
+    }
+    if refused.kind() == RATE_LIMITED {
         return refused.with_outcome(Outcome::Unknown);
     }
-    if !has_idempotency_key || refused.kind().status != StatusCode::SERVICE_UNAVAILABLE {
+    if refused.kind().status != StatusCode::SERVICE_UNAVAILABLE {
         return refused;
     }
     ApiError::new(UNCONFIRMED, "this node is overloaded and did not look up the idempotency key")
@@ -224,12 +229,16 @@ fn parse_etag_list(list: &str) -> Result<Vec<Stamp>, ApiError> {
     if etags.len() > CasCondition::MAX_STAMPS {
         return Err(invalid_condition(format!("if-match takes at most {} ETags", CasCondition::MAX_STAMPS)));
     }
-    let quoted = |etag: &str| etag.strip_prefix("W/").unwrap_or(etag).strip_prefix('"')?.strip_suffix('"').map(drop);
-    if let Some(bare) = etags.iter().find(|etag| quoted(etag).is_none()) {
+    let is_quoted = |etag: &str| unquote(etag.strip_prefix("W/").unwrap_or(etag)).is_some();
+    if let Some(bare) = etags.iter().find(|etag| !is_quoted(etag)) {
         return Err(invalid_condition(format!("{bare:?} is not an ETag"))
             .with_hint("include the quotes, which are part of the ETag"));
     }
-    Ok(etags.iter().filter_map(|etag| etag.strip_prefix('"')?.strip_suffix('"')?.parse().ok()).collect())
+    Ok(etags.iter().filter_map(|etag| unquote(etag)?.parse().ok()).collect())
+}
+
+fn unquote(text: &str) -> Option<&str> {
+    text.strip_prefix('"')?.strip_suffix('"')
 }
 
 /// Hashes an idempotency key, which may be any text, into the fixed-size id that replicas receive and store.
@@ -252,25 +261,20 @@ pub(super) async fn write<S: NodeService>(
 ) -> Result<AppliedWrite, ApiError> {
     let ParsedCondition { condition, mut id, mut issued, standard_key, session, has_weak } = conditional;
     if let Some(standard_key) = standard_key {
-        id = Some(standard_key.with_part(value.as_ref().map_or(&[][..], |value| &value.bytes)).id);
+        let value_bytes = value.as_ref().map_or(&[][..], |value| &value.bytes);
+        id = Some(standard_key.with_part(value_bytes).id);
         issued = standard_key.issued;
     }
     let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
     let Some(condition) = condition else { return KeyedWrite { id, issued, value }.apply(api, key, options).await };
 
-    let operation = if value.is_some() { Operation::Put } else { Operation::Delete };
-    let result =
-        api.node.write_if_until(key, ConditionalWrite { condition, id, issued, session, value }, options).await;
-    match result.map_err(|failed| record_failure(api, operation, &failed))? {
-        (ConditionalResult::Wrote(receipt), expires_at) => Ok(AppliedWrite::new(receipt, expires_at)),
-        (ConditionalResult::KeyReused, _) => Err(outcome::reused_key_error()),
-        (ConditionalResult::NotMet { current, epoch }, _) => {
-            let detail = current.map_or("the key has no value", |_| "the key has another value");
-            let refused = outcome::if_match_error(detail, has_weak && current.is_some()).with_epoch(epoch.0);
-            Err(match current {
-                Some(stamp) => refused.with_header(header::ETAG, etag_header(stamp)),
-                None => refused,
-            })
+    let write = ConditionalWrite { condition, id, issued, session, value };
+    match outcome::write_if(api, key, write, options).await? {
+        ConditionalOutcome::Applied(applied) => Ok(applied),
+        ConditionalOutcome::NotMet { current: None, epoch } => Err(outcome::no_value_error().with_epoch(epoch.0)),
+        ConditionalOutcome::NotMet { current: Some(stamp), epoch } => {
+            let refused = outcome::if_match_error("the key has another value", has_weak);
+            Err(refused.with_epoch(epoch.0).with_header(header::ETAG, etag_header(stamp)))
         }
     }
 }

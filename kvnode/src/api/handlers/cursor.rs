@@ -26,9 +26,15 @@ pub(super) fn encode(cursor: &WatchCursor) -> String {
 
 /// Decodes an event id. Returns `None` if it is malformed.
 pub(super) fn parse(text: &str) -> Option<WatchCursor> {
-    let bytes = URL_SAFE_NO_PAD.decode(Some(text).filter(|text| text.len() <= MAX_CURSOR_BYTES)?).ok()?;
+    if text.len() > MAX_CURSOR_BYTES {
+        return None;
+    }
+    let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
     let mut rest = bytes.as_slice();
-    (rest.try_get_u8().ok()? == VERSION).then_some(())?;
+    if rest.try_get_u8().ok()? != VERSION {
+        return None;
+    }
+
     let epoch = EpochNumber(read_varint(&mut rest)?);
     let ended_by = read_varint(&mut rest)?;
     let mut positions = Vec::new();

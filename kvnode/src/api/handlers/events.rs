@@ -70,8 +70,13 @@ fn parse_query(parts: &Parts) -> Result<WatchQuery, QueryError> {
             }
             "prefix" | "key" => range = Some(read_range(name, value)?),
             "cursor" => start = WatchStart::Cursor(read_cursor(name, value)?),
-            _ if parse_flag(name, value)? || matches!(start, WatchStart::Cursor(_)) => {}
-            _ => start = WatchStart::Now,
+            // This is `present`, which has no effect with a cursor.
+            _ => {
+                let wants_current_values = parse_flag(name, value)?;
+                if !wants_current_values && !matches!(start, WatchStart::Cursor(_)) {
+                    start = WatchStart::Now;
+                }
+            }
         }
         Ok(())
     })?;
@@ -214,20 +219,23 @@ impl WatchAuthorization {
         if self.generation != self.access.generation() {
             return false;
         }
-        let now = self.access.tokens();
-        let is_same = match (&self.checked, &now) {
-            (Some(checked), Some(now)) => Arc::ptr_eq(checked, now),
-            (checked, now) => checked.is_none() && now.is_none(),
-        };
-        if is_same {
+        let tokens = self.access.tokens();
+        let is_unchanged = self.checked.as_ref().map(Arc::as_ptr) == tokens.as_ref().map(Arc::as_ptr);
+        if is_unchanged {
             return !auth::is_expired(self.terms);
         }
-        self.checked = now;
-        let allowed = self.access.authorize(Role::Read, &self.headers, |tokens, position| {
+
+        self.checked = tokens;
+        let authorized = self.access.authorize(Role::Read, &self.headers, |tokens, position| {
             self.terms = tokens.terms()[position];
-            tokens.entries()[position].prefix().is_none_or(|limit| self.prefix.starts_with(&limit))
+            tokens.entries()[position].prefix().is_none_or(|scope| self.prefix.starts_with(&scope))
         });
-        allowed.is_ok_and(|allowed| allowed.unwrap_or(true))
+        match authorized {
+            Ok(Some(is_in_scope)) => is_in_scope,
+            // Authentication is off.
+            Ok(None) => true,
+            Err(_) => false,
+        }
     }
 }
 
@@ -237,7 +245,9 @@ struct RenderedChange(Arc<WatchedChange>);
 
 impl AsRef<[u8]> for RenderedChange {
     fn as_ref(&self) -> &[u8] {
-        self.0.text.get_or_init(|| render_change(&self.0, false).now_or_never().expect("invariant: it does not yield"))
+        self.0.text.get_or_init(|| {
+            render_change(&self.0, RenderMode::AtOnce).now_or_never().expect("invariant: it does not yield")
+        })
     }
 }
 
@@ -248,7 +258,7 @@ async fn render_unshared_change(notice: WatchNotice) -> WatchNotice {
         && Arc::strong_count(change) == 1
         && change.text.get().is_none()
     {
-        let text = render_change(change, true).await;
+        let text = render_change(change, RenderMode::Yielding).await;
         change.text.get_or_init(|| text);
     }
     notice
@@ -261,7 +271,7 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
         format!("event: {name}\ndata: {{{field}}}\n\n")
     };
 
-    let whole = match notice {
+    let text = match notice {
         WatchNotice::Reset => format!("id: {}\n{}", cursor::encode(&WatchCursor::NOWHERE), marker("reset")).into(),
         WatchNotice::Complete => marker("complete").into(),
         WatchNotice::Quiet(None) => Bytes::from_static(b":\n\n"),
@@ -285,7 +295,7 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
         }
     };
 
-    [whole, Bytes::new()]
+    [text, Bytes::new()]
 }
 
 fn type_field(name: &str) -> String {
@@ -296,24 +306,36 @@ fn event_name(change: &WatchedChange) -> &'static str {
     if change.value.is_some() { "put" } else { "delete" }
 }
 
+/// Whether other tasks may run while a large value is rendered.
+#[derive(Clone, Copy)]
+enum RenderMode {
+    Yielding,
+    AtOnce,
+}
+
 /// Renders a change as an event without an id.
-async fn render_change(change: &WatchedChange, may_yield: bool) -> Bytes {
+async fn render_change(change: &WatchedChange, mode: RenderMode) -> Bytes {
     let value = change.value.as_ref();
     let kind = value.and_then(|value| value.content_type.as_deref()).map(media::split);
     let item = ListItem {
         key: key_text::encode(change.key.as_bytes()),
         text: std::str::from_utf8(change.key.as_bytes()).ok().map(str::to_owned),
         etag: outcome::format_etag(change.seen.stamp),
+        // `ItemWriter` fills the empty string with the value.
         value: value.map(|_| String::new()),
         content_type: kind.map(|(content_type, _)| content_type.to_owned()),
         content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
         size: value.map(|value| value.bytes.len() as u64),
         expires_at: change.expires_at.and_then(times::moment),
     };
+
     let name = event_name(change);
     let value = value.map_or(&[][..], |value| &value.bytes);
     let event = ItemWriter::new(format!("event: {name}\ndata: ").into(), estimate_item_bytes(&change.key, value.len()));
-    let mut event = if may_yield { event } else { event.without_yields() };
+    let mut event = match mode {
+        RenderMode::Yielding => event,
+        RenderMode::AtOnce => event.without_yields(),
+    };
     event.append(item, value).await;
     event.text.extend_from_slice(b"\n\n");
     // The memory budget counts only the length.

@@ -22,9 +22,9 @@ impl TrustedProxies {
     pub(super) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let mut client = peer.to_canonical();
         let lines = headers.get_all(&X_FORWARDED_FOR).iter().rev();
-        for named in lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(',')) {
-            match parse_address(named.trim()) {
-                Some(before) if self.contains(client) => client = before,
+        for hop in lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(',')) {
+            match parse_address(hop.trim()) {
+                Some(caller) if self.contains(client) => client = caller,
                 _ => break,
             }
         }
@@ -46,8 +46,8 @@ impl TrustedProxies {
 
 /// Parses an address with an optional port, which some proxies add.
 fn parse_address(text: &str) -> Option<IpAddr> {
-    let alone = text.parse().ok();
-    let address: IpAddr = alone.or_else(|| text.parse().ok().map(|socket: SocketAddr| socket.ip()))?;
+    let without_port = text.parse().ok();
+    let address: IpAddr = without_port.or_else(|| text.parse().ok().map(|socket: SocketAddr| socket.ip()))?;
     Some(address.to_canonical())
 }
 

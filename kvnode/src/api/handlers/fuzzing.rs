@@ -23,5 +23,9 @@ pub fn cursors(data: &[u8]) -> bool {
         assert_eq!(cursor::parse(&cursor::encode(&watch)), Some(watch));
         accepted = true;
     }
-    accepted | text.is_some_and(|_| ListParameters::parse(text).is_ok() | DataQuery::parse(text, query::PUT).is_ok())
+    if text.is_some() {
+        accepted |= ListParameters::parse(text).is_ok();
+        accepted |= DataQuery::parse(text, query::PUT).is_ok();
+    }
+    accepted
 }

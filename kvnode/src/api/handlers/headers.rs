@@ -54,7 +54,7 @@ static SINGLE_VALUE_HEADERS: [HeaderName; 3] = [header::HOST, header::AUTHORIZAT
 pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds, Result<(), ApiError>) {
     let mut ids = RequestIds::default();
     let mut counts = [0; SINGLE_VALUE_HEADERS.len()];
-    let mut found = Ok(());
+    let mut outcome = Ok(());
     let mut length = parts.uri.path().len() + parts.uri.query().map_or(0, str::len);
 
     // The loop continues after the first error, because a later header may hold a correlation id.
@@ -78,28 +78,35 @@ pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds,
                 Ok(())
             }
         };
-        found = found.and(checked);
+        outcome = outcome.and(checked);
     }
 
     // Only HTTP/2 gets here: the HTTP/1.1 parser stops reading at this limit.
     if length > MAX_HEAD_BYTES {
-        found = Err(ApiError::new(
+        outcome = Err(ApiError::new(
             HEAD_TOO_LARGE,
             format!("the path and headers have {length} bytes; the limit is {MAX_HEAD_BYTES}"),
         ));
     }
 
-    // RFC 9112 section 3.2. HTTP/2 uses `:authority` instead, and HTTP/1.0 does not require `Host`.
-    let lacks_host = counts[0] == 0 && parts.version == Version::HTTP_11;
-    if let Some(wrong) = counts.iter().position(|count| *count > 1).or(lacks_host.then_some(0)) {
-        let detail = format!(
-            "a request must have one {} header, but this one has {}",
-            SINGLE_VALUE_HEADERS[wrong], counts[wrong]
-        );
-        found = found.and(Err(ApiError::new(INVALID_HEADER, detail)));
+    (ids, outcome.and(check_header_counts(counts, parts.version)))
+}
+
+/// Checks how often each of the [`SINGLE_VALUE_HEADERS`] occurs.
+fn check_header_counts(counts: [usize; 3], version: Version) -> Result<(), ApiError> {
+    let wrong_count = |name: &HeaderName, count: usize| {
+        ApiError::new(INVALID_HEADER, format!("a request must have one {name} header, but this one has {count}"))
+    };
+    if let Some((name, count)) = SINGLE_VALUE_HEADERS.iter().zip(counts).find(|(_, count)| *count > 1) {
+        return Err(wrong_count(name, count));
     }
 
-    (ids, found)
+    // RFC 9112 section 3.2. HTTP/2 uses `:authority` instead, and HTTP/1.0 does not require `Host`.
+    let [hosts, ..] = counts;
+    if hosts == 0 && version == Version::HTTP_11 {
+        return Err(wrong_count(&header::HOST, hosts));
+    }
+    Ok(())
 }
 
 /// Accepts a name or an address with an optional port, or an empty value (RFC 9112 section 3.2).
@@ -150,7 +157,7 @@ pub(in crate::api) fn hangs_on_early_refusal(headers: &HeaderMap) -> bool {
 /// Rejects `Content-Range` on a write, so that a fragment is not stored as the whole value (RFC 9110 section 14.5).
 fn check_content_range(action: Option<ApiAction>) -> Result<(), ApiError> {
     match action {
-        Some(ApiAction::Put) => {
+        Some(ApiAction::Write) => {
             Err(ApiError::new(INVALID_HEADER, "content-range is not supported: a value cannot be written in parts")
                 .with_hint("send the whole value; nothing was changed"))
         }
@@ -160,8 +167,8 @@ fn check_content_range(action: Option<ApiAction>) -> Result<(), ApiError> {
 
 /// Rejects an encoded batch or admin request, which could not be parsed. A value's encoding is simply stored with it.
 fn check_content_encoding(action: Option<ApiAction>, value: &HeaderValue) -> Result<(), ApiError> {
-    let posts = action.is_some_and(ApiAction::is_post);
-    if !posts || value.as_bytes().eq_ignore_ascii_case(b"identity") {
+    let is_post = action.is_some_and(ApiAction::is_post);
+    if !is_post || value.as_bytes().eq_ignore_ascii_case(b"identity") {
         return Ok(());
     }
     Err(ApiError::new(
@@ -178,7 +185,7 @@ fn check_conditional_header(action: Option<ApiAction>, name: &HeaderName, value:
             format!("the header {name} is not allowed here, because the request is not for a single key"),
         )
         .with_hint("put the condition on each operation of the batch; nothing was changed")),
-        Some(ApiAction::Get | ApiAction::Put | ApiAction::Delete) | None => Ok(()),
+        Some(ApiAction::Get | ApiAction::Write | ApiAction::Delete) | None => Ok(()),
         Some(_) if name == header::IF_MATCH && value.as_bytes() != b"*" => {
             Err(ApiError::new(PRECONDITION_FAILED, "if-match is not supported here: only keys have ETags"))
         }

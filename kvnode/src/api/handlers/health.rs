@@ -60,9 +60,9 @@ pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
     }
 
     for transfer in &health.transfers {
-        let left = transfer.total.saturating_sub(transfer.done.unwrap_or(0));
+        let pending = transfer.total.saturating_sub(transfer.done.unwrap_or(0));
         let help = "Partitions that a node still has to copy in a rebuild or a move";
-        samples.push(gauge("transfer_pending_partitions", help, left).with("peer", &transfer.node));
+        samples.push(gauge("transfer_pending_partitions", help, pending).with("peer", &transfer.node));
     }
 
     samples.extend(super::backup::metric_samples(health));

@@ -81,9 +81,14 @@ pub(super) fn derive_id(base: OperationId, part: &[u8]) -> OperationId {
 fn uuid_v7_seconds(text: &[u8]) -> Option<u64> {
     let text = str::from_utf8(text).ok()?;
     let bits = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
-    let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && (bits >> 62) & 0b11 == 0b10;
+    let has_uuid_groups = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    let version = (bits >> 76) & 0xf;
+    let variant = (bits >> 62) & 0b11;
+    if !has_uuid_groups || version != 7 || variant != 0b10 {
+        return None;
+    }
     let millis = u64::try_from(bits >> 80).ok()?;
-    (is_uuid && (bits >> 76) & 0xf == 7).then_some(millis / 1000)
+    Some(millis / 1000)
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ impl<'a> InternalKey<'a> {
         {
             return Some(Self { kind: InternalKind::StateVersion, stem: &key[..state.len() + "#".len()] });
         }
+
+        // A queue's counter is `LOCK.~queue`, and its tickets are `LOCK.~queue.NUMBER`.
         let digits = key.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
         let counter = if digits == 0 { key } else { key[..key.len() - digits].strip_suffix(b".")? };
         let lock = counter.strip_suffix(QUEUE_SUFFIX)?;

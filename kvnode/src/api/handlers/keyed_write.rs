@@ -6,13 +6,13 @@ use protocol::key::Key;
 use protocol::record::{Content, Value};
 
 use super::idempotency_key;
-use super::outcome::{self, AppliedWrite, record_failure};
+use super::outcome::{self, AppliedWrite, ConditionalOutcome, record_failure};
 use super::state::Api;
 use crate::api::problem::ApiError;
 use crate::metrics::Operation;
 use crate::node::operation::{
-    CasCondition, ConditionalResult, ConditionalWrite, FailureKind, OperationId, OperationOptions, PutValue,
-    UpdateEffect, UpdateId, UpdateReceipt, UpdateStatus, UpdateWrite,
+    CasCondition, ConditionalWrite, FailureKind, OperationId, OperationOptions, PutValue, UpdateEffect, UpdateId,
+    UpdateReceipt, UpdateStatus, UpdateWrite,
 };
 use crate::node::service::NodeService;
 
@@ -32,7 +32,8 @@ impl KeyedWrite {
     ) -> Result<AppliedWrite, ApiError> {
         match api.node.update(key.clone(), self.to_update(), options).await {
             Ok(UpdateReceipt { verdict, wrote }) if verdict.ending != UpdateStatus::NotMet => {
-                let etag = outcome::update_etag_or_error(verdict, None).map_err(|it| it.with_epoch(wrote.epoch.0))?;
+                let etag = outcome::update_etag_or_error(verdict, None)
+                    .map_err(|refused| refused.with_epoch(wrote.epoch.0))?;
                 Ok(AppliedWrite { receipt: wrote, etag, expires_at: verdict.expires_at })
             }
             Err(failed) if failed.failure.kind != FailureKind::OldReplica => {
@@ -71,15 +72,12 @@ impl KeyedWrite {
         key: Key,
         options: OperationOptions,
     ) -> Result<AppliedWrite, ApiError> {
-        let operation = self.operation();
         let Self { id, issued, value } = self;
         let mut step = ConditionalWrite { condition: CasCondition::Present, id, issued, session: None, value };
         loop {
-            let result = api.node.write_if_until(key.clone(), step.clone(), options).await;
-            match result.map_err(|failed| record_failure(api, operation, &failed))? {
-                (ConditionalResult::Wrote(receipt), expires_at) => return Ok(AppliedWrite::new(receipt, expires_at)),
-                (ConditionalResult::KeyReused, _) => return Err(outcome::reused_key_error()),
-                (ConditionalResult::NotMet { .. }, _) => {}
+            let result = outcome::write_if(api, key.clone(), step.clone(), options).await?;
+            if let ConditionalOutcome::Applied(applied) = result {
+                return Ok(applied);
             }
 
             step.id = step.id.map(|id| idempotency_key::derive_id(id, b"next step"));

@@ -77,9 +77,11 @@ pub(super) async fn get<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::GET)?;
+
     let admitted_by = query.admission_deadline(started);
     api.shared.reserve(ticket, api.shared.limits.max_value_bytes, admitted_by).await?;
     api.shared.start_operation(ticket, RequestCost::Read, started, admitted_by).await?;
+
     let options = operation_options(&query, started);
     if query.explain {
         return Box::pin(explain(api, parts, key, options)).await;
@@ -103,17 +105,17 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
     let etag = format_etag(stamp);
     // RFC 9110 section 13.2.2 requires evaluating `If-Match` before `If-None-Match`.
     if headers.contains_key(header::IF_MATCH)
-        && !headers.get_all(header::IF_MATCH).iter().any(|named| matches_etag(named, &etag, EtagComparison::Strong))
+        && !headers.get_all(header::IF_MATCH).iter().any(|etags| matches_etag(etags, &etag, EtagComparison::Strong))
     {
         let has_weak =
-            headers.get_all(header::IF_MATCH).iter().any(|named| named.to_str().is_ok_and(outcome::has_weak_etag));
+            headers.get_all(header::IF_MATCH).iter().any(|etags| etags.to_str().is_ok_and(outcome::has_weak_etag));
         return Err(
             outcome::if_match_error("the key's ETag is not among those in if-match", has_weak).with_epoch(got.epoch.0)
         );
     }
 
     let unchanged =
-        headers.get_all(header::IF_NONE_MATCH).iter().any(|named| matches_etag(named, &etag, EtagComparison::Weak));
+        headers.get_all(header::IF_NONE_MATCH).iter().any(|etags| matches_etag(etags, &etag, EtagComparison::Weak));
     let expiry = value.expires_at.and_then(times::moment);
     let mut response = Response::new(Full::new(if unchanged { Bytes::new() } else { value.bytes }));
     response.headers_mut().reserve(GET_HEADER_COUNT);
@@ -140,6 +142,25 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
     Ok(response)
 }
 
+/// How a PUT writes, as its query and headers decide.
+enum PutKind {
+    /// A write to the replicas, without a vote.
+    Plain,
+    /// A write with a condition or an idempotency key, on which the replicas vote.
+    Conditional(conditional::ParsedCondition),
+    /// An update that replaces the value and keeps its expiry time.
+    KeepTtl(conditional::UpdateHeaders),
+}
+
+impl PutKind {
+    fn parse(parts: &Parts, query: &DataQuery) -> Result<Self, ApiError> {
+        if query.keep_ttl {
+            return conditional::parse_update_headers(parts, query).map(Self::KeepTtl);
+        }
+        Ok(conditional::parse_write_headers(parts, query)?.map_or(Self::Plain, Self::Conditional))
+    }
+}
+
 /// PUT of a key.
 #[cfg_attr(test, utoipa::path(put, path = "/v1/kv/{key}", operation_id = "putKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::TimeToLive, openapi::KeepTtl, openapi::WriteConditions, openapi::Retries, openapi::WriteSession, openapi::Sequence),
     request_body(content = inline(openapi::RawValue), content_type = "application/octet-stream",
@@ -161,40 +182,53 @@ pub(super) async fn put<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::PUT)?;
-    let update = query.keep_ttl.then(|| conditional::parse_update_headers(parts, &query)).transpose()?;
-    let conditional = if query.keep_ttl { None } else { conditional::parse_write_headers(parts, &query)? };
+    let kind = PutKind::parse(parts, &query)?;
     let content_type = media::from_headers(&parts.headers)?;
+
     let shed = |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     let max = api.shared.limits.max_value_bytes;
     let expected = body::expected_length(body, max)?;
     api.shared.reserve(ticket, expected, query.admission_deadline(started)).await.map_err(shed)?;
     let bytes = body::attach_reservation(body::read(body, max).await?, ticket, &api.shared.bodies);
+
     // The timeout starts after the last byte of the body, so that a slow upload does not use up the replicas' time.
     let now = clock::monotonic_now();
-    let work = if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write };
+    let cost = if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write };
     ticket.add_upload(bytes.len());
-    api.shared.start_operation(ticket, work, now, query.admission_deadline(now)).await.map_err(shed)?;
-    let options = operation_options(&query, now);
-    if let Some(headers) = update {
-        let effect = UpdateEffect::Replace(Value { bytes, content_type, expires_at: None });
-        let write = prepare_update(api, headers, effect, query.ttl)?;
-        return Box::pin(execute_update(api, parts, key, write, options)).await;
-    }
+    api.shared.start_operation(ticket, cost, now, query.admission_deadline(now)).await.map_err(shed)?;
 
+    let options = operation_options(&query, now);
     let value = PutValue { bytes, content_type, ttl: query.ttl };
-    let failed = |failed| record_failure(api, Operation::Put, &failed);
-    let applied = match conditional {
-        None if query.ttl.is_none() => {
-            AppliedWrite::new(api.node.put(key, value, options).await.map_err(failed)?, None)
+    let applied = match kind {
+        PutKind::Plain => put_plain(api, key, value, options).await?,
+        PutKind::Conditional(condition) => {
+            Box::pin(conditional::write(api, key, condition, Some(value), options)).await?
         }
-        None => {
-            let (receipt, expires_at) = Box::pin(api.node.put_until(key, value, options)).await.map_err(failed)?;
-            AppliedWrite::new(receipt, expires_at)
+        PutKind::KeepTtl(headers) => {
+            let PutValue { bytes, content_type, ttl } = value;
+            let effect = UpdateEffect::Replace(Value { bytes, content_type, expires_at: None });
+            let write = prepare_update(api, headers, effect, ttl)?;
+            return Box::pin(execute_update(api, parts, key, write, options)).await;
         }
-        Some(conditional) => Box::pin(conditional::write(api, key, conditional, Some(value), options)).await?,
     };
     let status = if applied.receipt.replaced { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
     Ok(write_response(applied, status, query.consistency))
+}
+
+/// Writes a value without a vote. With a TTL, the node also returns the expiry time that it chose.
+async fn put_plain<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    value: PutValue,
+    options: OperationOptions,
+) -> Result<AppliedWrite, ApiError> {
+    let written = if value.ttl.is_some() {
+        Box::pin(api.node.put_until(key, value, options)).await
+    } else {
+        api.node.put(key, value, options).await.map(|receipt| (receipt, None))
+    };
+    let (receipt, expires_at) = written.map_err(|failed| record_failure(api, Operation::Put, &failed))?;
+    Ok(AppliedWrite::new(receipt, expires_at))
 }
 
 /// Gives an update its id, and checks its issue time. Call it after all waits for admission.
@@ -205,7 +239,7 @@ pub(super) fn prepare_update<S: NodeService>(
     ttl: Option<Duration>,
 ) -> Result<UpdateWrite, ApiError> {
     let conditional::UpdateHeaders { condition, mut name, mut issued, standard_key } = headers;
-    let (kind, value): (u128, &[u8]) = match &effect {
+    let (kind_tag, value): (u128, &[u8]) = match &effect {
         UpdateEffect::Increment(_) => (1, &[]),
         UpdateEffect::Replace(value) => (2, &value.bytes),
         UpdateEffect::Renew => (3, &[]),
@@ -216,7 +250,7 @@ pub(super) fn prepare_update<S: NodeService>(
         issued = standard_key.issued;
     }
     // An idempotency key that is reused for another kind of update must not return a result of the wrong kind.
-    let name = name.map(|name| UpdateId { slot: name.slot ^ kind, ..name });
+    let name = name.map(|name| UpdateId { slot: name.slot ^ kind_tag, ..name });
     let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
     Ok(UpdateWrite { name, issued, condition, effect, ttl })
 }
@@ -373,9 +407,9 @@ fn matches_etag(header: &HeaderValue, etag: &str, comparison: EtagComparison) ->
     let Ok(text) = header.to_str() else {
         return false;
     };
-    let bare = |named| match comparison {
-        EtagComparison::Strong => named,
-        EtagComparison::Weak => str::strip_prefix(named, "W/").unwrap_or(named),
+    let comparable = |candidate| match comparison {
+        EtagComparison::Strong => candidate,
+        EtagComparison::Weak => str::strip_prefix(candidate, "W/").unwrap_or(candidate),
     };
-    text.split(',').map(str::trim).any(|named| named == "*" || bare(named) == etag)
+    text.split(',').map(str::trim).any(|candidate| candidate == "*" || comparable(candidate) == etag)
 }

@@ -141,18 +141,26 @@ pub(super) struct Listing {
 async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> HttpResponse {
     let WalkResult { mut items, mut prefixes, count, next, .. } = found;
     let is_empty = items.is_empty() && prefixes.is_empty() && count == 0;
-    let hint = (is_empty && has_plus).then(|| plus_sign::HINT.to_owned());
+    let hint = if is_empty && has_plus { Some(plus_sign::HINT.to_owned()) } else { None };
+
     let cut = fit_page(&mut items, fields);
     let bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
     let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
     // The next page starts at the cut, and would repeat the prefixes after it.
     prefixes.retain(|prefix| cut.as_ref().is_none_or(|cut| prefix[..] < cut[..]));
     let next = cut.or(next).map(|key| encode_cursor(&key));
-    let common =
-        |prefix: Vec<u8>| CommonPrefix { prefix: key_text::encode(&prefix), text: String::from_utf8(prefix).ok() };
-    let prefixes = matches!(shape, ListingShape::Delimited(_)).then(|| prefixes.into_iter().map(common).collect());
-    let count = (*shape == ListingShape::Count).then_some(count);
-    json_with_items(&Listing { count, items: Vec::new(), prefixes, next, hint }, items, bytes).await
+
+    let mut listing = Listing { count: None, items: Vec::new(), prefixes: None, next, hint };
+    match shape {
+        ListingShape::Keys => {}
+        ListingShape::Count => listing.count = Some(count),
+        ListingShape::Delimited(_) => listing.prefixes = Some(prefixes.into_iter().map(encode_prefix).collect()),
+    }
+    json_with_items(&listing, items, bytes).await
+}
+
+fn encode_prefix(prefix: Vec<u8>) -> CommonPrefix {
+    CommonPrefix { prefix: key_text::encode(&prefix), text: String::from_utf8(prefix).ok() }
 }
 
 /// The requested format of a listing's response.
@@ -194,7 +202,7 @@ impl ItemFields {
                 others.push(pair);
                 continue;
             }
-            let read = match value {
+            let form = match value {
                 "details" => Self { details: true, values: false },
                 "records" => Self { details: true, values: true },
                 _ => {
@@ -202,7 +210,7 @@ impl ItemFields {
                     return Err(QueryError::Value { name: FORM, value, expected: "details or records" });
                 }
             };
-            if fields.replace(read).is_some() {
+            if fields.replace(form).is_some() {
                 return Err(QueryError::Duplicate { name: FORM });
             }
         }
@@ -228,14 +236,15 @@ fn build_item(key: &Key, record: Record, fields: ItemFields) -> Option<(ListItem
     let Content::Value(value) = record.content else {
         return None;
     };
-    let kind = value.content_type.as_deref().filter(|_| fields.details || fields.values).map(media::split);
+    let media_type =
+        if fields.details || fields.values { value.content_type.as_deref().map(media::split) } else { None };
     let item = ListItem {
         key: key_text::encode(key.as_bytes()),
         text: std::str::from_utf8(key.as_bytes()).ok().map(str::to_owned),
         etag: outcome::format_etag(record.stamp),
         value: fields.values.then(String::new),
-        content_type: kind.map(|(content_type, _)| content_type.to_owned()),
-        content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
+        content_type: media_type.map(|(content_type, _)| content_type.to_owned()),
+        content_encoding: media_type.and_then(|(_, coding)| coding).map(str::to_owned),
         size: fields.details.then_some(value.bytes.len() as u64),
         expires_at: value.expires_at.and_then(times::moment),
     };

@@ -13,7 +13,10 @@ use crate::node::service::NodeService;
 
 /// Returns the value of `Kv-Replica` for an authorized request, if it asks for one and there is a better node.
 pub(super) fn replica_header(node: &impl NodeService, action: ApiAction, parts: &Parts) -> Option<HeaderValue> {
-    let is_on_one_key = matches!(action, ApiAction::Get | ApiAction::Put | ApiAction::Delete);
-    parts.headers.get(KV_LOCATE).filter(|value| is_on_one_key && *value == "true")?;
-    HeaderValue::from_str(node.replica_in_zone(&kv::key_from_path(parts).ok()?)?.as_str()).ok()
+    let is_on_one_key = matches!(action, ApiAction::Get | ApiAction::Write | ApiAction::Delete);
+    if !is_on_one_key || parts.headers.get(KV_LOCATE)? != "true" {
+        return None;
+    }
+    let key = kv::key_from_path(parts).ok()?;
+    HeaderValue::from_str(node.replica_in_zone(&key)?.as_str()).ok()
 }

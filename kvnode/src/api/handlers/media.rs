@@ -14,7 +14,7 @@ use crate::api::problem::{ApiError, INVALID_HEADER};
 pub(super) fn from_headers(headers: &HeaderMap) -> Result<Option<Arc<str>>, ApiError> {
     let codings: Vec<&[u8]> = headers.get_all(header::CONTENT_ENCODING).iter().map(HeaderValue::as_bytes).collect();
     // Repeated header lines form one list (RFC 9110 section 5.3).
-    let coding = (!codings.is_empty()).then(|| codings.join(&b", "[..]));
+    let coding = if codings.is_empty() { None } else { Some(codings.join(&b", "[..])) };
     join(headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes), coding.as_deref())
         .map_err(|detail| ApiError::new(INVALID_HEADER, detail))
 }

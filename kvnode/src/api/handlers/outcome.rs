@@ -3,6 +3,8 @@
 //! It imports no handler.
 
 use http::header;
+use protocol::id::EpochNumber;
+use protocol::key::Key;
 use protocol::stamp::Stamp;
 
 use super::state::Api;
@@ -12,7 +14,10 @@ use crate::api::problem::{
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
 use crate::metrics::Operation;
-use crate::node::operation::{FailedOperation, FailureKind, UpdateResult, UpdateStatus, WriteReceipt};
+use crate::node::operation::{
+    ConditionalResult, ConditionalWrite, FailedOperation, FailureKind, OperationOptions, UpdateResult, UpdateStatus,
+    WriteReceipt,
+};
 use crate::node::service::NodeService;
 
 /// The facts about an applied write that its response shows.
@@ -26,6 +31,33 @@ impl AppliedWrite {
     /// Describes a write that has a record of its own.
     pub(super) fn new(receipt: WriteReceipt, expires_at: Option<u64>) -> Self {
         Self { etag: format_etag(receipt.stamp), receipt, expires_at }
+    }
+}
+
+/// The outcome of a conditional write that the replicas have decided.
+pub(super) enum ConditionalOutcome {
+    Applied(AppliedWrite),
+    /// `current` is the stamp of the key's value, if it has one.
+    NotMet {
+        current: Option<Stamp>,
+        epoch: EpochNumber,
+    },
+}
+
+/// Runs a conditional write. A failure and a reused idempotency key are errors, but an unmet condition is not.
+pub(super) async fn write_if<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    write: ConditionalWrite,
+    options: OperationOptions,
+) -> Result<ConditionalOutcome, ApiError> {
+    let operation = if write.value.is_some() { Operation::Put } else { Operation::Delete };
+    let decided = api.node.write_if_until(key, write, options).await;
+    let (result, expires_at) = decided.map_err(|failed| record_failure(api, operation, &failed))?;
+    match result {
+        ConditionalResult::Wrote(receipt) => Ok(ConditionalOutcome::Applied(AppliedWrite::new(receipt, expires_at))),
+        ConditionalResult::NotMet { current, epoch } => Ok(ConditionalOutcome::NotMet { current, epoch }),
+        ConditionalResult::KeyReused => Err(reused_key_error()),
     }
 }
 
@@ -52,8 +84,10 @@ pub(super) fn format_etag(stamp: Stamp) -> String {
     let mut etag = Vec::with_capacity(48);
     for (separator, number) in [(b'"', stamp.time), (b'-', stamp.writer), (b'-', stamp.rmw.into())] {
         let digits: [u8; 16] = std::array::from_fn(|at| b"0123456789abcdef"[(number >> (60 - 4 * at) & 15) as usize]);
+        // `| 1` keeps one digit of the number 0.
+        let leading_zero_digits = (number | 1).leading_zeros() as usize / 4;
         etag.push(separator);
-        etag.extend_from_slice(&digits[(number | 1).leading_zeros() as usize / 4..]);
+        etag.extend_from_slice(&digits[leading_zero_digits..]);
     }
     etag.push(b'"');
     String::from_utf8(etag).unwrap_or_default()
@@ -74,6 +108,11 @@ pub(super) fn if_match_error(detail: &'static str, has_weak: bool) -> ApiError {
         .with_hint("a proxy that compresses responses, such as nginx, adds the W/; remove it, or turn compression off")
 }
 
+/// Returns the error for a condition that failed because the key has no value.
+pub(super) fn no_value_error() -> ApiError {
+    ApiError::new(PRECONDITION_FAILED, "the key has no value")
+}
+
 /// Returns the error for a request whose idempotency key belongs to a different one. The refusal is not stored, so it
 /// says nothing about other attempts, which may arrive when the replicas no longer have that request's result.
 pub(super) fn reused_key_error() -> ApiError {
@@ -90,7 +129,7 @@ pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>
 
     Err(match ending {
         UpdateStatus::Created | UpdateStatus::Replaced => return Ok(etag),
-        UpdateStatus::NotMet if stamp == Stamp::ZERO => if_match_error("the key has no value", false),
+        UpdateStatus::NotMet if stamp == Stamp::ZERO => no_value_error(),
         UpdateStatus::NotMet => {
             let is_weak = if_match.is_some_and(has_weak_etag);
             if_match_error("the key has another value", is_weak).with_header(header::ETAG, header_value(etag))

@@ -38,7 +38,10 @@ pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Http
     let query::ReadinessQuery { verbose, excluded } = query::ReadinessQuery::parse(parts.uri.query())?;
     let mut checks = api.node.readiness();
     if excluded != Some("quorum") && checks.iter().all(|check| check.name != "quorum") {
-        checks.extend(Some(quorum::check(&api.node.view())).filter(|check| verbose || check.failure.is_some()));
+        let quorum = quorum::check(&api.node.view());
+        if verbose || quorum.failure.is_some() {
+            checks.push(quorum);
+        }
     }
     checks.retain(|check| Some(check.name) != excluded);
     Ok(probe_response("readyz", &checks, verbose))

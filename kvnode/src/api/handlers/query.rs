@@ -81,7 +81,7 @@ pub(super) const PUT: &[&str] = &["consistency", "timeout", "ttl", "keep_ttl"];
 pub(super) const POST: &[&str] = &["op", "by", "ttl", "consistency", "timeout"];
 /// Parameters of a delete and a batch.
 pub(super) const DELETE_OR_BATCH: &[&str] = &["consistency", "timeout"];
-/// Parameters of a listing. The last three choose the form of the response, and `format_accepted` reads them.
+/// Parameters of a listing. The last three choose the form of the response, and `list` parses them.
 pub(super) const LIST: &[&str] =
     &["prefix", "start", "end", "limit", "cursor", "values", "consistency", "timeout", "delimiter", "count", "form"];
 /// Parameters of a probe.
@@ -174,23 +174,23 @@ impl ListParameters {
         Ok(parsed)
     }
 
+    /// Restricts the range to the keys that have the prefix, from the cursor on.
     fn narrow(&mut self, prefix: Vec<u8>, cursor: Option<Vec<u8>>) {
         if let Some(after) = key_after_prefix(&prefix)
             && (self.end.is_empty() || after < self.end)
         {
             self.end = after;
         }
-        for bound in [Some(prefix), cursor].into_iter().flatten() {
-            if bound > self.start {
-                self.start = bound;
-            }
+        let lower_bound = prefix.max(cursor.unwrap_or_default());
+        if lower_bound > self.start {
+            self.start = lower_bound;
         }
     }
 
     /// Whether every key of the range begins with these bytes.
     pub(super) fn is_within(&self, prefix: &[u8]) -> bool {
-        let ends_there = key_after_prefix(prefix).is_none_or(|after| !self.end.is_empty() && self.end <= after);
-        self.is_empty() || (self.start.as_slice() >= prefix && ends_there)
+        let ends_within = key_after_prefix(prefix).is_none_or(|after| !self.end.is_empty() && self.end <= after);
+        self.is_empty() || (self.start.as_slice() >= prefix && ends_within)
     }
 
     /// Whether no key can be in the range, for example because prefix and end exclude each other.

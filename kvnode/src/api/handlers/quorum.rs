@@ -13,9 +13,9 @@ pub(super) fn check(view: &ClusterView) -> ProbeCheck {
 
 /// Returns a failure reason if more than half of the partitions lack a quorum.
 fn quorum_failure(counts: &PartitionCounts) -> Option<String> {
-    let all = counts.ok + counts.degraded + counts.quorum + counts.unavailable;
-    let most = counts.unavailable * 2 > all;
-    most.then(|| format!("{} of {all} partitions have too few live replicas", counts.unavailable))
+    let total = counts.ok + counts.degraded + counts.quorum + counts.unavailable;
+    let is_majority = counts.unavailable * 2 > total;
+    is_majority.then(|| format!("{} of {total} partitions have too few live replicas", counts.unavailable))
 }
 
 #[cfg(test)]

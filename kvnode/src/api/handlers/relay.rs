@@ -54,7 +54,11 @@ pub(super) fn take_target<S: NodeService>(
 ) -> Result<Option<NodeView>, ApiError> {
     // These routes have no other parameter, and their handlers reject any.
     let name = parts.uri.query().and_then(|query| query.strip_prefix("node="));
-    let Some(name) = name.filter(|name| action.is_relayable() && !name.contains('&')) else { return Ok(None) };
+    let Some(name) = name else { return Ok(None) };
+    if !action.is_relayable() || name.contains('&') {
+        return Ok(None);
+    }
+
     let view = api.node.view();
     // A node that lost its store is listed under its old id too.
     let named = view.nodes.into_iter().filter(|node| node.name.as_str() == name);
@@ -106,7 +110,10 @@ pub(super) async fn send<S: NodeService>(
 pub(super) fn decode_request(message: &[u8]) -> Option<(Request<Full<Bytes>>, IpAddr)> {
     let RelayedRequest { method, path, client, headers, body } = serde_json::from_slice(message).ok()?;
     let method: Method = method.parse().ok()?;
-    ApiAction::resolve(&method, &path).ok().filter(|action| action.is_relayable())?;
+    if !ApiAction::resolve(&method, &path).ok()?.is_relayable() {
+        return None;
+    }
+
     let request = Request::builder().method(method).uri(path).header(header::HOST, "");
     let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
     Some((request.body(Full::from(body)).ok()?, client))

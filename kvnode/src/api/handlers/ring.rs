@@ -48,11 +48,11 @@ pub(super) async fn change<S: NodeService>(
     let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
     let change = parse(&body::parse_json(&bytes)?)?;
     audit::describe(parts, || describe_change(&change));
-    let before = api.node.view().epoch;
+    let epoch_before = api.node.view().epoch;
     let dry_run = change.dry_run;
     let changed = with_ring_timeout(api.node.change_ring(change)).await?;
-    if !dry_run && changed.epoch > before {
-        api.node.note_actor(EpochNumber(before.0 + 1), audit::describe_caller(parts)).await;
+    if !dry_run && changed.epoch > epoch_before {
+        api.node.note_actor(EpochNumber(epoch_before.0 + 1), audit::describe_caller(parts)).await;
     }
     Ok(json(StatusCode::OK, &ring_change_response(changed)))
 }
@@ -76,13 +76,16 @@ pub(super) async fn force_recovery<S: NodeService>(
     if !errors.is_empty() {
         return Err(ApiError::new(INVALID_BODY, errors.join("; ")));
     }
+
+    // A request that names no node is a dry run.
     let forced = !lost.is_empty();
-    let before = api.node.view().epoch;
+    let epoch_before = api.node.view().epoch;
     audit::describe(parts, || if forced { format!("lost {}", request.lost.join(",")) } else { "dry run".to_owned() });
+    let confirmed_lost = if forced { Some(lost) } else { None };
     let RecoveryOutcome { epoch, lost, partitions, at_risk, without_copy } =
-        with_ring_timeout(api.node.force_recovery(forced.then_some(lost))).await?;
+        with_ring_timeout(api.node.force_recovery(confirmed_lost)).await?;
     if forced {
-        api.node.note_actor(EpochNumber(before.0 + 1), audit::describe_caller(parts)).await;
+        api.node.note_actor(EpochNumber(epoch_before.0 + 1), audit::describe_caller(parts)).await;
     }
     let lost = lost.iter().map(ToString::to_string).collect();
     Ok(json(StatusCode::OK, &RecoveryResponse { forced, epoch: epoch.0, lost, partitions, at_risk, without_copy }))
@@ -90,11 +93,11 @@ pub(super) async fn force_recovery<S: NodeService>(
 
 async fn with_ring_timeout<T>(operation: impl Future<Output = Result<T, RingChangeError>>) -> Result<T, ApiError> {
     let done = clock::until(clock::monotonic_now() + BOOTSTRAP_TIMEOUT, operation).await;
-    let late = || RingChangeError::Unconfirmed { reason: "the request timed out".to_owned() };
-    done.unwrap_or_else(|| Err(late())).map_err(|error| ring_change_error(&error))
+    let timed_out = || RingChangeError::Unconfirmed { reason: "the request timed out".to_owned() };
+    done.unwrap_or_else(|| Err(timed_out())).map_err(|error| ring_change_error(&error))
 }
 
-/// Parses the node names of one field, and adds an error to `wrong` for each invalid one.
+/// Parses the node names of one field, and adds an error to `errors` for each invalid one.
 fn parse_node_names(field: &str, names: &[String], errors: &mut Vec<String>) -> Vec<NodeName> {
     let parse = |name: &String| name.parse().map_err(|error| errors.push(format!("{field}: {error}"))).ok();
     names.iter().filter_map(parse).collect()
@@ -103,19 +106,21 @@ fn parse_node_names(field: &str, names: &[String], errors: &mut Vec<String>) -> 
 /// Validates the request, and reports all its errors together.
 fn parse(request: &RingChangeRequest) -> Result<RingChange, ApiError> {
     let mut errors = Vec::new();
-    let fields = [("add", &request.add), ("drain", &request.drain), ("remove", &request.remove)];
-    let [add, drain, remove] = fields.map(|(field, texts)| parse_node_names(field, texts, &mut errors));
-    let all = add.iter().chain(&drain).chain(&remove);
-    let twice =
-        all.clone().enumerate().find(|(position, name)| all.clone().take(*position).any(|other| other == *name));
-    errors.extend(twice.map(|(_, name)| format!("{name} is named twice")));
-    let names_some = !(add.is_empty() && drain.is_empty() && remove.is_empty());
-    if request.abort && names_some {
+    let add = parse_node_names("add", &request.add, &mut errors);
+    let drain = parse_node_names("drain", &request.drain, &mut errors);
+    let remove = parse_node_names("remove", &request.remove, &mut errors);
+
+    let names: Vec<&NodeName> = add.iter().chain(&drain).chain(&remove).collect();
+    if let Some(repeated) = (0..names.len()).find(|&index| names[..index].contains(&names[index])) {
+        errors.push(format!("{} is named twice", names[repeated]));
+    }
+    if request.abort && !names.is_empty() {
         errors.push("abort cannot be combined with add, drain or remove".to_owned());
     }
     if !errors.is_empty() {
         return Err(ApiError::new(INVALID_BODY, errors.join("; ")));
     }
+
     let RingChangeRequest { abort, accept_risk, dry_run, .. } = *request;
     Ok(RingChange { add, drain, remove, abort, epoch: request.epoch.map(EpochNumber), accept_risk, dry_run })
 }
@@ -131,8 +136,12 @@ fn describe_change(change: &RingChange) -> String {
     if clauses.is_empty() {
         clauses.push(if change.abort { "abort" } else { "resume" }.to_owned());
     }
-    let flags = [("accept risk", change.accept_risk), ("dry run", change.dry_run)];
-    clauses.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
+    if change.accept_risk {
+        clauses.push("accept risk".to_owned());
+    }
+    if change.dry_run {
+        clauses.push("dry run".to_owned());
+    }
     clauses.join("; ")
 }
 

@@ -19,7 +19,7 @@ struct TokenPrefix(Vec<u8>);
 /// Rejects a request that reaches outside the token's key prefix.
 pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8>) -> Result<(), ApiError> {
     let inside = match action {
-        ApiAction::Get | ApiAction::Put | ApiAction::Delete => {
+        ApiAction::Get | ApiAction::Write | ApiAction::Delete => {
             kv::key_from_path(parts)?.as_bytes().starts_with(&prefix)
         }
         ApiAction::List if events::is_watch_request(parts) => events::watched_prefix(parts)?.starts_with(&prefix),
@@ -74,8 +74,8 @@ fn outside_prefix_error(prefix: &[u8]) -> ApiError {
 pub(super) fn check_batch(parts: &Parts, operations: &[BatchOperation]) -> Result<(), ApiError> {
     let Some(TokenPrefix(prefix)) = parts.extensions.get() else { return Ok(()) };
     // An invalid key fails only its own operation, as in any batch.
-    let beyond = |key: &str| kv::parse_key(key).is_ok_and(|key| !key.as_bytes().starts_with(prefix));
-    if operations.iter().any(|operation| beyond(operation_key(operation))) {
+    let is_outside = |key: &str| kv::parse_key(key).is_ok_and(|key| !key.as_bytes().starts_with(prefix));
+    if operations.iter().any(|operation| is_outside(operation_key(operation))) {
         Err(outside_prefix_error(prefix))
     } else {
         Ok(())

@@ -23,7 +23,7 @@ use super::action::ApiAction;
 use super::headers::{self, RequestIds};
 pub use super::state::Api;
 use super::{batch, cluster, conditional, events, health, kv, list, load, probes, relay, repair, ring, scope, ui};
-use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost};
+use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost, TokenAccount};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
 use crate::api::outbox::OutboxFull;
@@ -52,6 +52,14 @@ struct Caller {
     rate: Option<NonZeroU32>,
     /// Whether the request skips every limit.
     is_exempt: bool,
+}
+
+/// The account and the rights of a request's token.
+struct TokenGrant {
+    account: Arc<TokenAccount>,
+    role: Role,
+    rate: Option<NonZeroU32>,
+    prefix: Option<Vec<u8>>,
 }
 
 impl<S: NodeService> Api<S> {
@@ -85,17 +93,16 @@ impl<S: NodeService> Api<S> {
         let is_head = parts.method == Method::HEAD;
         let resolved = ApiAction::resolve(&parts.method, parts.uri.path());
         let (mut ids, header_check) = headers::validate(&parts, resolved.as_ref().ok().copied());
-        let client = *ids.client.insert(self.shared.access.client_of(session.peer, &parts.headers));
+        let client = self.shared.access.client_of(session.peer, &parts.headers);
+        ids.client = Some(client);
 
         let mut replica = None;
         let (operation, result) = match (resolved, header_check) {
             (Ok(action), Ok(())) => {
                 super::auth::convert_basic_to_bearer(action, &mut parts.headers);
-                let entry = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
-                (
-                    action.operation(),
-                    entry.finish(self.dispatch(action, parts, body, started, session, &mut replica).await),
-                )
+                let audit = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
+                let result = self.dispatch(action, parts, body, started, session, &mut replica).await;
+                (action.operation(), audit.finish(result))
             }
             (Ok(action), Err(refused)) => (action.operation(), Err(refused)),
             (Err(refused), _) => (Operation::Other, Err(refused)),
@@ -140,7 +147,7 @@ impl<S: NodeService> Api<S> {
         let is_lease = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
         *replica = super::locate::replica_header(&self.node, action, &parts);
-        let _in_flight = action.is_on_keys().then(|| self.shared.requests.enter(1));
+        let _in_flight = if action.is_on_keys() { self.shared.requests.enter(1) } else { None };
 
         match action {
             ApiAction::List if events::is_watch_request(&parts) => {
@@ -149,10 +156,10 @@ impl<S: NodeService> Api<S> {
             ApiAction::Get | ApiAction::List => {
                 self.read_with_backpressure(action, &parts, started, caller.ticket, session).await
             }
-            ApiAction::Put if parts.method == Method::POST => {
+            ApiAction::Write if parts.method == Method::POST => {
                 Box::pin(super::update::post(self, &parts, body, &mut caller.ticket)).await
             }
-            ApiAction::Put => kv::put(self, &parts, body, started, &mut caller.ticket).await,
+            ApiAction::Write => kv::put(self, &parts, body, started, &mut caller.ticket).await,
             ApiAction::Delete => kv::delete(self, &parts, started, &mut caller.ticket).await,
             // Boxed, so that rare routes do not enlarge the future of every request.
             ApiAction::Batch => Box::pin(batch::batch(self, &parts, body, caller.ticket, caller.rate, session)).await,
@@ -161,6 +168,25 @@ impl<S: NodeService> Api<S> {
             }
             _ => Box::pin(self.dispatch_non_key_route(action, &mut parts, body, caller, session)).await,
         }
+    }
+
+    /// Requires a token with the role. Without a required role, or with authentication off, nothing is restricted.
+    fn authenticate(&self, required_role: Option<Role>, parts: &Parts) -> Result<TokenGrant, ApiError> {
+        let accounts = &self.shared.accounts;
+        let anonymous =
+            || TokenGrant { account: Arc::clone(&accounts.anonymous), role: Role::Admin, rate: None, prefix: None };
+        let Some(required_role) = required_role else { return Ok(anonymous()) };
+
+        let grant = self.shared.access.authorize(required_role, &parts.headers, |tokens, position| {
+            let entry = &tokens.entries()[position];
+            TokenGrant {
+                account: accounts.for_token(tokens, position),
+                role: entry.role,
+                rate: tokens.terms()[position].rate,
+                prefix: entry.prefix().map(Cow::into_owned),
+            }
+        })?;
+        Ok(grant.unwrap_or_else(anonymous))
     }
 
     /// Checks the token's role and prefix, and its limits on connections and rate.
@@ -172,18 +198,9 @@ impl<S: NodeService> Api<S> {
         session: &ConnectionSession,
     ) -> Result<Caller, ApiError> {
         let shared = &self.shared;
-        let needed = action.role().filter(|_| !(action == ApiAction::Metrics && shared.access.metrics_are_open()));
-        let known = needed.map(|role| {
-            shared.access.authorize(role, &parts.headers, |tokens, position| {
-                let entry = &tokens.entries()[position];
-                let prefix = entry.prefix().map(Cow::into_owned);
-                (shared.accounts.for_token(tokens, position), entry.role, tokens.terms()[position].rate, prefix)
-            })
-        });
-
-        // A request that needs no token is not restricted by role.
-        let anonymous = || (Arc::clone(&shared.accounts.anonymous), Role::Admin, None, None);
-        let (account, role, rate, prefix) = known.transpose()?.flatten().unwrap_or_else(anonymous);
+        let is_open_metrics = action == ApiAction::Metrics && shared.access.metrics_are_open();
+        let required_role = if is_open_metrics { None } else { action.role() };
+        let TokenGrant { account, role, rate, prefix } = self.authenticate(required_role, parts)?;
         account.count_request();
 
         if let Some(prefix) = prefix {
@@ -193,15 +210,15 @@ impl<S: NodeService> Api<S> {
         let is_exempt = !action.is_on_keys() && matches!(role, Role::Admin | Role::Metrics);
         // A batch has not been read yet, and may hold a write with an idempotency key.
         let may_have_idempotency_key = || match action {
-            ApiAction::Put | ApiAction::Delete => super::idempotency_key::is_in(&parts.headers),
+            ApiAction::Write | ApiAction::Delete => super::idempotency_key::is_in(&parts.headers),
             ApiAction::Batch => role >= Role::Write,
             _ => false,
         };
         let shed = |refused| conditional::adjust_overload_outcome(may_have_idempotency_key(), refused);
 
         // A connection beyond the token's share ends after this response, but may still renew or release a lease.
-        let lease_account = is_lease.then(|| account.admit_lease(rate, clock::monotonic_now())).flatten();
-        if needed.is_some() && !session.connection.claim(&account) && !is_exempt {
+        let lease_account = if is_lease { account.admit_lease(rate, clock::monotonic_now()) } else { None };
+        if required_role.is_some() && !session.connection.claim(&account) && !is_exempt {
             session.end();
             if lease_account.is_none() {
                 return Err(shed(shared.shed(&account, AdmissionRefusal::Connections)));
@@ -228,18 +245,18 @@ impl<S: NodeService> Api<S> {
         let mut now = started;
         let outbox = &session.outbox;
         loop {
-            let read = match action {
+            let response = match action {
                 ApiAction::Get => kv::get(self, parts, now, &mut ticket).await?,
                 _ => Box::pin(list::list(self, parts, now, &mut ticket)).await?,
             };
-            let read = if parts.method == Method::HEAD { strip_body(read) } else { read };
+            let response = if parts.method == Method::HEAD { strip_body(response) } else { response };
 
-            let OutboxFull { length } = match outbox.room_for(&read) {
-                Ok(()) => return Ok(outbox.track_reserved(read, ticket)),
+            let OutboxFull { length } = match outbox.room_for(&response) {
+                Ok(()) => return Ok(outbox.track_reserved(response, ticket)),
                 Err(no_room) => no_room,
             };
 
-            drop(read);
+            drop(response);
             // While it waits, the request still uses memory for its head and its task.
             ticket.finish();
             ticket.hold(REQUEST_OVERHEAD_BYTES);
@@ -310,7 +327,7 @@ impl<S: NodeService> Api<S> {
             }
             ApiAction::Get
             | ApiAction::List
-            | ApiAction::Put
+            | ApiAction::Write
             | ApiAction::Delete
             | ApiAction::Batch
             | ApiAction::Terraform(_) => Err(ApiError::no_such_resource()),
@@ -332,7 +349,7 @@ impl<S: NodeService> Api<S> {
 
 /// Whether a request asks for the priority of a lease, and has the shape of a renewal or release.
 fn is_lease_request(action: ApiAction, parts: &Parts, body_bytes: Option<u64>) -> bool {
-    matches!(action, ApiAction::Put | ApiAction::Delete)
+    matches!(action, ApiAction::Write | ApiAction::Delete)
         && parts.headers.contains_key(header::IF_MATCH)
         && parts.headers.get(KV_PRIORITY).is_some_and(|value| value == "lease")
         && body_bytes.is_some_and(|bytes| bytes <= MAX_LEASE_BYTES)
@@ -342,7 +359,7 @@ fn is_lease_request(action: ApiAction, parts: &Parts, body_bytes: Option<u64>) -
 fn strip_body(response: HttpResponse) -> HttpResponse {
     let (mut head, body) = response.into_parts();
     let has_length = !matches!(head.status, StatusCode::NOT_MODIFIED | StatusCode::NO_CONTENT);
-    if let Some(length) = body.size_hint().exact().filter(|_| has_length) {
+    if has_length && let Some(length) = body.size_hint().exact() {
         head.headers.entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from(length));
     }
     Response::from_parts(head, Full::default())

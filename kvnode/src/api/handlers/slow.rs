@@ -56,9 +56,9 @@ impl SlowLog {
         let now = u64::try_from(now.saturating_duration_since(self.begun).as_millis()).unwrap_or(u64::MAX);
         let quiet_until = self.quiet_until.load(Ordering::Relaxed);
         let next = now + LINE_INTERVAL_MILLIS;
-        let first = now >= quiet_until
+        let may_log = now >= quiet_until
             && self.quiet_until.compare_exchange(quiet_until, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        if !first {
+        if !may_log {
             self.suppressed.fetch_add(1, Ordering::Relaxed);
             return None;
         }

@@ -127,11 +127,17 @@ impl ApiState {
         operations: usize,
     ) -> Result<(), ApiError> {
         let Some(rate) = rate else { return Ok(()) };
-        let Err(wait) = account.take_rate(rate, clock::monotonic_now()) else {
-            account.add_to_rate(rate, operations.saturating_sub(1));
-            return Ok(());
+        let wait = match account.take_rate(rate, clock::monotonic_now()) {
+            Ok(()) => {
+                // `take_rate` has charged the first operation.
+                account.add_to_rate(rate, operations.saturating_sub(1));
+                return Ok(());
+            }
+            Err(wait) => wait,
         };
+
         self.count_refusal(account, AdmissionRefusal::Rate);
+        // Rounded up, so that the retry is not too early.
         let seconds = (wait + Duration::from_nanos(999_999_999)).as_secs();
         Err(ApiError::new(RATE_LIMITED, format!("the token is limited to {rate} requests per second on each node"))
             .with_header(header::RETRY_AFTER, HeaderValue::from(seconds))

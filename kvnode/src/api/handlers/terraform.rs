@@ -57,7 +57,8 @@ pub(super) async fn respond<S: NodeService>(
     mut ticket: AdmissionTicket,
     session: &ConnectionSession,
 ) -> Result<HttpResponse, ApiError> {
-    let (key, id) = (state_key_from_path(parts)?, lock_id_of(parts, action)?);
+    let key = state_key_from_path(parts)?;
+    let id = lock_id_of(parts, action)?;
     if action == StateAction::Delete {
         audit::describe_key(parts, key.as_bytes());
     }
@@ -79,18 +80,13 @@ pub(super) async fn respond<S: NodeService>(
         }
         StateAction::Unlock => {
             let info = body::read(body, MAX_INFO_BYTES).await?;
-            let lock = (!info.is_empty()).then(|| parse_lock(&info)).transpose()?;
+            let lock = if info.is_empty() { None } else { Some(parse_lock(&info)?) };
             // A holder repeats its whole lock info. OpenTofu's force-unlock sends only the id.
             if lock.as_ref().is_none_or(|lock| lock.info["Who"].as_str().is_none_or(str::is_empty)) {
                 audit::mark_forced_unlock(parts, key.as_bytes());
             }
-            apply(
-                api,
-                key,
-                lock.map_or(TerraformChange::ForceUnlock, |lock| TerraformChange::Unlock(lock.id)),
-                &mut ticket,
-            )
-            .await
+            let change = lock.map_or(TerraformChange::ForceUnlock, |lock| TerraformChange::Unlock(lock.id));
+            apply(api, key, change, &mut ticket).await
         }
     }?;
 
@@ -115,7 +111,11 @@ async fn read<S: NodeService>(api: &Api<S>, key: Key, ticket: &mut AdmissionTick
     api.shared.start_operation(ticket, RequestCost::Bulk, clock::monotonic_now(), default_deadline()).await?;
     let absent = || ApiError::new(KEY_ABSENT, "no state has been written under this name");
     let (_, value) = load(api, &key).await?.ok_or_else(absent)?;
-    StoredState::parse(&value)?.compressed.ok_or_else(absent)?;
+    // The value may hold only a lock.
+    if StoredState::parse(&value)?.compressed.is_none() {
+        return Err(absent());
+    }
+
     let length = stored::state_length(&value)?;
     api.shared.reserve(ticket, value.len() + CODEC_BYTES + length, default_deadline()).await?;
     let mut response = with_content_type(StatusCode::OK, "application/json", stored::decompress(&value, length).await?);
@@ -178,7 +178,7 @@ async fn apply<S: NodeService>(
     api.shared.start_operation(ticket, RequestCost::Bulk, clock::monotonic_now(), default_deadline()).await?;
 
     let mut failures = 0;
-    let mut unknown = None;
+    let mut unknown_outcome = None;
     for _ in 0..MAX_ATTEMPTS {
         let refused = match try_apply(api, &key, &mut change, ticket).await {
             Ok(Some(response)) => return Ok(response),
@@ -190,14 +190,16 @@ async fn apply<S: NodeService>(
         let is_last = failures == MAX_FAILED_ATTEMPTS || !matches!(refused.kind().status.as_u16(), 503 | 504);
         // A later refusal does not undo an attempt that may have been applied.
         if is_last {
-            return Err(unknown.unwrap_or(refused));
+            return Err(unknown_outcome.unwrap_or(refused));
         }
 
-        unknown = unknown.or((refused.outcome() == Outcome::Unknown).then_some(refused));
+        if unknown_outcome.is_none() && refused.outcome() == Outcome::Unknown {
+            unknown_outcome = Some(refused);
+        }
         clock::sleep(RETRY_DELAY).await;
     }
 
-    Err(unknown.unwrap_or_else(|| ApiError::new(DEADLINE, "other clients kept changing the state or its lock")))
+    Err(unknown_outcome.unwrap_or_else(|| ApiError::new(DEADLINE, "other clients kept changing the state or its lock")))
 }
 
 /// Returns none if another client changed the value between the read and the write.
@@ -216,7 +218,9 @@ async fn try_apply<S: NodeService>(
 
     let holder = stored.header.lock.as_ref().map(|lock| lock.id.clone());
     let verdict = rules::decide(stored.clone(), change)?;
-    if let (TerraformChange::ForceUnlock, Some(id)) = (&*change, holder) {
+    if matches!(change, TerraformChange::ForceUnlock)
+        && let Some(id) = holder
+    {
         // A retry must not release a lock that another client has acquired since.
         *change = TerraformChange::Unlock(id);
     }
@@ -234,7 +238,9 @@ async fn try_apply<S: NodeService>(
     if rules::needs_version(&stored, next.as_ref()) {
         history = StateHistory::open(api, key, &stored.header).await;
     }
-    if let Some((history, stamp)) = history.as_mut().zip(stamp) {
+    if let Some(history) = &mut history
+        && let Some(stamp) = stamp
+    {
         let Some(number) = history.save(api, stamp, stored, ticket).await? else { return Ok(None) };
         if let Some(next) = &mut next {
             next.header.runs.newest_version = Some(number);
@@ -265,11 +271,14 @@ pub(super) fn state_key_from_path(parts: &Parts) -> Result<Key, ApiError> {
 /// Parses `ID`, the only query parameter, which writes and deletes accept.
 fn lock_id_of(parts: &Parts, action: StateAction) -> Result<Option<String>, ApiError> {
     let Some(query) = parts.uri.query().filter(|query| !query.is_empty()) else { return Ok(None) };
-    let takes_id = matches!(action, StateAction::Write | StateAction::Delete);
-    let id = query.strip_prefix("ID=").filter(|id| takes_id && !id.contains('&'));
-    let id = id.and_then(|id| String::from_utf8(key_text::decode(id.as_bytes()).ok()?.into_owned()).ok());
-    id.map(Some)
-        .ok_or_else(|| ApiError::new(INVALID_QUERY, "the only parameter is ID, the lock id of a POST or DELETE"))
+    let invalid = || ApiError::new(INVALID_QUERY, "the only parameter is ID, the lock id of a POST or DELETE");
+    if !matches!(action, StateAction::Write | StateAction::Delete) || query.contains('&') {
+        return Err(invalid());
+    }
+
+    let encoded = query.strip_prefix("ID=").ok_or_else(invalid)?;
+    let id = key_text::decode(encoded.as_bytes()).map_err(|_| invalid())?;
+    String::from_utf8(id.into_owned()).map(Some).map_err(|_| invalid())
 }
 
 fn parse_lock(body: &[u8]) -> Result<Lock, ApiError> {

@@ -125,15 +125,21 @@ async fn uuid_may_be_five_seconds_ahead_and_an_old_one_works_as_the_id_of_a_job(
 
 #[tokio::test]
 async fn advanced_headers_take_precedence_over_the_uuid() {
+    // A version 7 UUID begins with its time in milliseconds. This one is three seconds behind the node's clock.
     let uuid = ("idempotency-key", "018bcfe5-6000-7000-8000-000000000001");
+    let time_of_uuid = 1_699_999_997;
+    let time_of_kv_issued = 1_700_000_000;
+    let no_session = None;
+
     for (headers, issued) in [
-        (&[CREATE, uuid][..], Some(1_699_999_997)),
-        (&[CREATE, uuid, ISSUED], Some(1_700_000_000)),
+        (&[CREATE, uuid][..], Some(time_of_uuid)),
+        (&[CREATE, uuid, ISSUED], Some(time_of_kv_issued)),
+        // With `Kv-Operation` the UUID is ignored, and so is its time.
         (&[CREATE, uuid, NAMED], None),
     ] {
         let node = FakeNode::default();
         send_request(&api(&node, Limits::default()), "PUT /v1/kv/k", headers, "").await;
-        assert_eq!(node.state.lock().conditional_writes, [(issued, None)]);
+        assert_eq!(node.state.lock().conditional_writes, [(issued, no_session)]);
     }
 }
 

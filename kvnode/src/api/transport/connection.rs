@@ -180,15 +180,19 @@ where
                 let ended = clock::until(clock::monotonic_now() + handler.eviction_grace(limits), connection).await;
                 return ended.map_or(Err(EVICTED.into()), |ended| ended.map_err(Into::into));
             }
-            () = check => match monitor.check(handler.activity.snapshot()) {
-                _ if monitor.has_stalled_reader(handler.session.outbox.unsent(), handler.activity.written(), handler.crowds_memory()) => {
+            () = check => {
+                let verdict = monitor.check(handler.activity.snapshot());
+                let unsent = handler.session.outbox.unsent();
+                if monitor.has_stalled_reader(unsent, handler.activity.written(), handler.crowds_memory()) {
                     return Err("its client does not read the responses".into());
                 }
-                IdleVerdict::Keep if handler.is_h2 && handler.should_close() => finish(connection.as_mut()),
-                IdleVerdict::Keep => {}
-                IdleVerdict::Finish => finish(connection.as_mut()),
-                IdleVerdict::Close(reason) => return Err(reason.into()),
-            },
+                match verdict {
+                    IdleVerdict::Keep if handler.is_h2 && handler.should_close() => finish(connection.as_mut()),
+                    IdleVerdict::Keep => {}
+                    IdleVerdict::Finish => finish(connection.as_mut()),
+                    IdleVerdict::Close(reason) => return Err(reason.into()),
+                }
+            }
         }
     }
 
@@ -243,8 +247,8 @@ impl<S: NodeService> HttpConnectionHandler<S> {
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Display,
     {
-        let expects = request.headers().contains_key(header::EXPECT);
-        let sends_first = expects && headers::hangs_on_early_refusal(request.headers());
+        let expects_continue = request.headers().contains_key(header::EXPECT);
+        let must_drain_first = expects_continue && headers::hangs_on_early_refusal(request.headers());
         let (parts, mut body) = request.into_parts();
         let mut reply = self.api.respond(Request::from_parts(parts, &mut body), &self.session).await;
 
@@ -258,19 +262,21 @@ impl<S: NodeService> HttpConnectionHandler<S> {
         }
 
         let refused = reply.status().is_client_error() || reply.status().is_server_error();
-        if refused && sends_first {
+        if refused && must_drain_first {
             body::discard(&mut body).await;
         }
-        let rest = (refused && !body.is_end_stream()).then_some(body);
+        let unread_body = if refused && !body.is_end_stream() { Some(body) } else { None };
 
         // A proxy may stop sending a refused body halfway and reuse the connection for another client's request, which
         // would be taken for the rest of the body.
-        if !self.is_h2 && (self.should_close() || rest.is_some()) {
+        if !self.is_h2 && (self.should_close() || unread_body.is_some()) {
             reply.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         // In HTTP/1.1, reading the body would send `100 Continue` to a client that expects it.
-        if let Some(rest) = rest.filter(|_| self.is_h2 || !expects) {
-            self.discard(rest, busy);
+        if let Some(body) = unread_body
+            && (self.is_h2 || !expects_continue)
+        {
+            self.discard(body, busy);
         }
 
         reply
@@ -287,7 +293,7 @@ impl<S: NodeService> HttpConnectionHandler<S> {
     /// Returns how long the connection may continue after an eviction. One that no token has claimed closes at once,
     /// because its slot is already taken.
     fn eviction_grace(&self, limits: &Limits) -> Duration {
-        self.session.connection.owner().map_or(Duration::ZERO, |_| limits.idle_grace)
+        if self.session.connection.owner().is_some() { limits.idle_grace } else { Duration::ZERO }
     }
 
     /// Whether the connection has unsent responses while its token holds memory that others wait for.

@@ -17,7 +17,8 @@ pub(super) fn current_date_header() -> HeaderValue {
     let now = clock::wall_micros() / 1_000_000;
     LAST.with_borrow_mut(|(second, text)| {
         if *second != now {
-            (*second, *text) = (now, HeaderValue::try_from(http_date(now)).unwrap_or(HeaderValue::from_static("")));
+            *second = now;
+            *text = HeaderValue::try_from(http_date(now)).unwrap_or(HeaderValue::from_static(""));
         }
         text.clone()
     })

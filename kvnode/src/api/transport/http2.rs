@@ -59,24 +59,26 @@ where
 
     let mut ping_failure = pin!(ping_until_failure(connection.ping_pong().ok_or("the ping handle is already in use")?));
     let mut ending = pin!(ending.notified());
-    let mut ends = false;
+    let mut is_ending = false;
     loop {
         tokio::select! {
             biased;
             accepted = connection.accept() => {
                 let Some(accepted) = accepted else { return Ok(()) };
                 let (request, reply) = accepted?;
-                let waits = request.headers().contains_key(header::EXPECT).then(Arc::<AtomicBool>::default);
-                let left = parse_content_length(request.headers());
-                let handling = call(request.map(|stream| H2RequestBody { stream, left, wants_body: waits.clone() }));
+                let expects_continue = request.headers().contains_key(header::EXPECT);
+                let wants_body = expects_continue.then(Arc::<AtomicBool>::default);
+                let remaining = parse_content_length(request.headers());
+                let request = request.map(|stream| H2RequestBody { stream, remaining, wants_body: wants_body.clone() });
+                let handling = call(request);
                 tasks.spawn_to_end("api stream", async move {
-                    if let Err(error) = send_response(handling, waits, reply).await {
+                    if let Err(error) = send_response(handling, wants_body, reply).await {
                         tracing::debug!(%error, "the client did not read a response");
                     }
                 });
             }
-            () = &mut ending, if !ends => {
-                ends = true;
+            () = &mut ending, if !is_ending => {
+                is_ending = true;
                 connection.graceful_shutdown();
             }
             failure = &mut ping_failure => return Err(failure),
@@ -97,10 +99,10 @@ async fn ping_until_failure(mut pings: PingPong) -> ConnectionError {
 }
 
 /// Waits for the response to a request and sends it. The request is dropped if the client resets the stream. Sends `100
-/// Continue` once the `waits` flag shows that the handler wants the body.
+/// Continue` once the `wants_body` flag shows that the handler wants the body.
 async fn send_response<F>(
     handling: F,
-    waits: Option<Arc<AtomicBool>>,
+    wants_body: Option<Arc<AtomicBool>>,
     mut reply: SendResponse<Bytes>,
 ) -> Result<(), h2::Error>
 where
@@ -113,7 +115,7 @@ where
         }
 
         // The handler wants a body that the client holds back until it gets `100 Continue`.
-        if waits.as_ref().is_some_and(|wants_body| wants_body.swap(false, Ordering::Relaxed)) {
+        if wants_body.as_ref().is_some_and(|wants_body| wants_body.swap(false, Ordering::Relaxed)) {
             let mut continue_response = Response::new(());
             *continue_response.status_mut() = StatusCode::CONTINUE;
             reply.send_informational(continue_response)?;
@@ -179,7 +181,7 @@ async fn send_events(mut events: EventStream, mut stream: SendStream<Bytes>) -> 
 pub(super) struct H2RequestBody {
     stream: RecvStream,
     /// The bytes of the announced Content-Length that are still to come.
-    left: Option<u64>,
+    remaining: Option<u64>,
     /// Present if the client expects `100 Continue`. It is set when a handler first waits for the body.
     wants_body: Option<Arc<AtomicBool>>,
 }
@@ -193,7 +195,7 @@ impl Body for H2RequestBody {
     type Error = h2::Error;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        let Self { stream, left, wants_body } = self.get_mut();
+        let Self { stream, remaining, wants_body } = self.get_mut();
         let polled = stream.poll_data(cx);
         if polled.is_pending()
             && let Some(wants_body) = wants_body.take()
@@ -203,7 +205,7 @@ impl Body for H2RequestBody {
         polled.map(|data| {
             let taken = data?.and_then(|bytes| {
                 stream.flow_control().release_capacity(bytes.len())?;
-                *left = left.map(|left| left.saturating_sub(bytes.len() as u64));
+                *remaining = remaining.map(|remaining| remaining.saturating_sub(bytes.len() as u64));
                 Ok(Frame::data(bytes))
             });
             Some(taken)
@@ -215,6 +217,6 @@ impl Body for H2RequestBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.left.map_or_else(SizeHint::default, SizeHint::with_exact)
+        self.remaining.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

@@ -103,35 +103,35 @@ pub(super) enum IdleVerdict {
 #[derive(Debug, Default)]
 pub(super) struct IdleMonitor {
     last: ActivitySnapshot,
-    unchanged: u32,
+    idle_checks: u32,
     written: u64,
-    unread: u32,
-    slow: u32,
+    stalled_checks: u32,
+    slow_checks: u32,
 }
 
 impl IdleMonitor {
     /// Whether no request arrived between the last two checks, or since.
     pub(super) fn is_idle(&self, now: ActivitySnapshot) -> bool {
-        self.unchanged > 0 && now == self.last && !now.partial
+        self.idle_checks > 0 && now == self.last && !now.partial
     }
 
     /// Whether the client has left responses unread for too long, which withholds memory from others. It must be called
     /// at every check.
     pub(super) fn has_stalled_reader(&mut self, unsent: usize, written: u64, crowds_memory: bool) -> bool {
         let stalls = unsent > 0 && written - self.written < MIN_PROGRESS_BYTES;
-        self.unread = if stalls { self.unread + 1 } else { 0 };
+        self.stalled_checks = if stalls { self.stalled_checks + 1 } else { 0 };
         let is_slow = unsent > 0 && written - self.written < MIN_CROWDED_PROGRESS_BYTES;
-        self.slow = if is_slow { self.slow.saturating_add(1) } else { 0 };
+        self.slow_checks = if is_slow { self.slow_checks.saturating_add(1) } else { 0 };
         self.written = written;
-        self.unread >= UNREAD_CHECKS || (crowds_memory && self.slow >= CROWDED_CHECKS)
+        self.stalled_checks >= UNREAD_CHECKS || (crowds_memory && self.slow_checks >= CROWDED_CHECKS)
     }
 
     /// Decides what to do with a connection, given its current activity.
     pub(super) fn check(&mut self, now: ActivitySnapshot) -> IdleVerdict {
         let busy = now.begun != now.ended;
-        self.unchanged = if busy || now != self.last { 0 } else { self.unchanged + 1 };
+        self.idle_checks = if busy || now != self.last { 0 } else { self.idle_checks + 1 };
         self.last = now;
-        match self.unchanged {
+        match self.idle_checks {
             // A request in flight has its own deadline.
             _ if busy => IdleVerdict::Keep,
             HEAD_CHECKS.. if now.partial => IdleVerdict::Close("the head of a request took too long"),

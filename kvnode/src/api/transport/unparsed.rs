@@ -37,18 +37,22 @@ impl<T> ProblemBodyStream<T> {
 
 /// Returns a replacement with a problem body, if `bytes` is one of hyper's own error responses.
 fn replace_hyper_error(bytes: &[u8]) -> Option<ReplacementResponse> {
-    let status = bytes.strip_prefix(b"HTTP/1.1 4").filter(|_| bytes.len() < MAX_BARE_BYTES)?;
+    if bytes.len() >= MAX_BARE_BYTES || !bytes.starts_with(b"HTTP/1.1 4") {
+        return None;
+    }
     let head = std::str::from_utf8(bytes).ok().filter(|head| head.ends_with("\r\n\r\n") && head.contains(NO_BODY))?;
-    let refused = match status.get(..2)? {
-        b"31" => ApiError::new(HEAD_TOO_LARGE, "the limits are 16 KiB for the path and headers, and 100 headers"),
-        b"00" => ApiError::new(MALFORMED, "the request is not valid HTTP/1.1; nothing was done"),
+    let status = bytes.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
+    let refused = match status {
+        b"431" => ApiError::new(HEAD_TOO_LARGE, "the limits are 16 KiB for the path and headers, and 100 headers"),
+        b"400" => ApiError::new(MALFORMED, "the request is not valid HTTP/1.1; nothing was done"),
         _ => return None,
     };
+
     let body = serde_json::to_string(&refused.into_problem(None)).ok()?;
-    let described =
+    let body_headers =
         format!("content-type: {CONTENT_TYPE}\r\ncache-control: no-store\r\ncontent-length: {}\r\n", body.len());
-    let whole = head.replace(NO_BODY, &described) + &body;
-    Some(ReplacementResponse { bytes: whole.into(), original_len: bytes.len() })
+    let response = head.replace(NO_BODY, &body_headers) + &body;
+    Some(ReplacementResponse { bytes: response.into(), original_len: bytes.len() })
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for ProblemBodyStream<T> {

@@ -91,6 +91,8 @@ fn contains_pattern(tail: &mut Vec<u8>, frame: &[u8]) -> bool {
     let (head, rest) = frame.split_at(frame.len().min(OVERLAP_BYTES));
     tail.extend_from_slice(head);
     let is_found = contains(tail) || contains(frame);
+
+    // Keep only the last bytes, for a pattern that continues in the next frame.
     tail.extend_from_slice(&rest[rest.len().saturating_sub(OVERLAP_BYTES)..]);
     tail.drain(..tail.len().saturating_sub(OVERLAP_BYTES));
     is_found

@@ -36,13 +36,15 @@ pub(super) async fn renew<S: NodeService>(
     options: OperationOptions,
 ) -> Result<Renewed, ApiError> {
     let key = kv::parse_key(key)?;
-    let desired = if_match.unwrap_or(ANY_ETAG);
-    let texts = conditional::RawConditions { if_match: Some(desired), ..conditional::RawConditions::default() };
-    let condition = conditional::parse_condition(texts, options.consistency)?;
+    let accepted_etags = if_match.unwrap_or(ANY_ETAG);
+    let raw = conditional::RawConditions { if_match: Some(accepted_etags), ..conditional::RawConditions::default() };
+    let condition = conditional::parse_condition(raw, options.consistency)?;
     if standard_key.is_none() {
-        let wrote = read_and_rewrite(api, key, ttl, desired, options).await?;
+        let wrote = read_and_rewrite(api, key, ttl, accepted_etags, options).await?;
         return Ok(Renewed { etag: outcome::format_etag(wrote.stamp), wrote });
     }
+
+    // Only an update has a stored result, from which a retry is answered.
     let ttl = kvnode_api::put::parse_ttl(ttl, clock::wall_micros())?;
     let headers = conditional::UpdateHeaders { condition, name: None, issued: None, standard_key };
     let write = kv::prepare_update(api, headers, UpdateEffect::Renew, Some(ttl))?;
@@ -56,7 +58,7 @@ async fn read_and_rewrite<S: NodeService>(
     api: &Api<S>,
     key: Key,
     ttl: &str,
-    desired: &str,
+    accepted_etags: &str,
     options: OperationOptions,
 ) -> Result<WriteReceipt, ApiError> {
     while clock::monotonic_now() < options.deadline {
@@ -71,9 +73,10 @@ async fn read_and_rewrite<S: NodeService>(
         };
 
         let etag = outcome::format_etag(stamp);
-        if !list_matches_etag(desired, &etag) {
-            let refused = outcome::if_match_error("the key has a different value", outcome::has_weak_etag(desired))
-                .with_epoch(got.epoch.0);
+        if !list_matches_etag(accepted_etags, &etag) {
+            let refused =
+                outcome::if_match_error("the key has a different value", outcome::has_weak_etag(accepted_etags))
+                    .with_epoch(got.epoch.0);
             return Err(refused.with_header(header::ETAG, header_value(etag)));
         }
 

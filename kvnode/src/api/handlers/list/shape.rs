@@ -41,12 +41,13 @@ impl ListingShape {
         fn split(pair: &str) -> (&str, &str) {
             pair.split_once('=').unwrap_or((pair, ""))
         }
-        let value_of = |wanted: &str| query.split('&').map(split).find(|(name, _)| *name == wanted).map(|it| it.1);
-        let (own, others): (Vec<&str>, Vec<&str>) =
+        let value_of =
+            |wanted: &str| query.split('&').map(split).find(|(name, _)| *name == wanted).map(|(_, value)| value);
+        let (shape_pairs, others): (Vec<&str>, Vec<&str>) =
             query.split('&').partition(|pair| PARAMETERS.contains(&split(pair).0));
 
         let mut shape = Self::Keys;
-        for_each_parameter(&own.join("&"), PARAMETERS, |name, value| {
+        for_each_parameter(&shape_pairs.join("&"), PARAMETERS, |name, value| {
             if name == "delimiter" {
                 let bytes = parse_bytes(name, value)?;
                 if !(1..=Key::MAX_BYTES).contains(&bytes.len()) {
@@ -55,7 +56,9 @@ impl ListingShape {
                 let prefix_len = parse_bytes("prefix", value_of("prefix").unwrap_or_default())?.len();
                 shape = Self::Delimited(Delimiter { bytes, prefix_len });
             } else if parse_flag(name, value)? {
-                if let Some((other, value)) = NOT_WITH_COUNT.into_iter().find_map(|it| Some((it, value_of(it)?))) {
+                if let Some((other, value)) =
+                    NOT_WITH_COUNT.into_iter().find_map(|other| Some((other, value_of(other)?)))
+                {
                     return Err(invalid_value(other, value, "allowed with count; remove one of them"));
                 }
                 shape = Self::Count;

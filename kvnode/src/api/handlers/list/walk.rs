@@ -60,7 +60,8 @@ impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<ListResult, FailedOperatio
 
     /// Reads the next page, or returns `None` if the walk must stop early. It stops only if `may_end` reports progress.
     async fn next(&mut self, query: ListQuery, may_end: bool) -> Result<Option<ListResult>, FailedOperation> {
-        let may_end = !std::mem::take(&mut self.is_first) && may_end;
+        let is_first = std::mem::take(&mut self.is_first);
+        let may_end = may_end && !is_first;
         if self.keys_in_turn >= KEYS_PER_TURN {
             self.keys_in_turn = 0;
             clock::sleep(PAUSE).await;
@@ -68,6 +69,7 @@ impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<ListResult, FailedOperatio
         if may_end && clock::monotonic_now() >= self.ends_at {
             return Ok(None);
         }
+
         self.keys_in_turn += query.limit + 4 * KEYS_PER_ENTRY;
         match (self.read)(query).await {
             Err(_) if may_end => Ok(None),
@@ -127,7 +129,8 @@ where
         && let Some(page) = pages.next(ListQuery { start, ..query.clone() }, true).await?
     {
         found.count += page.items.len() as u64;
-        (found.next, found.epoch) = (page.next, page.epoch.0);
+        found.next = page.next;
+        found.epoch = page.epoch.0;
     }
     Ok(found)
 }
@@ -176,7 +179,10 @@ impl<'a> DelimiterWalk<'a> {
     }
 
     fn next_query(&self) -> Option<ListQuery> {
-        let start = self.found.next.clone().filter(|_| self.room() > 0 && self.value_bytes < MAX_ANSWER_VALUE_BYTES)?;
+        if self.room() == 0 || self.value_bytes >= MAX_ANSWER_VALUE_BYTES {
+            return None;
+        }
+        let start = self.found.next.clone()?;
         Some(match self.run_end.clone() {
             Some(end) => ListQuery { start, end, limit: self.room(), ..self.query.clone() },
             None => {
@@ -187,7 +193,7 @@ impl<'a> DelimiterWalk<'a> {
 
     fn add_page(&mut self, page: ListResult) {
         let run_end = self.run_end.take();
-        let room = self.room();
+        let room_before = self.room();
         let lacks_values = self.query.with_values && run_end.is_none();
         let mut next = page.next.or(run_end);
         let mut items = page.items.into_iter().peekable();
@@ -207,7 +213,8 @@ impl<'a> DelimiterWalk<'a> {
                 self.found.prefixes.push(prefix.to_vec());
             } else if lacks_values {
                 // This page has no values, so the next query reads this run of plain keys again, with them.
-                let run = items.map(|(other, _)| other).take_while(|it| self.delimiter.common_prefix(it).is_none());
+                let run =
+                    items.map(|(other, _)| other).take_while(|other| self.delimiter.common_prefix(other).is_none());
                 self.run_end = Some([run.last().as_ref().unwrap_or(&key).as_bytes(), &[0]].concat().into());
                 next = Some(key.to_bytes());
                 break;
@@ -219,7 +226,8 @@ impl<'a> DelimiterWalk<'a> {
             }
         }
 
-        self.batch = (room - self.room()).max(2) * KEYS_PER_ENTRY;
+        let added_entries = room_before - self.room();
+        self.batch = added_entries.max(2) * KEYS_PER_ENTRY;
         self.found.next = next.filter(|next| self.query.end.is_empty() || *next < self.query.end);
         self.found.epoch = page.epoch.0;
     }

@@ -58,10 +58,13 @@ impl Modify for AddErrorResponses {
 
 fn complete_operation(operation: &mut Operation, is_relayable: bool) {
     let name = operation.operation_id.clone().unwrap_or_default();
-    let open = operation.security.as_ref().is_some_and(|needed| needed.iter().any(|one| *one == Default::default()));
+    let is_public = operation
+        .security
+        .as_ref()
+        .is_some_and(|needed| needed.iter().any(|requirement| *requirement == Default::default()));
 
     let mut statuses = [COMMON_STATUSES, specific_statuses(&name)].concat();
-    if !open {
+    if !is_public {
         statuses.extend(TOKEN_STATUSES);
     }
     if operation.request_body.is_some() {

@@ -74,7 +74,10 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
         }
         (TerraformChange::Write { id: Some(id), state }, Some(held)) if *id == held.id => {
             // An attempt that was stuck in a paused node can arrive after its retry and after the next write.
-            if let Some((sent, last)) = state.serial.zip(held.serial).filter(|(sent, last)| sent < last) {
+            if let Some(sent) = state.serial
+                && let Some(last) = held.serial
+                && sent < last
+            {
                 let detail = format!("the state has serial {sent}, but {last} was already written under this lock");
                 return Err(ApiError::new(STALE_STATE, detail).with_hint("to go back, unlock and lock the state again"));
             }
@@ -87,7 +90,9 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
         // Terraform's own DELETE has no lock id.
         (TerraformChange::Delete { id: None }, None) => return Ok(TerraformDecision::Remove),
         (TerraformChange::Delete { id: Some(id) }, Some(held)) if *id == held.id => {
-            (stored.header.lock, stored.header.written, stored.compressed) = (Some(held), None, None);
+            stored.header.lock = Some(held);
+            stored.header.written = None;
+            stored.compressed = None;
         }
         (TerraformChange::Write { id, .. } | TerraformChange::Delete { id }, held) => {
             return Err(lock_not_held_error(id.is_some(), held));

@@ -40,10 +40,10 @@ pub(super) async fn receive(
     headers: &HeaderMap,
     max_compressed_bytes: usize,
 ) -> Result<UploadedState, ApiError> {
-    let late = || Err(ApiError::new(BODY_TIMEOUT, format!("the upload took over {} s", UPLOAD_TIMEOUT.as_secs())));
+    let timed_out = || Err(ApiError::new(BODY_TIMEOUT, format!("the upload took over {} s", UPLOAD_TIMEOUT.as_secs())));
     clock::until(clock::monotonic_now() + UPLOAD_TIMEOUT, compress(body, headers, max_compressed_bytes))
         .await
-        .unwrap_or_else(late)
+        .unwrap_or_else(timed_out)
 }
 
 async fn compress(

@@ -45,14 +45,8 @@ pub(super) async fn write_if<S: NodeService>(
     let bytes = bytes.map(|bytes| body::attach_reservation(bytes, ticket, &api.shared.bodies));
     let value = bytes.map(|bytes| PutValue { bytes, content_type: Some("application/gzip".into()), ttl: None });
 
-    let changed = api
-        .node
-        .write_if(
-            key.clone(),
-            ConditionalWrite { condition, id: None, issued: None, session: None, value },
-            quorum_options(),
-        )
-        .await;
+    let write = ConditionalWrite { condition, id: None, issued: None, session: None, value };
+    let changed = api.node.write_if(key.clone(), write, quorum_options()).await;
     let changed = changed.map_err(|failed| record_failure(api, Operation::Put, &failed))?;
     Ok(matches!(changed, ConditionalResult::Wrote(_)))
 }
