@@ -297,17 +297,17 @@ async fn run_node(config: Config) -> Result<(), String> {
 /// Caps client connections so that peers and the store always have file descriptors, and logs the limit.
 fn apply_descriptor_limit(config: &mut Config) {
     let desired = config.limits.max_connections;
-    let found = descriptors::raise_limit(desired);
-    config.limits.max_connections = found.clients;
-    if found.clients < desired {
+    let limits = descriptors::raise_limit(desired);
+    config.limits.max_connections = limits.clients;
+    if limits.clients < desired {
         tracing::warn!(
-            limit = found.limit,
+            limit = limits.limit,
             desired,
-            allowed = found.clients,
+            allowed = limits.clients,
             "the open file limit is low, so fewer clients can connect at once; raise it (ulimit -Hn, LimitNOFILE)"
         );
     } else {
-        tracing::info!(limit = found.limit, clients = found.clients, "the open file limit is sufficient");
+        tracing::info!(limit = limits.limit, clients = limits.clients, "the open file limit is sufficient");
     }
 }
 

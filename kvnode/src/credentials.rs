@@ -118,29 +118,33 @@ impl CredentialPaths {
 /// Reads the configured credential files. If none are configured, uses generated ones, creating them as needed.
 pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
     let generated_dir = config.data_dir.join("credentials");
-    let own = CredentialPaths::own(&generated_dir);
+    let generated = CredentialPaths::own(&generated_dir);
 
     // `read` refuses a secret that its group can write, so a volume's group access is removed first.
-    let keys = config.credentials.as_ref().unwrap_or(&own.credentials);
+    let keys = config.credentials.as_ref().unwrap_or(&generated.credentials);
     let ca_key = generated_dir.join("ca.key");
-    let secrets = [&keys.key_file, &keys.gossip_key_file, &ca_key, &own.tokens].into_iter().chain(&own.admin_token);
-    let secrets = secrets.chain(config.api_certificate.as_ref().map(|files| &files.key_file));
-    secrets.filter(|path| path.starts_with(&config.data_dir)).for_each(|path| undo_volume_group_access(path));
-
-    let files = match &config.credentials {
-        Some(credentials) => {
-            let tokens = config.tokens_file.clone().unwrap_or_else(|| own.tokens.clone());
-            CredentialPaths { credentials: credentials.clone(), tokens, admin_token: None }
+    let mut secrets = vec![&keys.key_file, &keys.gossip_key_file, &ca_key, &generated.tokens];
+    secrets.extend(&generated.admin_token);
+    if let Some(api) = &config.api_certificate {
+        secrets.push(&api.key_file);
+    }
+    for path in secrets {
+        if path.starts_with(&config.data_dir) {
+            undo_volume_group_access(path);
         }
+    }
+
+    let tokens = config.tokens_file.clone().unwrap_or_else(|| generated.tokens.clone());
+    let files = match &config.credentials {
+        Some(credentials) => CredentialPaths { credentials: credentials.clone(), tokens, admin_token: None },
         None => {
-            generate_missing_credentials(&generated_dir, &own, &config.name, &certificate_hosts(config))?;
+            generate_missing_credentials(&generated_dir, &generated, &config.name, &certificate_hosts(config))?;
             renewal::renew_generated(config);
             renewal::add_missing_hosts(config, &generated_dir)?;
             if let Some(dir) = &config.client_dir {
                 client_dir::write(&generated_dir, dir)?;
             }
-            let tokens = config.tokens_file.clone().unwrap_or_else(|| own.tokens.clone());
-            CredentialPaths { tokens, ..own }
+            CredentialPaths { tokens, ..generated }
         }
     };
 
@@ -319,7 +323,9 @@ fn make_missing_secrets(files: &CredentialPaths) -> Result<(), Error> {
     }
     // The token file is written last, so if it is missing, no token was ever in use. If it exists, a missing admin
     // token file is fine: an operator who moved it to a safer place must not lose all other tokens.
-    if let Some(admin_token) = files.admin_token.as_ref().filter(|_| !files.tokens.exists()) {
+    if let Some(admin_token) = &files.admin_token
+        && !files.tokens.exists()
+    {
         let token = Token::from_random(Role::Admin, rand::random());
         let entry = Entry { role: Role::Admin, name: "admin".to_owned(), hash: token.hash() };
         certificates::write_private(admin_token, token.secret_text().as_bytes())?;

@@ -80,7 +80,11 @@ pub fn gossip(data: &[u8]) -> bool {
     let exchange = |exchange: &_| packet::encode_exchange(exchange).expect("it was on the wire").into();
     fuzz_keyring_file(data)
         | fuzz_encrypted_packet(data)
-        | round_trip(bytes(), |bytes| packet::decode(&bytes), |one| packet::encode(one).expect("it fits").into())
+        | round_trip(
+            bytes(),
+            |bytes| packet::decode(&bytes),
+            |decoded| packet::encode(decoded).expect("it fits").into(),
+        )
         | round_trip(bytes(), |bytes| packet::decode_exchange(&bytes), exchange)
         | round_trip(bytes(), |bytes| saved_peers::from_bytes(&bytes), |peers| saved_peers::to_bytes(peers).into())
 }

@@ -165,7 +165,7 @@ impl Collector for ExtraSamples {
 fn encode_samples(mut samples: Vec<MetricSample>, mut encoder: DescriptorEncoder) -> fmt::Result {
     // One descriptor per name, whichever source a sample came from.
     samples.sort_by_key(|sample| sample.name);
-    for group in samples.chunk_by(|one, other| one.name == other.name) {
+    for group in samples.chunk_by(|first, second| first.name == second.name) {
         let kind = match group[0].kind {
             MetricKind::Counter => MetricType::Counter,
             MetricKind::Gauge => MetricType::Gauge,
@@ -246,22 +246,34 @@ impl Metrics {
             repaired_records: Counter::default(),
             registry: Arc::default(),
         };
-        let of = &metrics;
-        registry.register("quorum_failures", "Operations that failed, by reason", of.quorum_failures.clone());
-        registry.register("shed_requests", "Requests and connections refused at a limit", of.shed.clone());
+
+        registry.register("quorum_failures", "Operations that failed, by reason", metrics.quorum_failures.clone());
+        registry.register("shed_requests", "Requests and connections refused at a limit", metrics.shed.clone());
         registry.register(
             "hedged_operations",
             "Operations that sent a hedged request to another replica",
-            of.hedged.clone(),
+            metrics.hedged.clone(),
         );
         registry.register(
             "hints_delivered",
             "Hints delivered to their target and made durable",
-            of.hints_delivered.clone(),
+            metrics.hints_delivered.clone(),
         );
-        registry.register("read_repairs", "Reads that repaired a stale replica (read repair)", of.read_repairs.clone());
-        registry.register("transferred_bytes", "Keys and values copied from replicas", of.transferred_bytes.clone());
-        registry.register("repaired_records", "Records found newer on another replica", of.repaired_records.clone());
+        registry.register(
+            "read_repairs",
+            "Reads that repaired a stale replica (read repair)",
+            metrics.read_repairs.clone(),
+        );
+        registry.register(
+            "transferred_bytes",
+            "Keys and values copied from replicas",
+            metrics.transferred_bytes.clone(),
+        );
+        registry.register(
+            "repaired_records",
+            "Records found newer on another replica",
+            metrics.repaired_records.clone(),
+        );
         Self { registry: Arc::new(registry), ..metrics }
     }
 
@@ -317,10 +329,10 @@ impl Metrics {
     #[must_use]
     pub fn encode(&self, also: Vec<MetricSample>) -> String {
         let mut text = String::with_capacity(16 * 1024);
-        let mut once = Registry::with_prefix(PREFIX);
-        once.register_collector(Box::new(ExtraSamples(also)));
+        let mut extra_registry = Registry::with_prefix(PREFIX);
+        extra_registry.register_collector(Box::new(ExtraSamples(also)));
         let encoded = encode_registry(&mut text, &self.registry)
-            .and_then(|()| encode_registry(&mut text, &once))
+            .and_then(|()| encode_registry(&mut text, &extra_registry))
             .and_then(|()| encode_eof(&mut text));
         if encoded.is_err() {
             tracing::error!("cannot encode the metrics; the output is truncated");

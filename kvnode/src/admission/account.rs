@@ -228,7 +228,10 @@ impl TokenAccount {
             account.set_pacing(false);
             account
         });
-        account.take_rate(rate.map_or(MAX_LEASE_RATE, |rate| rate.min(MAX_LEASE_RATE)), now).ok()?;
+
+        let lease_rate = rate.map_or(MAX_LEASE_RATE, |rate| rate.min(MAX_LEASE_RATE));
+        account.take_rate(lease_rate, now).ok()?;
+        // The token is charged even if it is over its rate.
         if let Some(rate) = rate
             && self.take_rate(rate, now).is_err()
         {

@@ -37,25 +37,38 @@ struct ConnectionTableState {
 /// One address's unclaimed connections, keyed by sequence number, so oldest first.
 type Unclaimed = BTreeMap<u64, (Instant, Arc<Notify>)>;
 
+/// The oldest unclaimed connection of an address.
+struct EvictionCandidate {
+    address: IpAddr,
+    number: u64,
+    opened: Instant,
+    /// How many unclaimed connections the address has.
+    connections: usize,
+}
+
 impl ConnectionTableState {
     /// Chooses the connection to evict for a new one from `newcomer`, if any.
-    fn victim(&self, newcomer: IpAddr, is_old: impl Fn(Instant) -> bool) -> Option<(IpAddr, u64)> {
-        let oldest_of_each = self.unclaimed.iter().filter_map(|(address, all)| {
-            let (number, (opened, _)) = all.first_key_value()?;
-            Some((*address, *number, *opened, all.len()))
+    fn victim(&self, newcomer: IpAddr, is_old: impl Fn(Instant) -> bool) -> Option<EvictionCandidate> {
+        let candidates = self.unclaimed.iter().filter_map(|(&address, unclaimed)| {
+            let (&number, &(opened, _)) = unclaimed.first_key_value()?;
+            Some(EvictionCandidate { address, number, opened, connections: unclaimed.len() })
         });
-        let own = self.unclaimed.get(&newcomer).map_or(0, BTreeMap::len);
-        let oldest = oldest_of_each.clone().min_by_key(|(_, number, ..)| *number);
-        let from_busiest_address =
-            || oldest_of_each.max_by_key(|(.., count)| *count).filter(|(.., count)| *count > own + 1);
-        let (address, number, ..) = oldest.filter(|(_, _, opened, _)| is_old(*opened)).or_else(from_busiest_address)?;
-        Some((address, number))
+
+        let oldest = candidates.clone().min_by_key(|candidate| candidate.number)?;
+        if is_old(oldest.opened) {
+            return Some(oldest);
+        }
+
+        // All are in their grace period, so an address loses one only if it has more than the newcomer will have.
+        let newcomer_connections = self.unclaimed.get(&newcomer).map_or(0, BTreeMap::len) + 1;
+        let busiest = candidates.max_by_key(|candidate| candidate.connections)?;
+        (busiest.connections > newcomer_connections).then_some(busiest)
     }
 
     fn remove_unclaimed(&mut self, address: IpAddr, number: u64) -> Option<Arc<Notify>> {
-        let all = self.unclaimed.get_mut(&address)?;
-        let (_, eviction) = all.remove(&number)?;
-        if all.is_empty() {
+        let connections = self.unclaimed.get_mut(&address)?;
+        let (_, eviction) = connections.remove(&number)?;
+        if connections.is_empty() {
             self.unclaimed.remove(&address);
         }
         Some(eviction)
@@ -88,10 +101,12 @@ impl ConnectionTable {
     pub fn admit(self: &Arc<Self>, address: IpAddr, now: Instant) -> Option<ConnectionEntry> {
         let mut state = self.state.lock();
         if state.open >= self.limit {
-            let (victim, number) = state.victim(address, |opened| opened + self.grace <= now)?;
-            state.remove_unclaimed(victim, number)?.notify_one();
+            let victim = state.victim(address, |opened| opened + self.grace <= now)?;
+            state.remove_unclaimed(victim.address, victim.number)?.notify_one();
         }
-        (state.open, state.issued) = (state.open + 1, state.issued + 1);
+
+        state.open += 1;
+        state.issued += 1;
         let number = state.issued;
         let eviction = Arc::new(Notify::new());
         state.unclaimed.entry(address).or_default().insert(number, (now, Arc::clone(&eviction)));
@@ -122,12 +137,14 @@ impl ConnectionEntry {
         if self.owner.get().is_some() {
             return true;
         }
-        let Some((seat, displaced)) = state.claimed.take(account.id(), Arc::clone(&self.eviction)) else {
+        let Some((slot, displaced)) = state.claimed.take(account.id(), Arc::clone(&self.eviction)) else {
             return false;
         };
-        displaced.iter().for_each(|eviction| eviction.notify_one());
+        if let Some(eviction) = displaced {
+            eviction.notify_one();
+        }
         state.remove_unclaimed(self.address, self.number);
-        self.owner.set((Arc::clone(account), seat)).is_ok()
+        self.owner.set((Arc::clone(account), slot)).is_ok()
     }
 
     /// Returns the account that claimed this connection.
@@ -152,8 +169,8 @@ impl Drop for ConnectionEntry {
         let mut state = self.table.state.lock();
         state.open -= 1;
         state.remove_unclaimed(self.address, self.number);
-        if let Some((_, seat)) = self.owner.get() {
-            state.claimed.leave(*seat);
+        if let Some((_, slot)) = self.owner.get() {
+            state.claimed.leave(*slot);
         }
     }
 }

@@ -40,11 +40,12 @@ impl FairSharePool {
     /// Like `try_take`, with `claimed` counted as used. A claimant passes 0, so that claims never block each other.
     pub(super) fn try_take_leaving(&self, own: &AtomicUsize, amount: usize, alpha: usize, claimed: usize) -> bool {
         let held = own.load(Ordering::SeqCst);
-        let taken = |used: usize| {
+        let add_if_allowed = |used: usize| {
             let free = self.limit.checked_sub(used)?.checked_sub(amount)?;
-            (held <= free.saturating_sub(claimed).saturating_mul(alpha)).then_some(used + amount)
+            let threshold = free.saturating_sub(claimed).saturating_mul(alpha);
+            (held <= threshold).then_some(used + amount)
         };
-        let is_taken = self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, taken).is_ok();
+        let is_taken = self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add_if_allowed).is_ok();
         if is_taken {
             own.fetch_add(amount, Ordering::SeqCst);
         }

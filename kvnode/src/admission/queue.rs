@@ -49,8 +49,15 @@ impl RunningRequest {
 
 impl<W> Default for TurnQueue<W> {
     fn default() -> Self {
-        let (window, waiting, running, stalled) = Default::default();
-        Self { window, next_id: 0, waiting, running, stalled, running_work: 0, response_bytes: None }
+        Self {
+            window: Window::default(),
+            next_id: 0,
+            waiting: BTreeMap::new(),
+            running: BTreeMap::new(),
+            stalled: BTreeMap::new(),
+            running_work: 0,
+            response_bytes: None,
+        }
     }
 }
 
@@ -89,7 +96,9 @@ impl<W> TurnQueue<W> {
     /// Removes a request that has run.
     pub(super) fn finish(&mut self, id: u64, response_bytes: usize, now: Duration) {
         let response_bytes = response_bytes.min(MAX_RESPONSE_ESTIMATE);
-        self.response_bytes = Some((7 * self.response_bytes.unwrap_or(response_bytes) + response_bytes) / 8);
+        let average = self.response_bytes.unwrap_or(response_bytes);
+        self.response_bytes = Some((7 * average + response_bytes) / 8);
+
         if let Some(request) = self.remove_started(id) {
             let took = now.saturating_sub(request.began);
             self.window.observe(request.request_work + response_bytes, took, !self.waiting.is_empty());
@@ -97,8 +106,9 @@ impl<W> TurnQueue<W> {
     }
 
     fn remove_started(&mut self, id: u64) -> Option<RunningRequest> {
-        let running = self.running.remove(&id).inspect(|request| self.running_work -= request.estimate);
-        running.or_else(|| self.stalled.remove(&id))
+        let Some(request) = self.running.remove(&id) else { return self.stalled.remove(&id) };
+        self.running_work -= request.estimate;
+        Some(request)
     }
 
     /// Returns the number of running requests if others wait for them.

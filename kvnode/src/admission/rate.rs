@@ -21,10 +21,14 @@ impl RateLimiter {
     pub(super) fn take(&self, per_second: NonZeroU32, now: Duration) -> Result<(), Duration> {
         let now = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         let cost = nanos_per_operation(per_second);
-        let early = |paid_at: u64| (paid_at.max(now) + cost).saturating_sub(now + BURST_NANOS);
-        let next = |paid_at: u64| (early(paid_at) == 0).then_some(paid_at.max(now) + cost);
-        let updated = self.paid_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-        updated.map(drop).map_err(|paid_at| Duration::from_nanos(early(paid_at)))
+        let with_request = |paid_at: u64| paid_at.max(now) + cost;
+        let wait_nanos = |paid_at: u64| with_request(paid_at).saturating_sub(now + BURST_NANOS);
+
+        let charge = |paid_at: u64| (wait_nanos(paid_at) == 0).then(|| with_request(paid_at));
+        match self.paid_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge) {
+            Ok(_) => Ok(()),
+            Err(paid_at) => Err(Duration::from_nanos(wait_nanos(paid_at))),
+        }
     }
 
     /// Charges additional requests after a successful `take`, which delays later ones.

@@ -34,10 +34,15 @@ impl<T> FairSlots<T> {
         if self.count >= self.limit {
             let (largest, slots) = self.by_account.iter().max_by_key(|(_, slots)| slots.len())?;
             // With a difference of one the two would displace each other for ever.
-            (slots.len() > self.held_by(account) + 1).then_some(())?;
-            displaced = self.leave(SlotHandle { account: *largest, number: *slots.last_key_value()?.0 });
+            if slots.len() <= self.held_by(account) + 1 {
+                return None;
+            }
+            let (newest, _) = slots.last_key_value()?;
+            displaced = self.leave(SlotHandle { account: *largest, number: *newest });
         }
-        (self.count, self.issued) = (self.count + 1, self.issued + 1);
+
+        self.count += 1;
+        self.issued += 1;
         self.by_account.entry(account).or_default().insert(self.issued, occupant);
         Some((SlotHandle { account, number: self.issued }, displaced))
     }

@@ -117,6 +117,8 @@ impl AdmissionTicket {
         if (bytes <= self.bytes || !self.would_overtake()) && self.try_hold(bytes) {
             return Ok(());
         }
+
+        // A waiting request holds a slot, which bounds the queue.
         let had_slot = self.has_slot;
         self.acquire_slot()?;
         let account = Arc::clone(&self.account);
@@ -136,7 +138,7 @@ impl AdmissionTicket {
     }
 
     async fn wait_for_memory(&mut self, account: &TokenAccount, bytes: usize) {
-        let _first = account.state.memory_queues[usize::from(self.is_watch)].lock().await;
+        let _head_of_queue = account.state.memory_queues[usize::from(self.is_watch)].lock().await;
         let capacity = &*account.capacity;
         let own = &account.state.bytes;
         let amount = bytes - self.bytes;
@@ -177,7 +179,8 @@ impl AdmissionTicket {
     /// Takes an in-flight slot and, if the token shares the node or uploads much, waits for a turn until the deadline.
     pub async fn start(&mut self, work: RequestCost, now: Instant, deadline: Instant) -> Result<(), AdmissionRefusal> {
         self.acquire_slot()?;
-        if (self.account.record_presence(now) || self.has_excess_upload()) && self.turn.is_none() {
+        let must_take_turns = self.account.record_presence(now) || self.has_excess_upload();
+        if must_take_turns && self.turn.is_none() {
             let queue = if self.is_watch { WATCH_QUEUE } else { work as usize };
             let turn = Box::pin(Turn::take(Arc::clone(&self.account), queue, self.work, deadline)).await;
             self.turn = Some(turn.ok_or(AdmissionRefusal::Paced)?);
@@ -189,7 +192,8 @@ impl AdmissionTicket {
     pub fn split_off(&mut self, bytes: usize) -> Self {
         let mut other = Self::new(Arc::clone(&self.account));
         let bytes = bytes.min(self.bytes);
-        (self.bytes, other.bytes) = (self.bytes - bytes, bytes);
+        self.bytes -= bytes;
+        other.bytes = bytes;
         other
     }
 
@@ -200,7 +204,9 @@ impl AdmissionTicket {
 
     /// Records the size of the result, which predicts the work of the token's next requests.
     pub fn note_response(&mut self, bytes: usize) {
-        self.turn.iter_mut().for_each(|turn| turn.note_response(bytes));
+        if let Some(turn) = &mut self.turn {
+            turn.note_response(bytes);
+        }
     }
 
     /// Releases the slot and the turn, but keeps the memory.
@@ -213,12 +219,11 @@ impl AdmissionTicket {
     }
 
     fn acquire_slot(&mut self) -> Result<(), AdmissionRefusal> {
-        if !self.has_slot && !self.is_watch {
-            self.has_slot =
-                self.account.capacity.request_slots.try_take(&self.account.state.request_slots, 1, SLOT_ALPHA);
-            return if self.has_slot { Ok(()) } else { Err(AdmissionRefusal::Requests) };
+        if self.has_slot || self.is_watch {
+            return Ok(());
         }
-        Ok(())
+        self.has_slot = self.account.capacity.request_slots.try_take(&self.account.state.request_slots, 1, SLOT_ALPHA);
+        if self.has_slot { Ok(()) } else { Err(AdmissionRefusal::Requests) }
     }
 
     fn release_slot(&mut self) {

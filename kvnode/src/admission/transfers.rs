@@ -55,10 +55,11 @@ impl NodeCapacity {
     /// hold one of those.
     pub async fn reserve(self: &Arc<Self>, transfer: TransferKind, bytes: usize) -> TransferReservation {
         let lane = &self.lanes[transfer as usize];
-        let _first = lane.queue.lock().await;
+        let _head_of_queue = lane.queue.lock().await;
         loop {
             let released = lane.released.notified();
             let held = lane.bytes.load(Ordering::SeqCst);
+            // An empty lane ignores the budget, so that every kind of transfer makes progress.
             if held == 0 {
                 self.memory.force_take(&lane.bytes, bytes);
                 break;

@@ -83,7 +83,8 @@ fn update_queue<T>(
     queue: usize,
     change: impl FnOnce(&mut TurnQueue<oneshot::Sender<usize>>, Duration) -> T,
 ) -> T {
-    let (mut queue, now) = (account.state.turn_queues[queue].lock(), clock::monotonic_now());
+    let mut queue = account.state.turn_queues[queue].lock();
+    let now = clock::monotonic_now();
     let age = account.capacity.age(now);
     let result = change(&mut queue, age);
     while let Some((waker, estimate)) = queue.start_next(age) {

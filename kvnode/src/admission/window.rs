@@ -34,10 +34,11 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Returns the limit at this time.
+    /// Returns the limit, after cutting it if a new probe interval has begun.
     pub(super) fn limit(&mut self, now: Duration) -> usize {
         if now >= self.next_probe {
-            if now >= self.next_probe + PROBE_INTERVAL {
+            let was_idle = now >= self.next_probe + PROBE_INTERVAL;
+            if was_idle {
                 *self = Self::default();
             }
             self.limit = (self.limit / 4).max(MIN_WINDOW);
@@ -52,8 +53,11 @@ impl Window {
     pub(super) fn observe(&mut self, work: usize, took: Duration, has_backlog: bool) {
         let class = ((work / OPERATION_WORK).max(1).ilog(4) as usize).min(SIZE_CLASSES - 1);
         let [current, previous] = self.fastest[class];
-        self.fastest[class][0] = current.min(took);
-        if took > 2 * took.min(current).min(previous) + LATENCY_SLACK {
+        self.fastest[class] = [current.min(took), previous];
+
+        let fastest = took.min(current).min(previous);
+        let is_delayed = took > 2 * fastest + LATENCY_SLACK;
+        if is_delayed {
             self.limit = self.limit.saturating_sub(work / 4).max(MIN_WINDOW);
         } else if has_backlog {
             self.limit = self.limit.saturating_add(work / 4);

@@ -147,16 +147,23 @@ async fn detect(seeds: &[String], allows_ipv6: bool) -> Option<IpAddr> {
     let first_source = |targets: &[SocketAddr]| {
         targets.iter().filter_map(|target| route_source(*target)).find(|ip| is_usable(*ip, allows_ipv6))
     };
+
     let resolved = join_all(seeds.iter().map(|seed| resolve(seed))).await;
     let mut targets = resolved.concat();
     targets.extend(DEFAULT_ROUTE_TARGETS.iter().filter_map(|target| target.parse::<SocketAddr>().ok()));
     if let Some(ip) = first_source(&targets) {
         return Some(ip);
     }
+
     let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host_addresses = resolve(&format!("{}:9", host_name.trim())).await;
+    if let Some(ip) = first_source(&host_addresses) {
+        return Some(ip);
+    }
+
+    // Loopback is enough if no seed is on another host.
     let has_only_local_seeds = resolved.iter().all(|seed| seed.first().is_some_and(|first| first.ip().is_loopback()));
-    first_source(&resolve(&format!("{}:9", host_name.trim())).await)
-        .or(has_only_local_seeds.then_some(IpAddr::V4(Ipv4Addr::LOCALHOST)))
+    has_only_local_seeds.then_some(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 fn is_usable(ip: IpAddr, allows_ipv6: bool) -> bool {

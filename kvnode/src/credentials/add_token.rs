@@ -27,7 +27,7 @@ pub(super) fn add_token_while_locked(path: &Path, entry: &Entry) -> Result<(), E
     let refused = |problem| Error::Token { path: path.to_owned(), problem };
     let path = &fs::canonicalize(path).map_err(unreadable)?;
     let text = read_public(FILE_DESCRIPTION, path)?;
-    let before = fs::metadata(path).map_err(unreadable)?;
+    let metadata = fs::metadata(path).map_err(unreadable)?;
     let known = Tokens::parse(&text).map_err(|error| refused(error.to_string()))?;
     if known.entries().iter().any(|other| other.owner() == entry.owner()) {
         return Err(refused(format!(
@@ -38,13 +38,15 @@ pub(super) fn add_token_while_locked(path: &Path, entry: &Entry) -> Result<(), E
     if known.entries().len() >= MAX_TOKENS {
         return Err(refused(format!("token limit ({MAX_TOKENS}) reached; remove a line first")));
     }
+
     let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     let text = format!("{text}{separator}{}\n", entry.line());
     Tokens::parse(&text).map_err(|error| refused(error.reason.to_string()))?;
     certificates::write_private(path, text.as_bytes())?;
     // The node may run as another user than this command.
-    let kept = std::os::unix::fs::chown(path, Some(before.uid()), Some(before.gid()));
-    kept.and_then(|()| fs::set_permissions(path, before.permissions()))
+    let restored = std::os::unix::fs::chown(path, Some(metadata.uid()), Some(metadata.gid()));
+    restored
+        .and_then(|()| fs::set_permissions(path, metadata.permissions()))
         .map_err(|error| refused(format!("its owner and mode could not be kept ({error}); remove its last line")))
 }
 

@@ -38,8 +38,10 @@ pub(crate) fn verify(config: &Config) -> Result<(), Error> {
 impl ApiIdentity {
     pub(crate) fn parse([certificate, key]: &[String; 2]) -> Result<Self, String> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect();
-        let (chain, facts) =
-            chain.ok().zip(CertificateFacts::first(certificate)).ok_or("it is not a complete PEM chain")?;
+        let incomplete = "it is not a complete PEM chain";
+        let chain = chain.map_err(|_| incomplete)?;
+        let facts = CertificateFacts::first(certificate).ok_or(incomplete)?;
+
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| "its key file has no complete PEM key")?;
         let key = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider())
             .map_err(|error| format!("it cannot be used with its key: {error}"))?;

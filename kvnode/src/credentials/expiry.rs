@@ -19,7 +19,7 @@ pub async fn warn_before_expiry() {
     loop {
         clock::sleep(pause).await;
         pause = CHECK_INTERVAL;
-        let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
+        let now = super::now_seconds();
         if let Some(days) = expiry::certificate_expiry().and_then(|expires_at| days_left_if_expiring(expires_at, now)) {
             tracing::warn!(
                 days,
@@ -31,8 +31,8 @@ pub async fn warn_before_expiry() {
 
 /// Returns the whole days until expiry, if within the warning period.
 fn days_left_if_expiring(expires_at: i64, now: i64) -> Option<i64> {
-    let left = expires_at.saturating_sub(now);
-    (left < WARNING_PERIOD_SECONDS).then_some(left.max(0) / 86_400)
+    let seconds_left = expires_at.saturating_sub(now);
+    (seconds_left < WARNING_PERIOD_SECONDS).then_some(seconds_left.max(0) / 86_400)
 }
 
 #[cfg(test)]

@@ -46,22 +46,23 @@ pub(crate) struct CredentialSnapshot {
 impl CredentialSnapshot {
     pub(crate) fn read(config: &Config, paths: &CredentialPaths) -> Self {
         let files = &paths.credentials;
+        let node = read_group(|| {
+            Ok([
+                read_public("the CA certificate", &files.ca_file)?,
+                read_public("the certificate", &files.cert_file)?,
+                read_private("the private key", &files.key_file)?,
+            ])
+        });
+        let api = config.api_certificate.as_ref().map(|files| read_group(|| api_certificate::read(files)));
+        let keyring = read_group(|| Ok([read_private("the gossip keyring", &files.gossip_key_file)?]));
+        let tokens = match config.authentication {
+            Authentication::Tokens => Some(read_group(|| Ok([read_public("the token file", &paths.tokens)?]))),
+            Authentication::Off => None,
+        };
+
         let lists = [(CERTIFICATE, &files.ca_file), (KEYRING, &files.gossip_key_file), (TOKENS, &paths.tokens)];
-        Self {
-            node: read_group(|| {
-                let ca = read_public("the CA certificate", &files.ca_file)?;
-                Ok([
-                    ca,
-                    read_public("the certificate", &files.cert_file)?,
-                    read_private("the private key", &files.key_file)?,
-                ])
-            }),
-            api: config.api_certificate.as_ref().map(|files| read_group(|| api_certificate::read(files))),
-            keyring: read_group(|| Ok([read_private("the gossip keyring", &files.gossip_key_file)?])),
-            tokens: (config.authentication == Authentication::Tokens)
-                .then(|| read_group(|| Ok([read_public("the token file", &paths.tokens)?]))),
-            lists: lists.into_iter().filter_map(|(group, path)| Some((group, FileIdentity::read(path)?))).collect(),
-        }
+        let lists = lists.into_iter().filter_map(|(group, path)| Some((group, FileIdentity::read(path)?))).collect();
+        Self { node, api, keyring, tokens, lists }
     }
 }
 

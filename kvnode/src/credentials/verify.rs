@@ -16,8 +16,7 @@ pub fn verify(config: &Config, loaded: &LoadedCredentials) -> Result<(), Error> 
     let files = &loaded.files.credentials;
     let refused = |what, path: &std::path::Path, problem| Error::Content { what, path: path.to_owned(), problem };
     if let Err(error) = PeerTls::new(&config.name, &loaded.pem) {
-        let reason = std::error::Error::source(&error).map(|source| format!(": {source}")).unwrap_or_default();
-        return Err(refused("the certificate", &files.cert_file, format!("{error}{reason}")));
+        return Err(refused("the certificate", &files.cert_file, super::snapshot::describe_with_source(&error)));
     }
     certificates::check_client(&loaded.pem.authority, &loaded.pem.certificate)
         .map_err(|error| refused("the certificate", &files.cert_file, error.to_string()))?;

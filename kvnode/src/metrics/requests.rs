@@ -63,10 +63,11 @@ impl RequestCounters {
         if let Some(count) = self.counts.get(operation as usize * STATUSES.len() + column) {
             count.fetch_add(1, Ordering::Relaxed);
         }
+
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        let column =
-            (0..LATENCY_BUCKETS).find(|column| nanos <= 1000 * bucket_bound_micros(*column)).unwrap_or(LATENCY_BUCKETS);
-        self.latency_buckets[operation as usize][column].fetch_add(1, Ordering::Relaxed);
+        let bucket =
+            (0..LATENCY_BUCKETS).find(|bucket| nanos <= 1000 * bucket_bound_micros(*bucket)).unwrap_or(LATENCY_BUCKETS);
+        self.latency_buckets[operation as usize][bucket].fetch_add(1, Ordering::Relaxed);
         self.nanos[operation as usize].fetch_add(nanos, Ordering::Relaxed);
     }
 
@@ -93,19 +94,30 @@ impl RequestCounters {
 
     /// Returns a snapshot of the counters for data requests.
     pub(super) fn snapshot(&self, at_micros: u64) -> RequestSnapshot {
-        let [writes, reads] = self.batched();
-        let (reads, writes, failed) = (reads.iter().sum(), writes.iter().sum(), reads[1] + writes[1]);
-        let mut snapshot = RequestSnapshot { at_micros, reads, writes, failed, took: [0; BUCKETS_WITH_OVERFLOW] };
+        let [[ok_writes, failed_writes], [ok_reads, failed_reads]] = self.batched();
+        let mut snapshot = RequestSnapshot {
+            at_micros,
+            reads: ok_reads + failed_reads,
+            writes: ok_writes + failed_writes,
+            failed: failed_reads + failed_writes,
+            took: [0; BUCKETS_WITH_OVERFLOW],
+        };
+
         for operation in Operation::ALL {
-            let sum = match operation {
+            let requests = match operation {
                 Operation::Get | Operation::List => &mut snapshot.reads,
                 Operation::Put | Operation::Delete | Operation::Batch => &mut snapshot.writes,
                 Operation::View | Operation::Admin | Operation::Probe | Operation::Other => continue,
             };
-            let counts_once = |(status, _): &(u16, u64)| operation != Operation::Batch || *status != 200;
-            *sum += self.counts_of(operation).filter(counts_once).map(|(_, count)| count).sum::<u64>();
-            snapshot.failed +=
-                self.counts_of(operation).filter(|(status, _)| *status >= 500).map(|(_, count)| count).sum::<u64>();
+            for (status, count) in self.counts_of(operation) {
+                // The operations of a batch that ran are counted above.
+                if operation != Operation::Batch || status != 200 {
+                    *requests += count;
+                }
+                if status >= 500 {
+                    snapshot.failed += count;
+                }
+            }
             for (sum, took) in snapshot.took.iter_mut().zip(&self.latency_buckets[operation as usize]) {
                 *sum += took.load(Ordering::Relaxed);
             }

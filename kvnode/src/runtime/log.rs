@@ -112,7 +112,7 @@ fn count_lines(lines: &[u8]) -> u64 {
 
 fn run_writer(shared: &LogShared, mut target: impl Write, on_dropped: &impl Fn(u64)) {
     let mut lines = Vec::new();
-    let mut torn = false;
+    let mut is_mid_line = false;
     loop {
         lines.clear();
         let mut state = shared.state.lock();
@@ -126,9 +126,15 @@ fn run_writer(shared: &LogShared, mut target: impl Write, on_dropped: &impl Fn(u
         drop(state);
 
         // Terminate a partly written line, so that it does not run into the next one.
-        torn = torn && target.write(b"\n").is_err();
-        let written = if torn { 0 } else { write_all(&mut target, &lines) };
-        torn = torn || lines[..written].last().is_some_and(|last| *last != b'\n');
+        if is_mid_line && target.write(b"\n").is_ok() {
+            is_mid_line = false;
+        }
+        let mut written = 0;
+        if !is_mid_line {
+            written = write_all(&mut target, &lines);
+            is_mid_line = lines[..written].last().is_some_and(|last| *last != b'\n');
+        }
+
         let mut state = shared.state.lock();
         state.drop_lines(count_lines(&lines[written..]));
         let unreported = if written == lines.len() { std::mem::take(&mut state.unreported) } else { 0 };

@@ -30,8 +30,8 @@ impl<T: Unpin> SlicedStream<T> {
         transfer: impl FnOnce(Pin<&mut T>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         // Waking the task directly would run it again before any socket is polled.
-        let gives_way = self.moved >= SLICE_BYTES && pin!(tokio::task::yield_now()).poll(cx).is_pending();
-        let polled = if gives_way { Poll::Pending } else { transfer(Pin::new(&mut self.stream), cx) };
+        let yields = self.moved >= SLICE_BYTES && pin!(tokio::task::yield_now()).poll(cx).is_pending();
+        let polled = if yields { Poll::Pending } else { transfer(Pin::new(&mut self.stream), cx) };
         self.moved = if let Poll::Ready(Ok(bytes)) = polled { self.moved + bytes } else { 0 };
         polled
     }
