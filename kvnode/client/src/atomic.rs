@@ -55,8 +55,10 @@ impl Client {
         put: &PutOptions,
         precondition: Option<&Precondition>,
     ) -> Result<Changed, WriteError> {
-        let call = with_parameters(put_call(key, value, put)?, "keep_ttl=true");
-        let call = precondition.into_iter().fold(call, |call, precondition| with_condition(call, precondition, None));
+        let mut call = with_parameters(put_call(key, value, put)?, "keep_ttl=true");
+        if let Some(precondition) = precondition {
+            call = with_condition(call, precondition, None);
+        }
         Ok(parse_conditional_result(self.send_in_session(key, call, put.options).await?)?)
     }
 

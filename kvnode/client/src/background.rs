@@ -41,6 +41,7 @@ impl Client {
         if need == LookupNeed::NotDue {
             return;
         }
+
         let mut lookups = Vec::new();
         for url in &*self.endpoints {
             let Some(host) = host_name(url) else { continue };
@@ -53,11 +54,13 @@ impl Client {
                 }
             }));
         }
+
         if need == LookupNeed::BeforeCall {
             clock::until(now + MIN_HEDGE_DELAY.min(self.timeout / 4), join_all(lookups)).await;
         }
     }
 
+    /// Reads the list of nodes and probes the failed endpoints, in the background.
     pub(super) fn refresh_if_due(&self) {
         // A caller that names one endpoint may want exactly that node.
         let may_follow = self.endpoints.len() > 1 || matches!(self.order, EndpointOrder::Random(_));
@@ -77,6 +80,7 @@ impl Client {
         }
         let Ok(response) = self.send(&ApiCall::read("/v1/nodes")).await else { return };
         if matches!(response.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
+            // An empty list stops these requests, unless an endpoint is already known to be a node.
             self.table().set_nodes(Vec::new());
         } else if let Ok(document) = response.json::<NodesDocument>() {
             let nodes = document.nodes.iter().map(|node| (format!("https://{}", node.api), node.in_ring));

@@ -31,10 +31,7 @@ pub(super) struct ApiCall {
 impl ApiCall {
     pub(super) fn read(path_and_query: impl Into<String>) -> Self {
         let path_and_query = path_and_query.into();
-        let body = None;
-        let content_type = None;
-        let headers = Vec::new();
-        Self { method: Method::GET, path_and_query, body, content_type, headers, is_read: true }
+        Self { method: Method::GET, path_and_query, body: None, content_type: None, headers: Vec::new(), is_read: true }
     }
 
     /// A write with an idempotency key is applied at most once, and nodes report all its failures as unknown.
@@ -112,6 +109,7 @@ impl BufferedResponse {
                 Err(error) => return Err(AttemptError::Lost(root_cause(&error))),
             }
         }
+
         let endpoint = endpoint.to_owned();
         let outcome_if_bad = call.outcome_if_lost();
         Ok(Self { endpoint, status, headers, body: body.freeze(), outcome_if_bad })

@@ -37,6 +37,14 @@ struct FollowedFiles {
     next_reload: Instant,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReloadMode {
+    /// Reads the files at most once per [`RELOAD_INTERVAL`].
+    IfDue,
+    /// Reads the files and the system's roots at once, because the credentials were refused.
+    Forced,
+}
+
 /// The connection pools and a token.
 #[derive(Clone)]
 struct Connector {
@@ -74,23 +82,29 @@ impl Credentials {
     ) -> reqwest::Result<reqwest::Response> {
         let url = format!("{}{target}", endpoint.url);
         let send_with = |connector: &Connector| {
-            let request = complete(connector.pools.get(endpoint, pool)?.request(method.clone(), &url));
-            let authorize = |request: reqwest::RequestBuilder, value| request.header(header::AUTHORIZATION, value);
-            reqwest::Result::Ok(connector.authorization.clone().into_iter().fold(request, authorize).send())
+            let mut request = complete(connector.pools.get(endpoint, pool)?.request(method.clone(), &url));
+            if let Some(authorization) = &connector.authorization {
+                request = request.header(header::AUTHORIZATION, authorization.clone());
+            }
+            reqwest::Result::Ok(request.send())
         };
 
-        let used = self.connector(false);
+        let used = self.connector(ReloadMode::IfDue);
         let result = send_with(&used)?.await;
 
         let is_refused = match &result {
             Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
             Err(error) => error.is_connect() && root_cause(error).starts_with(INVALID_CERTIFICATE),
         };
-        let reloaded = is_refused.then(|| self.connector(true)).filter(|new| new.generation != used.generation);
-        match reloaded {
-            Some(connector) => send_with(&connector)?.await,
-            None => result,
+        if !is_refused {
+            return result;
         }
+
+        let reloaded = self.connector(ReloadMode::Forced);
+        if reloaded.generation == used.generation {
+            return result;
+        }
+        send_with(&reloaded)?.await
     }
 
     /// Describes a failed request, and names the CA setting if that may be the cause.
@@ -107,9 +121,9 @@ impl Credentials {
         Arc::clone(&self.state().current.pools)
     }
 
-    fn connector(&self, was_refused: bool) -> Connector {
+    fn connector(&self, mode: ReloadMode) -> Connector {
         let mut state = self.state();
-        state.reload(was_refused);
+        state.reload(mode);
         state.current.clone()
     }
 
@@ -119,24 +133,33 @@ impl Credentials {
 }
 
 impl CredentialState {
-    fn reload(&mut self, was_refused: bool) {
+    fn reload(&mut self, mode: ReloadMode) {
         let now = clock::monotonic_now();
-        let Some(files) = self.files.as_mut().filter(|files| was_refused || now >= files.next_reload) else { return };
+        let Some(files) = &mut self.files else { return };
+        if mode == ReloadMode::IfDue && now < files.next_reload {
+            return;
+        }
         files.next_reload = now + RELOAD_INTERVAL;
+
         let token = read_again(&files.token_file).and_then(|bytes| parse_token(str::from_utf8(&bytes).ok()?).ok());
         if token.is_some() && token != self.current.authorization {
             self.current.authorization = token;
             self.current.generation += 1;
         }
+
         // The system's roots are many files, so they are not read every second.
-        let content = files.trust.file().map_or(Some(Vec::new()), read_again);
-        let Some(content) = content.filter(|content| was_refused || *content != files.ca_content) else { return };
+        let Some(content) = files.trust.file().map_or(Some(Vec::new()), read_again) else { return };
+        if mode == ReloadMode::IfDue && content == files.ca_content {
+            return;
+        }
+
         let ca_pem = files.trust.to_pem(&content);
         files.ca_content = content;
         if ca_pem != self.ca_pem
             && let Ok(pools) = Pools::new(&ca_pem, &self.current.pools.names)
         {
-            (self.ca_pem, self.current.pools) = (ca_pem, pools);
+            self.ca_pem = ca_pem;
+            self.current.pools = pools;
             self.current.generation += 1;
         }
     }
@@ -144,8 +167,10 @@ impl CredentialState {
 
 /// Skips pipes and terminals, where a second reading would block or consume the program's input.
 fn read_again(path: &Path) -> Option<Vec<u8>> {
-    let content = path.is_file().then(|| text_file::read_bytes(path, MAX_FILE_BYTES))?.ok()?;
-    (!content.trim_ascii().is_empty()).then_some(content)
+    if !path.is_file() {
+        return None;
+    }
+    text_file::read_bytes(path, MAX_FILE_BYTES).ok().filter(|content| !content.trim_ascii().is_empty())
 }
 
 fn parse_token(token: &str) -> Result<HeaderValue, BuildError> {

@@ -43,6 +43,32 @@ pub(super) enum EndpointOrder {
     Random(u64),
 }
 
+/// How the configured endpoints lead to the nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NodeAccess {
+    Unknown,
+    /// A configured endpoint is a node's own address.
+    Direct,
+    /// None of them is, as with a load balancer.
+    Indirect,
+}
+
+/// The latest result of an endpoint that was tried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EndpointHealth {
+    Responded,
+    Failed(Instant),
+}
+
+impl EndpointHealth {
+    fn failed_at(self) -> Option<Instant> {
+        match self {
+            Self::Responded => None,
+            Self::Failed(at) => Some(at),
+        }
+    }
+}
+
 /// The endpoints of a client and its clones, with their health.
 pub(super) struct EndpointTable {
     configured: Vec<String>,
@@ -50,10 +76,8 @@ pub(super) struct EndpointTable {
     /// The addresses of the configured URLs.
     addresses: HashMap<String, Vec<SocketAddr>>,
     looked_up_at: Option<Instant>,
-    /// Whether a configured endpoint is a node's own address. `None` until that is known.
-    is_direct: Option<bool>,
-    /// For each endpoint that was tried: when it failed, or `None` if it has responded since.
-    failures: BTreeMap<Endpoint, Option<Instant>>,
+    access: NodeAccess,
+    health: BTreeMap<Endpoint, EndpointHealth>,
     /// The endpoint that a node named in `Kv-Replica`, by the hash of the key.
     replicas: HashMap<u64, String>,
     latency: Duration,
@@ -69,8 +93,8 @@ impl EndpointTable {
             members: Vec::new(),
             addresses: HashMap::new(),
             looked_up_at: None,
-            is_direct: None,
-            failures: BTreeMap::new(),
+            access: NodeAccess::Unknown,
+            health: BTreeMap::new(),
             replicas: HashMap::new(),
             latency: Duration::ZERO,
             epoch: 0,
@@ -87,20 +111,23 @@ impl EndpointTable {
     pub(super) fn ordered_for(&self, order: EndpointOrder, key: Option<&str>) -> Vec<Endpoint> {
         let replica = key.and_then(|key| self.replicas.get(&hash_of(key)));
         let discovered = self.members.iter().filter(|member| !self.configured.contains(member));
-        let mut all = self.endpoints_of(&self.configured);
-        let configured_count = all.len();
-        all.extend(self.endpoints_of(discovered));
+        let mut endpoints = self.endpoints_of(&self.configured);
+        let configured_count = endpoints.len();
+        endpoints.extend(self.endpoints_of(discovered));
         match order {
-            EndpointOrder::From(first) => all.rotate_left(first % configured_count),
-            EndpointOrder::Random(seed) => all.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
+            EndpointOrder::From(first) => endpoints.rotate_left(first % configured_count),
+            EndpointOrder::Random(seed) => endpoints.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
         }
+
         // The application's choice of nodes stands until one of them is replaced.
         let is_choice_intact = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
         let favoured = if is_choice_intact { &self.configured } else { &self.members };
-        all.sort_by_cached_key(|endpoint| {
-            (self.failed_at(endpoint), !favoured.contains(&endpoint.url), Some(&endpoint.url) != replica)
+        endpoints.sort_by_cached_key(|endpoint| {
+            let is_favoured = favoured.contains(&endpoint.url);
+            let is_replica = Some(&endpoint.url) == replica;
+            (self.failed_at(endpoint), !is_favoured, !is_replica)
         });
-        all
+        endpoints
     }
 
     fn endpoints_of<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> Vec<Endpoint> {
@@ -120,7 +147,7 @@ impl EndpointTable {
     }
 
     pub(super) fn begin_lookup(&mut self, now: Instant) -> LookupNeed {
-        let has_new_failure = || self.failures.values().any(|failed_at| *failed_at > self.looked_up_at);
+        let has_new_failure = || self.health.values().any(|health| health.failed_at() > self.looked_up_at);
         let need = match self.looked_up_at.map(|at| now.saturating_duration_since(at)) {
             Some(age) if age < MIN_REFRESH_INTERVAL || (age < MAX_REFRESH_INTERVAL && !has_new_failure()) => {
                 return LookupNeed::NotDue;
@@ -134,8 +161,7 @@ impl EndpointTable {
 
     /// Known addresses keep their order, so that a resolver that rotates them does not move the client.
     pub(super) fn set_addresses(&mut self, url: &str, found: &[SocketAddr]) {
-        self.failures
-            .retain(|endpoint, _| endpoint.url != url || endpoint.address.is_none_or(|it| found.contains(&it)));
+        self.health.retain(|endpoint, _| endpoint.url != url || endpoint.address.is_none_or(|it| found.contains(&it)));
         let known = self.addresses.entry(url.to_owned()).or_default();
         known.retain(|address| found.contains(address));
         for address in found {
@@ -147,11 +173,11 @@ impl EndpointTable {
 
     /// Whether there is a choice, and the first endpoint has not responded since its last failure.
     pub(super) fn is_first_in_doubt(&self, order: EndpointOrder) -> bool {
-        matches!(&self.ordered(order)[..], [first, _, ..] if self.failures.get(first) != Some(&None))
+        matches!(&self.ordered(order)[..], [first, _, ..] if self.health.get(first) != Some(&EndpointHealth::Responded))
     }
 
     pub(super) fn failed_at(&self, endpoint: &Endpoint) -> Option<Instant> {
-        *self.failures.get(endpoint)?
+        self.health.get(endpoint)?.failed_at()
     }
 
     /// Grows with the usual latency, so that hedging does not add to an overload.
@@ -160,10 +186,12 @@ impl EndpointTable {
     }
 
     pub(super) fn record_response(&mut self, endpoint: &Endpoint, latency: Duration, epoch: u64) {
-        self.failures.insert(endpoint.clone(), None);
-        // It rises quickly, because a new client of an overloaded cluster has few samples.
+        self.health.insert(endpoint.clone(), EndpointHealth::Responded);
+
+        // The moving average rises quickly, because a new client of an overloaded cluster has few samples.
         let weight: u32 = if latency > self.latency { 2 } else { 8 };
         self.latency = ((weight - 1) * self.latency + latency.min(MAX_HEDGE_DELAY)) / weight;
+
         self.is_outdated |= epoch > self.epoch;
         self.epoch = self.epoch.max(epoch);
     }
@@ -180,7 +208,7 @@ impl EndpointTable {
     }
 
     pub(super) fn record_failure(&mut self, endpoint: &Endpoint, now: Instant) {
-        self.failures.insert(endpoint.clone(), Some(now));
+        self.health.insert(endpoint.clone(), EndpointHealth::Failed(now));
         self.is_outdated = true;
     }
 
@@ -191,25 +219,27 @@ impl EndpointTable {
     }
 
     pub(super) fn may_be_direct(&self) -> bool {
-        self.is_direct != Some(false)
+        self.access != NodeAccess::Indirect
     }
 
     pub(super) fn begin_refresh(&mut self, now: Instant) -> bool {
         let interval = if self.is_outdated { MIN_REFRESH_INTERVAL } else { MAX_REFRESH_INTERVAL };
         let is_due = now >= self.refreshed_at + interval;
         if is_due {
-            (self.refreshed_at, self.is_outdated) = (now, false);
+            self.refreshed_at = now;
+            self.is_outdated = false;
         }
         is_due
     }
 
     /// Takes each node's endpoint and whether it is in the ring. A client of a load balancer ignores them.
     pub(super) fn set_nodes(&mut self, nodes: Vec<(String, bool)>) {
-        let is_direct = self.is_direct == Some(true) || nodes.iter().any(|(url, _)| self.configured.contains(url));
-        self.is_direct = Some(is_direct);
-        let members: Vec<_> = nodes.into_iter().filter_map(|(url, is_in_ring)| is_in_ring.then_some(url)).collect();
+        let is_direct = self.access == NodeAccess::Direct || nodes.iter().any(|(url, _)| self.configured.contains(url));
+        self.access = if is_direct { NodeAccess::Direct } else { NodeAccess::Indirect };
+
+        let members: Vec<_> = nodes.into_iter().filter(|(_, is_in_ring)| *is_in_ring).map(|(url, _)| url).collect();
         if is_direct && !members.is_empty() {
-            self.failures
+            self.health
                 .retain(|endpoint, _| members.contains(&endpoint.url) || self.configured.contains(&endpoint.url));
             self.members = members;
         }

@@ -111,7 +111,8 @@ impl Error {
             let failed = attempts.iter().filter(|attempt| attempt.reason.starts_with(reason));
             failed.map(|attempt| &attempt.endpoint).collect::<BTreeSet<_>>().len()
         };
-        2 * count_endpoints(INVALID_CERTIFICATE) > count_endpoints("")
+        let all_endpoints = count_endpoints("");
+        2 * count_endpoints(INVALID_CERTIFICATE) > all_endpoints
     }
 
     /// Returns the problem document, if a node responded with one.
@@ -125,8 +126,8 @@ impl Error {
 }
 
 fn format_attempts(attempts: &[Attempt]) -> String {
-    let one = |attempt: &Attempt| format!("{} ({})", attempt.endpoint, attempt.reason);
-    let mut texts: Vec<_> = attempts.iter().map(one).collect();
+    let describe = |attempt: &Attempt| format!("{} ({})", attempt.endpoint, attempt.reason);
+    let mut texts: Vec<_> = attempts.iter().map(describe).collect();
     texts.dedup();
     texts.join(", ")
 }

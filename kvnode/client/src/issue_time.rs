@@ -103,6 +103,8 @@ impl Client {
     ) -> Result<BatchResponse, Error> {
         let issue_time = request.operations.iter().any(has_idempotency_key).then(|| issued.clone());
         let response = Self { issue_time, ..self.clone() }.batch(request, options).await?;
+
+        // If all idempotency keys were refused as stale, this attempt does not fix the issue time.
         let mut named =
             request.operations.iter().zip(&response.results).filter(|(operation, _)| has_idempotency_key(operation));
         if named.all(|(_, result)| result.problem.as_ref().is_some_and(is_stale)) {

@@ -96,6 +96,7 @@ impl Line {
         let form = |error: serde_json::Error| LineError::Form { reason: error.to_string().replace(" line 1", "") };
         let Written { key, value, content_type, content_encoding, expires_at, others } =
             serde_json::from_slice(line).map_err(form)?;
+
         let bytes = key_text::decode(key.as_bytes()).map_err(|error| LineError::Key { reason: error.to_string() })?;
         Key::parse(bytes.into_owned()).map_err(|error| LineError::Key { reason: error.to_string() })?;
         STANDARD.decode(&value).map_err(|error| LineError::Value { reason: error.to_string() })?;

@@ -75,7 +75,9 @@ impl Client {
             let response = decided?;
             let token = response.version();
             let Changed::Done(receipt) = parse_conditional_result(response)? else { return Ok(None) };
-            (lock.etag, lock.token, lock.lease_start) = (receipt.etag, token?, Some(sent));
+            lock.token = token?;
+            lock.etag = receipt.etag;
+            lock.lease_start = Some(sent);
 
             // The response may have come so late that little or nothing of the lease is left.
             if clock::monotonic_now() < sent + ttl / 3 || lock.renew().await.is_ok() {
@@ -118,9 +120,9 @@ impl Client {
     pub async fn queue_for_lock(&self, name: &[u8], holder: &[u8], ttl: Duration) -> Result<Lock, Error> {
         let mut ticket = Ticket::new(self, name);
         let mut watch = KeyWatch::new(self, name);
-        let mut has_moved = false;
+        let mut queue_has_moved = false;
         loop {
-            let ahead = ticket.find_ahead(has_moved).await;
+            let ahead = ticket.find_ahead(queue_has_moved).await;
             if ahead.is_none() {
                 match self.try_lock(name, holder, ttl).await {
                     Ok(Some(mut lock)) => {
@@ -136,12 +138,13 @@ impl Client {
                 }
             }
 
+            // Wait until the earlier ticket or the lock is gone, or it is time to renew this ticket.
             let key = ahead.as_deref().unwrap_or(name);
             if watch.key != key {
                 watch = KeyWatch::new(self, key);
             }
             let next_poll = clock::monotonic_now() + POLL_INTERVAL;
-            has_moved = clock::until(next_poll, watch.wait_until_absent()).await == Some(true);
+            queue_has_moved = clock::until(next_poll, watch.wait_until_absent()).await == Some(true);
         }
     }
 
@@ -190,10 +193,12 @@ impl KeyWatch {
 
 impl Drop for Lock {
     fn drop(&mut self) {
+        // `drop` cannot wait, so a copy that does not release itself deletes the key in the background.
         let renewal = self.renewal.take().filter(|(write, _)| write.may_have_arrived());
         if self.releases_on_drop && (renewal.is_some() || !self.etag.is_empty()) {
             let mut orphan = Self::unacquired(&self.client, &self.name, Bytes::new(), self.ttl);
-            (orphan.etag, orphan.renewal) = (std::mem::take(&mut self.etag), renewal);
+            orphan.etag = std::mem::take(&mut self.etag);
+            orphan.renewal = renewal;
             self.client.spawn_cleanup(async move { drop(orphan.delete().await) });
         }
     }
@@ -267,16 +272,7 @@ impl Lock {
 
         while !self.remaining().is_zero() {
             if self.renewal.is_none() {
-                let precondition = Precondition::Is(self.etag.clone());
-                let put = options_with_ttl(self.ttl);
-                let mut write = self
-                    .client
-                    .named_write(&self.name, &precondition, Some(self.value.clone()), &put)
-                    .map_err(|_| Lost)?
-                    .for_lease();
-                // A long lease must outlast an outage. The ETag matches only once, and a wrong refusal only ends the
-                // lease.
-                write.may_reissue = true;
+                let write = self.renewal_write().map_err(|_| Lost)?;
                 self.renewal = Some((write, clock::monotonic_now()));
             }
 
@@ -301,6 +297,15 @@ impl Lock {
         Err(Lost)
     }
 
+    fn renewal_write(&self) -> Result<NamedWrite, Error> {
+        let precondition = Precondition::Is(self.etag.clone());
+        let put = options_with_ttl(self.ttl);
+        let mut write = self.client.named_write(&self.name, &precondition, Some(self.value.clone()), &put)?.for_lease();
+        // A long lease must outlast an outage. The ETag matches only once, and a wrong refusal only ends the lease.
+        write.may_reissue = true;
+        Ok(write)
+    }
+
     /// Releases the lock. Returns false if its key had already expired or been changed.
     pub fn release(self) -> impl Future<Output = Result<bool, WriteError>> + Send {
         // Outside the future, which may be dropped before it is polled.
@@ -318,10 +323,12 @@ impl Lock {
 
     async fn delete(&mut self) -> Result<bool, Error> {
         let deadline = clock::monotonic_now() + self.client.timeout;
+        // A pending renewal may have changed the ETag that the delete must match.
         self.settle_renewal(deadline).await?;
         if self.etag.is_empty() {
             return Ok(false);
         }
+
         let write = self
             .client
             .named_write(&self.name, &Precondition::Is(self.etag.clone()), None, &PutOptions::default())?
@@ -337,8 +344,10 @@ impl Lock {
         let outcome = parse_conditional_result(
             self.client.retry_until_decided(write, attempt_timeout_for_ttl(self.ttl), deadline).await?,
         )?;
+
         let sent = *sent;
-        (self.renewal, self.renewal_error) = (None, None);
+        self.renewal = None;
+        self.renewal_error = None;
         let Changed::Done(receipt) = outcome else { return Ok(None) };
         self.etag = receipt.etag;
         Ok(Some(sent))

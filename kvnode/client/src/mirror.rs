@@ -66,9 +66,15 @@ impl MirrorMaps {
         let values = self.next.as_mut().unwrap_or(&mut self.current);
         match event {
             Event::Put(item) => values.extend([decode_entry(item)?]),
-            Event::Delete(item) => drop(values.remove(&decode_entry(item)?.0)),
+            Event::Delete(item) => {
+                let (key, _) = decode_entry(item)?;
+                values.remove(&key);
+            }
             Event::Reset => self.next = Some(ValueMap::new()),
-            Event::Complete => return Ok(self.next.take().map(|next| self.current = next).is_some()),
+            Event::Complete => {
+                let Some(snapshot) = self.next.take() else { return Ok(false) };
+                self.current = snapshot;
+            }
         }
         Ok(self.next.is_none())
     }

@@ -156,9 +156,14 @@ impl Client {
     /// Lists one page of keys. Pass its `next` as the `cursor` of the following query.
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
         let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
-        // Backup tools read records, so the node decides for those.
-        let default = (query.form != Some(Form::Records)).then_some(false);
-        call.headers.extend(self.lists_history.or(default).map(|it| (kvnode_api::headers::KV_HISTORY, it.to_string())));
+        let lists_history = match self.lists_history {
+            // Backup tools read records, so the node decides for those.
+            None if query.form != Some(Form::Records) => Some(false),
+            chosen => chosen,
+        };
+        call.headers
+            .extend(lists_history.map(|is_included| (kvnode_api::headers::KV_HISTORY, is_included.to_string())));
+
         // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
         Box::pin(async move { self.send(&call).await?.json() })
     }
@@ -174,7 +179,7 @@ impl Client {
             .iter()
             .all(|operation| matches!(operation, kvnode_api::types::BatchOperation::Get { .. }));
         let path = with_query("/v1/batch".to_owned(), &option_parameters(options));
-        let mut call = post_call(path, Some(request), is_read);
+        let mut call = ApiCall { is_read, ..post_call(path, Some(request)) };
         call.headers.extend(self.deleted_prefix.clone().map(|prefix| (kvnode_api::headers::KV_DELETE_PREFIX, prefix)));
         // Boxed for the same reason as in `list`.
         Box::pin(async move { self.send(&call).await?.json() })
@@ -199,8 +204,7 @@ impl Client {
 
     /// Records a complete backup of all keys. Requires the read role. Nodes before release 0.3.0 respond with 404.
     pub async fn record_backup(&self, request: &BackupRequest) -> Result<BackupDocument, Error> {
-        // Safe to repeat through another endpoint, like a read.
-        self.post("/v1/backup".to_owned(), Some(request), true).await
+        self.post_idempotent("/v1/backup", Some(request)).await
     }
 
     /// Returns the node's current ring.
@@ -220,8 +224,7 @@ impl Client {
 
     /// Forms the first ring. Requires the admin role. Safe to retry with the same request.
     pub async fn bootstrap(&self, request: &BootstrapRequest) -> Result<BootstrapResponse, Error> {
-        // The route is idempotent, so the request is retried if its response is lost.
-        self.post("/v1/admin/bootstrap".to_owned(), Some(request), true).await
+        self.post_idempotent("/v1/admin/bootstrap", Some(request)).await
     }
 
     /// Returns the request load of the responding node over the last hour.
@@ -236,36 +239,37 @@ impl Client {
 
     /// Adds, drains or removes ring members. Requires the admin role. Safe to retry.
     pub async fn change_ring(&self, request: &RingChangeRequest) -> Result<RingChangeResponse, Error> {
-        self.post("/v1/admin/ring".to_owned(), Some(request), true).await
+        self.post_idempotent("/v1/admin/ring", Some(request)).await
     }
 
     /// Forces a new ring from the surviving replicas after the nodes in `lost` have lost their data. With an empty list
     /// it is a dry run that only reports the cost. Requires the admin role.
     pub async fn force_recovery(&self, lost: Vec<String>) -> Result<RecoveryResponse, Error> {
         let changes_nothing = lost.is_empty();
-        self.post("/v1/admin/force-recover".to_owned(), Some(&RecoveryRequest { lost }), changes_nothing).await
+        let call = post_call("/v1/admin/force-recover".to_owned(), Some(&RecoveryRequest { lost }));
+        self.send(&ApiCall { is_read: changes_nothing, ..call }).await?.json()
     }
 
     /// Turns draining on or off on the responding node, so use a single-endpoint client. Requires the admin role.
     pub async fn set_draining(&self, draining: bool) -> Result<DrainDocument, Error> {
         let path = if draining { "/v1/admin/drain" } else { "/v1/admin/undrain" };
-        self.post::<(), _>(path.to_owned(), None, true).await
+        self.post_idempotent::<(), _>(path, None).await
     }
 
     /// Starts a full repair on the responding node, so use a single-endpoint client. Requires the admin role.
     pub async fn repair(&self) -> Result<RepairAsked, Error> {
-        self.post::<(), _>("/v1/admin/repair".to_owned(), None, true).await
+        self.post_idempotent::<(), _>("/v1/admin/repair", None).await
     }
 
     /// Starts tombstone GC for all deletes made so far. Requires the admin role.
     pub async fn compact(&self) -> Result<CompactAsked, Error> {
-        self.post::<(), _>("/v1/admin/compact".to_owned(), None, true).await
+        self.post_idempotent::<(), _>("/v1/admin/compact", None).await
     }
 
     /// Makes the node rewrite its store to return disk space, unless it is doing so already. Use a single-endpoint
     /// client. Requires the admin role.
     pub async fn reclaim(&self) -> Result<kvnode_api::types::ReclaimDocument, Error> {
-        self.post::<(), _>("/v1/admin/reclaim".to_owned(), None, true).await
+        self.post_idempotent::<(), _>("/v1/admin/reclaim", None).await
     }
 
     /// Returns the progress of [`Client::reclaim`] on the node.
@@ -276,8 +280,7 @@ impl Client {
     /// Acquires, renews or releases the operator lease on the responding node, so use a single-endpoint client.
     /// Requires the admin role. Safe to retry with the same id.
     pub async fn lease(&self, request: &LeaseRequest) -> Result<LeaseDocument, Error> {
-        // The route is idempotent, so the request is retried if its response is lost.
-        self.post("/v1/admin/lease".to_owned(), Some(request), true).await
+        self.post_idempotent("/v1/admin/lease", Some(request)).await
     }
 
     /// Runs the node's liveness probe.
@@ -315,13 +318,14 @@ impl Client {
         self.send(&ApiCall::read(path)).await?.json()
     }
 
-    async fn post<B: Serialize, T: serde::de::DeserializeOwned>(
+    /// Posts to an idempotent route. Like a read, the request is retried if its response is lost.
+    async fn post_idempotent<B: Serialize, T: serde::de::DeserializeOwned>(
         &self,
-        path_and_query: String,
+        path: &str,
         body: Option<&B>,
-        is_read: bool,
     ) -> Result<T, Error> {
-        self.send(&post_call(path_and_query, body, is_read)).await?.json()
+        let call = ApiCall { is_read: true, ..post_call(path.to_owned(), body) };
+        self.send(&call).await?.json()
     }
 }
 
@@ -349,10 +353,10 @@ pub(super) fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> 
     pairs
 }
 
-fn post_call<B: Serialize>(path_and_query: String, body: Option<&B>, is_read: bool) -> ApiCall {
+fn post_call<B: Serialize>(path_and_query: String, body: Option<&B>) -> ApiCall {
     let body = body.map(|body| serde_json::to_vec(body).expect("invariant: API bodies serialize").into());
     let content_type = body.is_some().then(|| "application/json".to_owned());
-    ApiCall { method: Method::POST, path_and_query, body, content_type, headers: Vec::new(), is_read }
+    ApiCall { method: Method::POST, path_and_query, body, content_type, headers: Vec::new(), is_read: false }
 }
 
 pub(super) fn put_call(key: &[u8], value: Bytes, put: &PutOptions) -> Result<ApiCall, Error> {
@@ -362,17 +366,26 @@ pub(super) fn put_call(key: &[u8], value: Bytes, put: &PutOptions) -> Result<Api
     }
     let path_and_query = build_key_path(key, &query)?;
     let content_type = put.content_type.clone();
-    let body = Some(value);
-    let headers = Vec::new();
-    Ok(ApiCall { method: Method::PUT, path_and_query, body, content_type, headers, is_read: false })
+    Ok(ApiCall {
+        method: Method::PUT,
+        path_and_query,
+        body: Some(value),
+        content_type,
+        headers: Vec::new(),
+        is_read: false,
+    })
 }
 
 pub(super) fn delete_call(key: &[u8], options: Options) -> Result<ApiCall, Error> {
     let path_and_query = build_key_path(key, &option_parameters(options))?;
-    let body = None;
-    let content_type = None;
-    let headers = Vec::new();
-    Ok(ApiCall { method: Method::DELETE, path_and_query, body, content_type, headers, is_read: false })
+    Ok(ApiCall {
+        method: Method::DELETE,
+        path_and_query,
+        body: None,
+        content_type: None,
+        headers: Vec::new(),
+        is_read: false,
+    })
 }
 
 pub(super) fn option_parameters(options: Options) -> Vec<(&'static str, String)> {

@@ -69,15 +69,19 @@ impl Ticket {
             self.counter_etag = drawn.required_header(&http::header::ETAG).ok();
             self.number = drawn.text().parse().ok()?;
         }
+
         if clock::monotonic_now() >= self.renew_at {
             let put = PutOptions { ttl: Some(TICKET_TTL), ..PutOptions::default() };
             write_ticket(&self.client, put_call(&self.key(self.number), self.number.to_string().into(), &put)).await?;
             self.renew_at = clock::monotonic_now() + TICKET_TTL / 4;
         }
+
         if self.is_first {
             return None;
         }
-        if let Some(ahead) = self.ahead.filter(|_| !has_moved)
+        // Unless the watch saw the queue move, it is enough to check that the known ticket is still there.
+        if !has_moved
+            && let Some(ahead) = self.ahead
             && self.read(&[self.key(ahead)]).await?.iter().any(|result| has_number(result, ahead))
         {
             return Some(self.key(ahead));
@@ -85,27 +89,45 @@ impl Ticket {
         self.look_back().await
     }
 
-    /// Also reads the lock and the counter, which saves two conditional writes that would fail.
+    /// Finds the nearest earlier ticket. Also reads the lock and the counter, which saves two conditional writes that
+    /// would fail.
     async fn look_back(&mut self) -> Option<Vec<u8>> {
         let earlier = (1..self.number).rev().take(LOOK_BACK);
         let mut keys = vec![self.name.clone(), self.counter.clone()];
         keys.extend(earlier.clone().map(|number| self.key(number)));
         let results = self.read(&keys).await?;
         let [lock, counter, tickets @ ..] = &results[..] else { return None };
-        self.counter_etag.take_if(|_| !has_number(counter, self.number));
-        self.ahead = earlier.zip(tickets).find_map(|(number, result)| has_number(result, number).then_some(number));
+
+        let is_last = has_number(counter, self.number);
+        if !is_last {
+            self.counter_etag = None;
+        }
+        self.ahead =
+            earlier.zip(tickets).find(|(number, result)| has_number(result, *number)).map(|(number, _)| number);
         self.is_first = self.ahead.is_none();
-        self.ahead.map(|number| self.key(number)).or_else(|| (lock.status == 200).then(|| self.name.clone()))
+
+        let is_locked = lock.status == 200;
+        match self.ahead {
+            Some(number) => Some(self.key(number)),
+            None if is_locked => Some(self.name.clone()),
+            None => None,
+        }
     }
 
     /// Leaves the queue in the background.
     pub(super) fn leave(&mut self) -> Option<JoinHandle<()>> {
-        let number = Some(std::mem::take(&mut self.number)).filter(|number| *number > 0)?;
+        let number = std::mem::take(&mut self.number);
+        if number == 0 {
+            return None;
+        }
+
         let client = self.client.clone();
         let key = self.key(number);
         let counter = self.counter.clone();
         // The ETag matches only if no waiter has joined since, and the queue is then empty.
-        let if_last = self.counter_etag.take().filter(|_| self.is_first).map(Precondition::Is);
+        let counter_etag = self.counter_etag.take();
+        let if_last = if self.is_first { counter_etag.map(Precondition::Is) } else { None };
+
         self.client.spawn_cleanup(async move {
             write_ticket(&client, delete_call(&key, Options::default())).await;
             if let Some(if_last) = if_last {

@@ -20,15 +20,20 @@ impl BufferedResponse {
 
     /// Returns whether a node or a gateway sent this response, if the status is 502, 503 or 504.
     pub(super) fn unavailability_source(&self) -> Option<FailureSource> {
-        matches!(self.status.as_u16(), 502..=504)
-            .then(|| self.problem().map_or(FailureSource::Gateway, |_| FailureSource::Node))
+        match self.status.as_u16() {
+            502..=504 if self.problem().is_some() => Some(FailureSource::Node),
+            502..=504 => Some(FailureSource::Gateway),
+            _ => None,
+        }
     }
 
     /// Returns how long to wait before a retry, if the status is 429.
     pub(super) fn retry_after(&self) -> Option<Duration> {
-        let seconds = || self.header(&http::header::RETRY_AFTER).and_then(|text| text.parse::<u32>().ok());
-        (self.status == http::StatusCode::TOO_MANY_REQUESTS)
-            .then(|| Duration::from_secs(seconds().unwrap_or(1).max(1).into()))
+        if self.status != http::StatusCode::TOO_MANY_REQUESTS {
+            return None;
+        }
+        let seconds = self.header(&http::header::RETRY_AFTER).and_then(|text| text.parse::<u32>().ok());
+        Some(Duration::from_secs(seconds.unwrap_or(1).max(1).into()))
     }
 
     /// Converts an unsuccessful response into an error.

@@ -92,11 +92,17 @@ impl<'a> Round<'a> {
         };
 
         let (endpoint, started) = self.pending.remove(&number)?;
+        self.record_result(&endpoint, started, &head);
+        Some((endpoint, head))
+    }
+
+    /// Updates the endpoint table with the result of an attempt, and may queue a new connection after a timeout.
+    fn record_result(&mut self, endpoint: &Endpoint, started: Instant, head: &ResponseHead) {
         let now = clock::monotonic_now();
-        match &head {
+        match head {
             Ok(response) if !matches!(response.status().as_u16(), 502..=504) => {
                 let epoch = response.headers().get(KV_EPOCH).and_then(|value| value.to_str().ok()?.parse().ok());
-                self.client.table().record_response(&endpoint, now - started, epoch.unwrap_or(0));
+                self.client.table().record_response(endpoint, now - started, epoch.unwrap_or(0));
                 let replica = response.headers().get(KV_REPLICA).and_then(|value| value.to_str().ok());
                 if let Some((key, address)) = self.client.key_to_locate(self.call).zip(replica) {
                     self.client.table().record_replica(key, address);
@@ -105,22 +111,20 @@ impl<'a> Round<'a> {
             }
             // The connection timed out. Behind a load balancer, a new one may reach another node.
             Err(AttemptError::NotSent(_)) if now >= started + CONNECT_TIMEOUT => {
-                self.client.table().record_failure(&endpoint, now);
+                self.client.table().record_failure(endpoint, now);
                 // An attempt that the deadline cuts short would make the outcome of a write unknown.
                 if self.may_reconnect
                     && self.untried.is_empty()
                     && now + CONNECT_TIMEOUT + MIN_HEDGE_DELAY < self.deadline
                 {
-                    self.untried.push_back(self.instead_of(&endpoint));
+                    self.untried.push_back(self.replacement_for(endpoint));
                 }
             }
-            Err(AttemptError::Lost(_)) if now >= self.deadline => self.record_silence(&endpoint, started),
+            Err(AttemptError::Lost(_)) if now >= self.deadline => self.record_silence(endpoint, started),
             // An attempt that began after the deadline was never sent, so its endpoint is not blamed.
-            _ if started < self.deadline => self.client.table().record_failure(&endpoint, now),
+            _ if started < self.deadline => self.client.table().record_failure(endpoint, now),
             _ => {}
         }
-
-        Some((endpoint, head))
     }
 
     pub(super) fn stop_launching(&mut self) {
@@ -135,13 +139,14 @@ impl<'a> Round<'a> {
         if !self.client.may_hedge(self.call) {
             return;
         }
+
         if let Some(endpoint) = self.untried.pop_front() {
             // Two silent nodes suggest an overload, which a third attempt would make worse.
             self.hedge_delay *= 3;
             self.launch(endpoint);
         } else if self.may_reconnect && self.spare_attempts > 0 {
             self.spare_attempts -= 1;
-            self.launch(self.instead_of(&silent));
+            self.launch(self.replacement_for(&silent));
         }
     }
 
@@ -153,7 +158,7 @@ impl<'a> Round<'a> {
     }
 
     /// Returns the silent endpoint itself, unless a lookup has found other addresses since the round began.
-    fn instead_of(&self, silent: &Endpoint) -> Endpoint {
+    fn replacement_for(&self, silent: &Endpoint) -> Endpoint {
         let table = self.client.table();
         let mut endpoints = table.ordered(self.client.order).into_iter();
         // A connection to the bare name went to its first address.
@@ -161,12 +166,10 @@ impl<'a> Round<'a> {
     }
 
     fn launch(&mut self, endpoint: Endpoint) {
-        let client = self.client;
-        let call = self.call;
-        let deadline = self.deadline;
+        let Self { client, target, call, deadline, .. } = *self;
         let now = clock::monotonic_now();
         let number = self.pending.keys().next_back().map_or(0, |last| last + 1);
-        let target = self.target;
+
         let destination = endpoint.clone();
         self.attempts
             .push(Box::pin(async move { (number, client.attempt(&destination, target, call, deadline).await) }));
@@ -178,11 +181,16 @@ impl<'a> Round<'a> {
 impl Drop for Round<'_> {
     /// A caller with a short deadline of its own would otherwise meet the same silent endpoint every time.
     fn drop(&mut self) {
+        if self.has_response {
+            return;
+        }
+
         let now = clock::monotonic_now();
         for (endpoint, started) in self.pending.values() {
-            if !self.has_response && now - *started >= MIN_HEDGE_DELAY {
+            let silence = now - *started;
+            if silence >= MIN_HEDGE_DELAY {
                 self.record_silence(endpoint, *started);
-            } else if !self.has_response && now - *started >= MIN_SILENCE {
+            } else if silence >= MIN_SILENCE {
                 self.client.table().record_failure(endpoint, now);
             }
         }
@@ -220,9 +228,9 @@ impl Client {
         }
 
         let issued = self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
-        let locates = self.key_to_locate(call).is_some();
+        let asks_for_replica = self.key_to_locate(call).is_some();
         let sending = self.credentials.send(self.pool, &call.method, endpoint, target, |request| {
-            complete_request(request, call, issued, locates)
+            complete_request(request, call, issued, asks_for_replica)
         });
 
         match clock::until(deadline, sending).await {
@@ -243,9 +251,9 @@ fn complete_request(
     mut request: reqwest::RequestBuilder,
     call: &ApiCall,
     issued: Option<u64>,
-    locates: bool,
+    asks_for_replica: bool,
 ) -> reqwest::RequestBuilder {
-    if locates {
+    if asks_for_replica {
         request = request.header(KV_LOCATE, "true");
     }
     if let Some(content_type) = &call.content_type {
@@ -258,5 +266,8 @@ fn complete_request(
     for (name, value) in call.headers.iter().filter(|(name, _)| issued.is_some() || *name != KV_SESSION) {
         request = request.header(name, value);
     }
-    call.body.clone().into_iter().fold(request, reqwest::RequestBuilder::body)
+    if let Some(body) = &call.body {
+        request = request.body(body.clone());
+    }
+    request
 }

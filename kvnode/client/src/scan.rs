@@ -54,7 +54,8 @@ impl Client {
         let mut total = 0;
         loop {
             let part: CountDocument = self.send(&list_call(&query, ("count", "true".to_owned()))).await?.json()?;
-            (total, query.cursor) = (total + part.count, part.next);
+            total += part.count;
+            query.cursor = part.next;
             if query.cursor.is_none() {
                 return Ok(total);
             }

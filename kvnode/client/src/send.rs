@@ -59,14 +59,14 @@ impl Client {
             }
         }
 
-        let relayed = self
-            .relay_target
-            .as_ref()
-            .filter(|_| call.is_relayable())
-            .map(|node| format!("{}?node={node}", call.path_and_query));
+        let relayed = match &self.relay_target {
+            Some(node) if call.is_relayable() => Some(format!("{}?node={node}", call.path_and_query)),
+            _ => None,
+        };
         self.send_to(relayed.as_ref().unwrap_or(&call.path_and_query), call, deadline).await
     }
 
+    /// Waits until the limit on concurrent calls admits this one. Returns `None` for a call that is exempt.
     async fn wait_for_slot(&self, call: &ApiCall, deadline: Instant) -> Result<Option<SemaphorePermit<'_>>, Error> {
         if !self.may_be_balanced || !call.is_on_keys() || call.is_for_lease() {
             return Ok(None);
@@ -83,21 +83,31 @@ impl Client {
         loop {
             if let Some(result) = self.try_each_endpoint(target, call, deadline, &mut failures).await {
                 // Rate limits are per node. Wait for this node, since failing over would multiply the token's rate.
-                let pause =
-                    result.as_ref().ok().and_then(BufferedResponse::retry_after).filter(|_| self.may_be_balanced);
-                let Some(resume) = pause.map(|pause| clock::monotonic_now() + pause) else { return result };
-                // An attempt that the deadline cuts short would make the outcome of a write unknown.
-                if resume + MIN_ATTEMPT_TIME > deadline {
+                let Some(resume) = result.as_ref().ok().and_then(|response| self.rate_limit_end(response, deadline))
+                else {
                     return result;
-                }
+                };
                 clock::until(resume, std::future::pending::<()>()).await;
                 continue;
             }
+
             if !failures.is_worth_another_round || !backoff.wait().await {
                 return Err(failures.error.unwrap_or(Error::Unreachable { attempts: failures.unreached }));
             }
             failures.unreached.clear();
         }
+    }
+
+    /// Returns when to repeat a call that was rate limited; `None` if the response is final.
+    fn rate_limit_end(&self, response: &BufferedResponse, deadline: Instant) -> Option<Instant> {
+        if !self.may_be_balanced {
+            return None;
+        }
+
+        let pause = response.retry_after()?;
+        let resume = clock::monotonic_now() + pause;
+        // An attempt that the deadline cuts short would make the outcome of a write unknown.
+        (resume + MIN_ATTEMPT_TIME <= deadline).then_some(resume)
     }
 
     /// Tries each endpoint once. Returns `None` if none of them gave a final result.
@@ -116,8 +126,10 @@ impl Client {
             let (error, cause) = match BufferedResponse::read(&endpoint.url, head, call, deadline).await {
                 Ok(response) => {
                     let is_result = self.record_response(&response);
-                    match response.unavailability_source().filter(|_| !call.is_probe() || response.problem().is_some())
-                    {
+                    // A failed probe responds with 503 and plain text, which is its result and not a gateway's error.
+                    let is_probe_result = call.is_probe() && response.problem().is_none();
+                    let unavailability = if is_probe_result { None } else { response.unavailability_source() };
+                    match unavailability {
                         Some(cause) => (response.into_error(), cause),
                         None if is_result || call.is_read => return Some(Ok(response)),
                         None => {

@@ -165,7 +165,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<BufferedResponse, Error> {
         let mut backoff = Backoff::until(deadline);
-        let mut unknown = None;
+        let mut first_unknown: Option<Error> = None;
         loop {
             // Where hedging tries the other nodes, ending an attempt early would only add to the load of a slow cluster.
             let has_choice = self.endpoints.len() > 1 || self.table().has_several_addresses();
@@ -190,7 +190,7 @@ impl Client {
                 if write.may_reissue {
                     write.issued.reset();
                 } else if write.issued.is_fixed() {
-                    return Err(unknown.unwrap_or(error));
+                    return Err(first_unknown.unwrap_or(error));
                 } else {
                     problem.outcome = Outcome::NotApplied;
                 }
@@ -198,9 +198,11 @@ impl Client {
 
             // A later refusal does not undo an attempt that may have been applied.
             if !is_temporary(&error) || error.is_untrusted() || !backoff.wait().await {
-                return Err(unknown.unwrap_or(error));
+                return Err(first_unknown.unwrap_or(error));
             }
-            unknown = unknown.or((error.outcome() == Outcome::Unknown).then_some(error));
+            if first_unknown.is_none() && error.outcome() == Outcome::Unknown {
+                first_unknown = Some(error);
+            }
         }
     }
 }

@@ -57,12 +57,16 @@ impl Client {
     /// Watches the keys under a prefix. With `with_present`, their current values are reported before any change.
     #[must_use]
     pub fn watch(&self, prefix: &[u8], with_present: bool) -> Watching {
-        let prefix = prefix.to_vec();
-        let cursor = None;
-        let stream = None;
-        let buffer = BytesMut::new();
-        let last_data = clock::monotonic_now();
-        Watching { client: self.clone(), prefix, exact_key: None, with_present, cursor, stream, last_data, buffer }
+        Watching {
+            client: self.clone(),
+            prefix: prefix.to_vec(),
+            exact_key: None,
+            with_present,
+            cursor: None,
+            stream: None,
+            last_data: clock::monotonic_now(),
+            buffer: BytesMut::new(),
+        }
     }
 
     /// Like [`Client::watch`], but for exactly one key.
@@ -97,6 +101,7 @@ impl Watching {
                     let (id, event) = parse(&text);
                     self.cursor = id.or(self.cursor.take());
                     match event {
+                        // A node of release 0.2.0 watches the key as a prefix, so it also reports other keys.
                         Some(Ok(Event::Put(item) | Event::Delete(item)))
                             if self.exact_key.as_ref().is_some_and(|only| *only != item.key) => {}
                         Some(Ok(event)) => return Ok(event),
@@ -173,6 +178,17 @@ impl Watching {
         }
     }
 
+    /// Builds the request of the watch. `parameter` is `key` or `prefix`.
+    fn watch_call(&self, parameter: &'static str) -> ApiCall {
+        let mut pairs = vec![("watch", "true".to_owned()), (parameter, key_text::encode(&self.prefix))];
+        if !self.with_present {
+            pairs.push(("present", "false".to_owned()));
+        }
+        pairs.extend(self.cursor.clone().map(|cursor| ("cursor", cursor)));
+        ApiCall::read(with_query("/v1/kv".to_owned(), &pairs))
+    }
+
+    /// Tries each endpoint once. On failure, `is_worth_another_round` shows whether a retry may succeed.
     async fn try_endpoints(
         &self,
         parameter: &'static str,
@@ -182,26 +198,23 @@ impl Watching {
         let client = &self.client;
         let mut attempts = Vec::new();
         let mut refused = None;
-        let mut pairs = vec![("watch", "true".to_owned()), (parameter, key_text::encode(&self.prefix))];
-        pairs.extend((!self.with_present).then(|| ("present", "false".to_owned())));
-        pairs.extend(self.cursor.clone().map(|cursor| ("cursor", cursor)));
-        let call = ApiCall::read(with_query("/v1/kv".to_owned(), &pairs));
+        let call = self.watch_call(parameter);
 
         let mut round = Round::new(client, &call.path_and_query, &call, deadline);
         while let Some((endpoint, head)) = round.next_result().await {
-            let other = match head {
+            let failed = match head {
                 Ok(response) if response.status() == StatusCode::OK => return Ok((endpoint, response)),
-                other => other,
+                failed => failed,
             };
 
             // Only a refusal is read to its end, because the body of an accepted watch is the stream itself.
-            match BufferedResponse::read(&endpoint.url, other, &call, deadline).await {
+            match BufferedResponse::read(&endpoint.url, failed, &call, deadline).await {
                 Ok(buffered) => {
                     let Some(cause) = buffered.unavailability_source() else {
                         *is_worth_another_round = false;
                         return Err(buffered.into_error());
                     };
-                    *is_worth_another_round |= client.is_worth_another_round(cause, true);
+                    *is_worth_another_round |= client.is_worth_another_round(cause, call.reads_keys());
                     refused = Some(buffered.into_error());
                 }
                 Err(error) => attempts.push(Attempt { endpoint: endpoint.url, reason: error.to_string() }),
