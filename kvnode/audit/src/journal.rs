@@ -135,6 +135,7 @@ pub fn read(mut source: impl BufRead) -> Result<Vec<Operation>, ReadError> {
         Ok(header) if header.format == FORMAT && header.version == VERSION => {}
         _ => return Err(ReadError::Header),
     }
+
     let mut operations = Vec::new();
     let mut line = 2;
     while let Some(text) = next_line(&mut source, line)? {
@@ -167,10 +168,9 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
     if (expected.is_some() && !is_swap) || (line.ends.is_some() && !matches!(line.op, Op::Put)) {
         return Err("only a swap can have an expected value, and only a put can expire");
     }
-    if !matches!(
-        (line.outcome, is_swap, found),
-        (Outcome::NotMet, true, _) | (Outcome::Ok | Outcome::NotApplied | Outcome::Unknown, _, None)
-    ) {
+    let is_not_met = matches!(line.outcome, Outcome::NotMet);
+    let is_consistent = if is_not_met { is_swap } else { found.is_none() };
+    if !is_consistent {
         return Err("only a failed swap can have a found value");
     }
 

@@ -93,28 +93,35 @@ fn draw_row(out: &mut String, row: &TimelineRow<'_>, y: usize, width: usize) {
 /// Positions the operations on an axis of `columns` units. Returns the rows and the length of the axis.
 fn lay_out_rows(violation: &Violation, columns: usize) -> (Vec<TimelineRow<'_>>, usize) {
     let deciding = violation.operations.iter().map(|operation| (operation, true));
-    let mut all: Vec<_> = deciding.chain(violation.context.iter().map(|operation| (operation, false))).collect();
-    all.sort_by_key(|(operation, _)| (operation.invoked_at, operation.completed_at()));
-    let mut moments: Vec<u64> = all
+    let mut operations: Vec<_> = deciding.chain(violation.context.iter().map(|operation| (operation, false))).collect();
+    operations.sort_by_key(|(operation, _)| (operation.invoked_at, operation.completed_at()));
+
+    let mut moments: Vec<u64> = operations
         .iter()
         .flat_map(|(operation, _)| [Some(operation.invoked_at), operation.completed_at()])
         .flatten()
         .collect();
     moments.sort_unstable();
     moments.dedup();
-    let step = |at: u64| {
+    let position = |at: u64| {
         let rank = moments.partition_point(|&moment| moment < at);
         rank * columns / moments.len().max(1)
     };
+
     let row = |(operation, deciding): (_, bool)| {
         let operation: &Operation = operation;
-        TimelineRow { operation, deciding, start: step(operation.invoked_at), end: operation.completed_at().map(step) }
+        TimelineRow {
+            operation,
+            deciding,
+            start: position(operation.invoked_at),
+            end: operation.completed_at().map(position),
+        }
     };
-    (all.into_iter().map(row).collect(), columns)
+    (operations.into_iter().map(row).collect(), columns)
 }
 
 fn label(operation: &Operation) -> String {
-    let mut what = match operation.kind {
+    let mut action = match operation.kind {
         RecordedKind::Get { observed: Some(value) } => format!("get = {}", value.0),
         RecordedKind::Get { observed: None } => "get = absent".to_owned(),
         RecordedKind::Put { value } => format!("put {}", value.0),
@@ -128,14 +135,14 @@ fn label(operation: &Operation) -> String {
         Completion::Ok { at } => ("ok", format_millis(at)),
         Completion::NotApplied { at } => ("refused", format_millis(at)),
         Completion::NotMet { at, found } => {
-            what = format!("{what}, found {}", format_value(found));
+            action = format!("{action}, found {}", format_value(found));
             ("not met", format_millis(at))
         }
         Completion::Unknown => ("unknown", "…".to_owned()),
     };
 
     format!(
-        "client {:<3} {what:<18} {outcome:<8} {:>11}-{end:<11}",
+        "client {:<3} {action:<18} {outcome:<8} {:>11}-{end:<11}",
         operation.client.0,
         format_millis(operation.invoked_at)
     )

@@ -121,6 +121,7 @@ pub fn check(operations: &[Operation]) -> Result<HistoryStatistics, CheckFailure
         }
     }
     statistics.keys = keys.len();
+
     for (key, operations) in keys {
         check_key(key, &operations)?;
     }
@@ -129,12 +130,12 @@ pub fn check(operations: &[Operation]) -> Result<HistoryStatistics, CheckFailure
 
 fn check_key(key: &str, operations: &[&Operation]) -> Result<(), CheckFailure> {
     let steps = to_register_steps(operations);
-    if operations
-        .iter()
-        .any(|operation| matches!(operation.kind, RecordedKind::Swap { .. } | RecordedKind::PutUntil { .. }))
-    {
+    let needs_timed_search =
+        |operation: &&Operation| matches!(operation.kind, RecordedKind::Swap { .. } | RecordedKind::PutUntil { .. });
+    if operations.iter().any(needs_timed_search) {
         return check_timed_key(key, operations, steps);
     }
+
     match decide(&steps) {
         KeyVerdict::Linearizable => Ok(()),
         KeyVerdict::Undecided => {
@@ -200,24 +201,27 @@ impl RegisterEffect {
         }
     }
 
-    /// Returns the value that the register must hold beforehand, or `None` for an unconditional write.
-    fn observed(self) -> Option<Option<ValueId>> {
+    /// Returns the value that the register must hold beforehand; `None` if the operation needs no value.
+    fn observed_value(self) -> Option<ValueId> {
         match self {
-            Self::Read(value) | Self::Swap { expected: value, .. } => Some(value),
+            Self::Read(value) | Self::Swap { expected: value, .. } => value,
             Self::Write(_) => None,
         }
+    }
+
+    /// Whether the key must be absent beforehand.
+    fn observes_absence(self) -> bool {
+        matches!(self, Self::Read(None) | Self::Swap { expected: None, .. })
     }
 
     fn writes(self) -> bool {
         !matches!(self, Self::Read(_))
     }
 
-    /// Returns the register's new value, or `None` if the operation is impossible in this state.
-    fn apply(self, register: Option<ValueId>) -> Option<Option<ValueId>> {
+    fn is_possible_on(self, register: Option<ValueId>) -> bool {
         match self {
-            Self::Read(value) => (value == register).then_some(register),
-            Self::Write(value) => Some(value),
-            Self::Swap { expected, new } => (expected == register).then_some(new),
+            Self::Read(expected) | Self::Swap { expected, .. } => expected == register,
+            Self::Write(_) => true,
         }
     }
 }
@@ -298,7 +302,7 @@ fn decide(steps: &[RegisterStep]) -> KeyVerdict {
 fn explain_violation(key: &str, operations: &[&Operation], core: &[RegisterStep]) -> Violation {
     let mut chosen: Vec<usize> = core.iter().map(|step| step.index).collect();
     // Shrinking may have cut off the start of the history, so add the writes of the values that were read.
-    for value in core.iter().filter_map(|step| step.effect.observed().flatten()) {
+    for value in core.iter().filter_map(|step| step.effect.observed_value()) {
         chosen.extend(operations.iter().position(|operation| operation.kind.written() == Some(value)));
     }
     let reason = classify_violation(core, operations, &mut chosen);
@@ -307,50 +311,54 @@ fn explain_violation(key: &str, operations: &[&Operation], core: &[RegisterStep]
 
 /// Builds a violation from the `chosen` operations, with the overlapping ones as context.
 fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reason: ViolationKind) -> Violation {
-    let all = |keep: &dyn Fn(usize, &Operation) -> bool| {
+    let select_sorted = |keep: &dyn Fn(usize, &Operation) -> bool| {
         let kept = operations.iter().enumerate().filter(|(index, operation)| keep(*index, operation));
         let mut kept: Vec<Operation> = kept.map(|(_, operation)| (*operation).clone()).collect();
         kept.sort_by_key(|operation| (operation.invoked_at, operation.completed_at()));
         kept
     };
-    let deciding = all(&|index, _| chosen.contains(&index));
-    let first = deciding.iter().map(|operation| operation.invoked_at).min().unwrap_or_default();
-    let moments = deciding.iter().flat_map(|operation| [Some(operation.invoked_at), operation.completed_at()]);
-    let window = (first, moments.flatten().max().unwrap_or(first));
+
+    let deciding = select_sorted(&|index, _| chosen.contains(&index));
+    let start = deciding.iter().map(|operation| operation.invoked_at).min().unwrap_or_default();
+    let times = deciding.iter().flat_map(|operation| [Some(operation.invoked_at), operation.completed_at()]);
+    let end = times.flatten().max().unwrap_or(start);
+
     let is_failed_read = |operation: &Operation| {
         matches!(operation.kind, RecordedKind::Get { .. }) && !matches!(operation.completion, Completion::Ok { .. })
     };
     let overlaps = |operation: &Operation| {
         !is_failed_read(operation)
-            && operation.invoked_at <= window.1
-            && operation.completed_at().is_none_or(|at| at >= window.0)
+            && operation.invoked_at <= end
+            && operation.completed_at().is_none_or(|at| at >= start)
     };
-    let mut context = all(&|index, operation| !chosen.contains(&index) && overlaps(operation));
+    let mut context = select_sorted(&|index, operation| !chosen.contains(&index) && overlaps(operation));
     // Keep the latest, because operations near the end of the window are most likely to be relevant.
     context.drain(..context.len().saturating_sub(MAX_CONTEXT));
-    Violation { key: key.to_owned(), reason, operations: deciding, context, window }
+    Violation { key: key.to_owned(), reason, operations: deciding, context, window: (start, end) }
 }
 
 /// Classifies the violation. If a single read fails, adds the put of its value to `chosen`.
 fn classify_violation(core: &[RegisterStep], operations: &[&Operation], chosen: &mut Vec<usize>) -> ViolationKind {
-    let read = core.iter().find(|step| step.effect.observed().flatten().is_some());
+    let read = core.iter().find(|step| step.effect.observed_value().is_some());
     match (core, read) {
         ([_], Some(read)) => {
-            let value = read.effect.observed().flatten();
-            let Some(refused) = operations.iter().position(|operation| operation.kind.written() == value) else {
+            let value = read.effect.observed_value();
+            let Some(put_index) = operations.iter().position(|operation| operation.kind.written() == value) else {
                 return ViolationKind::NeverWritten;
             };
-            chosen.push(refused);
-            match operations[refused].completion {
+            chosen.push(put_index);
+            match operations[put_index].completion {
+                // `clamp_to_expiry` makes a read of an expired value end before it begins.
                 _ if read.to < read.from => ViolationKind::ReadAfterItsEnd,
                 Completion::NotApplied { .. } | Completion::NotMet { .. } => ViolationKind::RefusedButObserved,
                 // The failing prefix of the history ends before the put begins.
                 _ => ViolationKind::ReadBeforeWritten,
             }
         }
-        ([one, other], Some(read)) if one.effect.value() == other.effect.value() => {
-            let before = core.iter().any(|step| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to);
-            if before { ViolationKind::ReadBeforeWritten } else { ViolationKind::NoOrder }
+        ([first, second], Some(read)) if first.effect.value() == second.effect.value() => {
+            let is_written_later =
+                core.iter().any(|step| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to);
+            if is_written_later { ViolationKind::ReadBeforeWritten } else { ViolationKind::NoOrder }
         }
         _ => ViolationKind::NoOrder,
     }

@@ -52,10 +52,11 @@ pub fn find<V: Copy + Ord>(
 ) -> OrderVerdict {
     let mut events = Vec::with_capacity(2 * calls.len());
     for (index, call) in calls.iter().enumerate() {
-        events.push((call.from, false, index));
-        events.extend(call.to.map(|to| (to, true, index)));
+        events.push((call.from, CallEvent::Invocation, index));
+        events.extend(call.to.map(|to| (to, CallEvent::Response, index)));
     }
     events.sort_unstable();
+
     for width in BEAM_WIDTHS {
         let mut search =
             OrderSearch { calls, apply: &apply, slots: Vec::new(), budget: limit, width, is_exhaustive: true };
@@ -67,29 +68,42 @@ pub fn find<V: Copy + Ord>(
     OrderVerdict::Undecided
 }
 
-/// A set of slot numbers. The first 128 need no allocation.
+/// Invocations sort first, so that equal times count as concurrent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum CallEvent {
+    Invocation,
+    Response,
+}
+
+/// The number of slots that a [`SlotSet`] holds without allocating.
+const INLINE_SLOTS: usize = u128::BITS as usize;
+
+/// A set of slot numbers.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct SlotSet(u128, BTreeSet<usize>);
+struct SlotSet {
+    bits: u128,
+    overflow: BTreeSet<usize>,
+}
 
 impl SlotSet {
     fn contains(&self, slot: usize) -> bool {
-        if slot < 128 { self.0 & (1 << slot) != 0 } else { self.1.contains(&slot) }
+        if slot < INLINE_SLOTS { self.bits & (1 << slot) != 0 } else { self.overflow.contains(&slot) }
     }
 
     fn toggle(&mut self, slot: usize) {
-        if slot < 128 {
-            self.0 ^= 1 << slot;
-        } else if !self.1.remove(&slot) {
-            self.1.insert(slot);
+        if slot < INLINE_SLOTS {
+            self.bits ^= 1 << slot;
+        } else if !self.overflow.remove(&slot) {
+            self.overflow.insert(slot);
         }
     }
 
     fn len(&self) -> usize {
-        self.0.count_ones() as usize + self.1.len()
+        self.bits.count_ones() as usize + self.overflow.len()
     }
 
     fn is_subset(&self, other: &Self) -> bool {
-        self.0 & !other.0 == 0 && (self.1.is_empty() || self.1.is_subset(&other.1))
+        self.bits & !other.bits == 0 && (self.overflow.is_empty() || self.overflow.is_subset(&other.overflow))
     }
 }
 
@@ -150,15 +164,15 @@ struct OrderSearch<'a, F> {
 }
 
 impl<F> OrderSearch<'_, F> {
-    /// Processes the events in order. Each is a time, whether it is a response, and the index of its call.
-    fn sweep<V: Copy + Ord>(&mut self, events: &[(u64, bool, usize)], initial: V) -> OrderVerdict
+    /// Processes the events in order. Each has a time and the index of its call.
+    fn sweep<V: Copy + Ord>(&mut self, events: &[(u64, CallEvent, usize)], initial: V) -> OrderVerdict
     where
         F: Fn(usize, V) -> Option<V>,
     {
         let mut states =
             vec![SearchState { value: initial, with_response: SlotSet::default(), unknown: SlotSet::default() }];
-        for &(_, is_response, index) in events {
-            if !is_response {
+        for &(_, event, index) in events {
+            if event == CallEvent::Invocation {
                 self.open_call(index);
                 continue;
             }
@@ -202,7 +216,8 @@ impl<F> OrderSearch<'_, F> {
 
             for (slot, has_response, value) in writes {
                 let mut next = SearchState { value, ..state.clone() };
-                if has_response { &mut next.with_response } else { &mut next.unknown }.toggle(slot);
+                let applied = if has_response { &mut next.with_response } else { &mut next.unknown };
+                applied.toggle(slot);
                 if seen.insert(&next, &mut self.budget) {
                     queue.push_back(next);
                 }

@@ -15,7 +15,12 @@ pub(super) fn decide(steps: &[RegisterStep]) -> KeyVerdict {
         is_read: !step.effect.writes(),
     };
     let calls: Vec<CallSpan> = steps.iter().map(call).collect();
-    match order::find(&calls, None, MAX_CONFIGURATIONS, |index, value| steps[index].effect.apply(value)) {
+    let apply = |index: usize, register| {
+        let effect = steps[index].effect;
+        effect.is_possible_on(register).then_some(effect.value())
+    };
+
+    match order::find(&calls, None, MAX_CONFIGURATIONS, apply) {
         OrderVerdict::Linearizable => KeyVerdict::Linearizable,
         OrderVerdict::Violated(_) => KeyVerdict::Violated,
         OrderVerdict::Undecided => KeyVerdict::Undecided,

@@ -46,6 +46,7 @@ pub(super) fn shortest_prefix(steps: Vec<RegisterStep>, fails: &dyn Fn(&[Registe
     }
 }
 
+/// Returns the history up to `end`. Reads in flight are dropped, and writes in flight get an unknown outcome.
 fn prefix(steps: &[RegisterStep], end: u64) -> Vec<RegisterStep> {
     let cut = |step: &RegisterStep| match step.effect {
         _ if step.from > end => None,
@@ -58,38 +59,41 @@ fn prefix(steps: &[RegisterStep], end: u64) -> Vec<RegisterStep> {
     steps.iter().filter_map(cut).collect()
 }
 
+/// Drops all steps of each value that the violation does not need.
 fn minimize_values(steps: &[RegisterStep]) -> Vec<RegisterStep> {
     let mut values: Vec<Option<ValueId>> = steps.iter().map(|step| step.effect.value()).collect();
     values.sort_unstable();
     values.dedup();
-    let keep = |values: &[Option<ValueId>]| -> Vec<RegisterStep> {
+    let steps_of = |values: &[Option<ValueId>]| -> Vec<RegisterStep> {
         let values: HashSet<_> = values.iter().collect();
         steps.iter().filter(|step| values.contains(&step.effect.value())).copied().collect()
     };
-    keep(&minimize(values, |values| is_violation(&keep(values))))
+    steps_of(&minimize(values, |values| is_violation(&steps_of(values))))
 }
 
 fn minimize_reads(steps: Vec<RegisterStep>) -> Vec<RegisterStep> {
     let (reads, writes): (Vec<RegisterStep>, Vec<RegisterStep>) =
         steps.into_iter().partition(|step| matches!(step.effect, RegisterEffect::Read(_)));
-    let with = |reads: &[RegisterStep]| [reads, &writes].concat();
-    with(&minimize(reads, |reads| is_violation(&with(reads))))
+    let with_writes = |reads: &[RegisterStep]| [reads, &writes].concat();
+    with_writes(&minimize(reads, |reads| is_violation(&with_writes(reads))))
 }
 
 /// Drops deletes that no read of absence can have observed. A read cannot observe a delete if it completed before the
 /// delete began, or if a put ran entirely between the two.
 fn without_unseen_deletes(steps: &[RegisterStep]) -> Vec<RegisterStep> {
-    let absent: Vec<RegisterStep> =
+    let absent_reads: Vec<RegisterStep> =
         steps.iter().filter(|step| step.effect == RegisterEffect::Read(None)).copied().collect();
     let is_put = |step: &&RegisterStep| step.certain && matches!(step.effect, RegisterEffect::Write(Some(_)));
     let puts: Vec<RegisterStep> = steps.iter().filter(is_put).copied().collect();
-    let unseen = |step: &RegisterStep| {
-        let hidden = |read: &RegisterStep| puts.iter().any(|put| step.to < put.from && put.to < read.from);
-        step.effect == RegisterEffect::Write(None) && absent.iter().all(|read| read.to < step.from || hidden(read))
+    let is_unseen_delete = |step: &RegisterStep| {
+        let has_put_between = |read: &RegisterStep| puts.iter().any(|put| step.to < put.from && put.to < read.from);
+        step.effect == RegisterEffect::Write(None)
+            && absent_reads.iter().all(|read| read.to < step.from || has_put_between(read))
     };
-    let (deletes, rest): (Vec<RegisterStep>, Vec<RegisterStep>) = steps.iter().partition(|step| unseen(step));
-    let with = |deletes: &[RegisterStep]| [deletes, &rest].concat();
-    with(&minimize(deletes, |deletes| is_violation(&with(deletes))))
+
+    let (deletes, rest): (Vec<RegisterStep>, Vec<RegisterStep>) = steps.iter().partition(|step| is_unseen_delete(step));
+    let with_rest = |deletes: &[RegisterStep]| [deletes, &rest].concat();
+    with_rest(&minimize(deletes, |deletes| is_violation(&with_rest(deletes))))
 }
 
 /// Drops ever smaller chunks of `units` as long as the rest still fails.

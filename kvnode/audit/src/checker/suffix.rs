@@ -28,7 +28,7 @@ pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &Expiry
     };
     // Binary search works, because a later start only removes constraints.
     let first_passing = starts.partition_point(|&start| fails_from(start));
-    let (rest, before) = match first_passing.checked_sub(1) {
+    let (rest, earlier_values) = match first_passing.checked_sub(1) {
         Some(last_failing) => {
             let start = starts[last_failing];
             (steps_from_time(&steps, start), values_written_before(&steps, start))
@@ -39,14 +39,14 @@ pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &Expiry
 
     let (reads, writes): (Vec<RegisterStep>, Vec<RegisterStep>) =
         rest.into_iter().partition(|step| !step.effect.writes());
-    let with = |reads: &[RegisterStep]| [reads, &writes].concat();
-    let reads = minimize(reads, |reads| is_violation(&with(reads), &before, expiry_windows));
-    timed::relevant_steps(&with(&reads), expiry_windows)
+    let with_writes = |reads: &[RegisterStep]| [reads, &writes].concat();
+    let reads = minimize(reads, |reads| is_violation(&with_writes(reads), &earlier_values, expiry_windows));
+    timed::relevant_steps(&with_writes(&reads), expiry_windows)
 }
 
 fn values_written_before(steps: &[RegisterStep], start: u64) -> HashSet<ValueId> {
-    let before = steps.iter().filter(|step| step.from < start && step.effect.writes());
-    before.filter_map(|step| step.effect.value()).collect()
+    let writes = steps.iter().filter(|step| step.from < start && step.effect.writes());
+    writes.filter_map(|step| step.effect.value()).collect()
 }
 
 /// Returns the history from `start` on. Writes in flight become uncertain, since they may have been applied earlier.
@@ -54,15 +54,16 @@ fn steps_from_time(steps: &[RegisterStep], start: u64) -> Vec<RegisterStep> {
     let cut = |step: &RegisterStep| match step.effect {
         _ if step.from >= start => Some(*step),
         RegisterEffect::Read(_) => None,
-        _ => (step.to >= start).then_some(RegisterStep { to: u64::MAX, certain: false, ..*step }),
+        _ if step.to < start => None,
+        _ => Some(RegisterStep { to: u64::MAX, certain: false, ..*step }),
     };
     steps.iter().filter_map(cut).collect()
 }
 
 /// Whether no order explains the steps, whichever of the earlier values the key had at first.
-fn is_violation(steps: &[RegisterStep], before: &HashSet<ValueId>, expiry_windows: &ExpiryWindows) -> bool {
-    let seen = steps.iter().filter_map(|step| step.effect.observed().flatten());
-    let mut initial: Vec<Option<ValueId>> = seen.filter(|value| before.contains(value)).map(Some).collect();
+fn is_violation(steps: &[RegisterStep], earlier_values: &HashSet<ValueId>, expiry_windows: &ExpiryWindows) -> bool {
+    let seen = steps.iter().filter_map(|step| step.effect.observed_value());
+    let mut initial: Vec<Option<ValueId>> = seen.filter(|value| earlier_values.contains(value)).map(Some).collect();
     initial.extend([None, Some(UNOBSERVED_VALUE)]);
     timed::decide(steps, expiry_windows, &initial) == KeyVerdict::Violated
 }

@@ -39,7 +39,7 @@ enum SweepItemKind {
 
 #[derive(Clone, Copy)]
 struct SweepItem {
-    task: SweepItemKind,
+    kind: SweepItemKind,
     from: u64,
     to: u64,
 }
@@ -67,17 +67,17 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
         if cluster.first_end < cluster.last_start {
             zones.push((cluster.first_end, cluster.last_start));
         } else {
-            items.push(SweepItem { task: SweepItemKind::Point, from: cluster.last_start, to: cluster.first_end });
+            items.push(SweepItem { kind: SweepItemKind::Point, from: cluster.last_start, to: cluster.first_end });
         }
     }
 
     for step in steps {
         match step.effect {
             RegisterEffect::Read(None) => {
-                items.push(SweepItem { task: SweepItemKind::ReadAbsent, from: step.from, to: step.to });
+                items.push(SweepItem { kind: SweepItemKind::ReadAbsent, from: step.from, to: step.to });
             }
             RegisterEffect::Write(None) => {
-                items.push(SweepItem { task: SweepItemKind::Delete, from: step.from, to: step.to });
+                items.push(SweepItem { kind: SweepItemKind::Delete, from: step.from, to: step.to });
             }
             _ => {}
         }
@@ -131,12 +131,18 @@ struct Sweep {
 impl Sweep {
     fn new(items: Vec<SweepItem>) -> Self {
         let happened = vec![false; items.len()];
-        let points = Vec::new();
-        let reads = Vec::new();
-        let deletes = BTreeSet::new();
-        Self { items, happened, absent: true, in_zone: false, points, reads, deletes }
+        Self {
+            items,
+            happened,
+            absent: true,
+            in_zone: false,
+            points: Vec::new(),
+            reads: Vec::new(),
+            deletes: BTreeSet::new(),
+        }
     }
 
+    /// Returns whether every item can be applied in time, outside all zones.
     fn run(mut self, zones: &[(u64, u64)]) -> bool {
         let mut events = Vec::with_capacity(2 * (self.items.len() + zones.len()));
         for (index, item) in self.items.iter().enumerate() {
@@ -149,6 +155,7 @@ impl Sweep {
             events.push((start, SweepEvent::ZoneStarts { ends_at: end }));
             events.push((end, SweepEvent::ZoneEnds));
         }
+
         events.sort_unstable();
         events.into_iter().all(|(_, event)| self.step(event))
     }
@@ -167,12 +174,13 @@ impl Sweep {
         true
     }
 
+    /// Applies an item whose time span begins if that is harmless, or else lets it wait.
     fn release(&mut self, index: usize) {
-        let free = !self.in_zone;
-        match self.items[index].task {
-            SweepItemKind::Point if free && !self.absent => self.happened[index] = true,
+        let is_outside_zone = !self.in_zone;
+        match self.items[index].kind {
+            SweepItemKind::Point if is_outside_zone && !self.absent => self.happened[index] = true,
             SweepItemKind::Point => self.points.push(index),
-            SweepItemKind::ReadAbsent if free && self.absent => self.happened[index] = true,
+            SweepItemKind::ReadAbsent if is_outside_zone && self.absent => self.happened[index] = true,
             SweepItemKind::ReadAbsent => self.reads.push(index),
             SweepItemKind::Delete => {
                 self.deletes.insert((self.items[index].to, index));
@@ -180,6 +188,7 @@ impl Sweep {
         }
     }
 
+    /// Applies an item whose time span ends. Returns false if that is impossible.
     fn handle_due(&mut self, index: usize) -> bool {
         if self.happened[index] {
             return true;
@@ -187,7 +196,7 @@ impl Sweep {
         if self.in_zone {
             return false;
         }
-        match self.items[index].task {
+        match self.items[index].kind {
             SweepItemKind::Point => self.apply_waiting_points(),
             SweepItemKind::ReadAbsent => return self.delete_first_due(),
             SweepItemKind::Delete => self.delete((self.items[index].to, index)),
@@ -216,9 +225,10 @@ impl Sweep {
         true
     }
 
-    fn delete(&mut self, entry: (u64, usize)) {
-        self.deletes.remove(&entry);
-        self.happened[entry.1] = true;
+    /// Applies a waiting delete, with all waiting points before it and all waiting reads of absence after it.
+    fn delete(&mut self, (due, delete_index): (u64, usize)) {
+        self.deletes.remove(&(due, delete_index));
+        self.happened[delete_index] = true;
         self.apply_waiting_points();
         self.absent = true;
         for index in self.reads.drain(..) {

@@ -44,7 +44,7 @@ pub(super) fn expiry_windows_of(operations: &[&Operation]) -> ExpiryWindows {
 /// later, because its condition was checked earlier. A step that began after the expiry gets `to < from`.
 pub(super) fn clamp_to_expiry(steps: Vec<RegisterStep>, expiry_windows: &ExpiryWindows) -> Vec<RegisterStep> {
     let bound = |mut step: RegisterStep| {
-        let seen = step.effect.observed().flatten();
+        let seen = step.effect.observed_value();
         if let Some((_, ends)) = seen.and_then(|value| expiry_windows.get(&value))
             && step.certain
             && (matches!(step.effect, RegisterEffect::Read(_)) || step.from > *ends)
@@ -63,33 +63,41 @@ pub(super) fn relevant_steps(steps: &[RegisterStep], expiry_windows: &ExpiryWind
     let mut kept: Vec<RegisterStep> = steps.iter().filter(|step| step.certain).copied().collect();
     // A kept swap observes a value too, which can make another step relevant, so this repeats until nothing changes.
     loop {
-        let observed = || kept.iter().filter_map(|step| step.effect.observed().map(|value| (value, step.to)));
-        let seen: HashSet<ValueId> = observed().filter_map(|(value, _)| value).collect();
-        let last_absent = observed().filter(|(value, _)| value.is_none()).map(|(_, to)| to).max();
+        let seen: HashSet<ValueId> = kept.iter().filter_map(|step| step.effect.observed_value()).collect();
+        let last_absent = kept.iter().filter(|step| step.effect.observes_absence()).map(|step| step.to).max();
 
-        let keep = |step: &RegisterStep| {
-            let mut step = *step;
-            match step.effect.value() {
-                _ if step.certain => return Some(step),
-                Some(value) if seen.contains(&value) => return Some(step),
-                // An unobserved value is kept only if it has a TTL, as a delete from its earliest expiry.
-                Some(value) => step.from = step.from.max(expiry_windows.get(&value)?.0),
-                None => {}
+        let mut relevant = Vec::new();
+        for &step in steps {
+            if step.certain || step.effect.value().is_some_and(|value| seen.contains(&value)) {
+                relevant.push(step);
+            } else if let Some(delete) = reduce_to_delete(step, expiry_windows)
+                && last_absent.is_some_and(|last| last >= delete.from)
+            {
+                relevant.push(delete);
             }
-            step.effect = match step.effect {
-                RegisterEffect::Swap { expected: None, .. } | RegisterEffect::Read(_) => return None,
-                RegisterEffect::Swap { expected, .. } => RegisterEffect::Swap { expected, new: None },
-                RegisterEffect::Write(_) => RegisterEffect::Write(None),
-            };
-            last_absent.is_some_and(|last| last >= step.from).then_some(step)
-        };
-
-        let more: Vec<RegisterStep> = steps.iter().filter_map(keep).collect();
-        if more == kept {
-            return more;
         }
-        kept = more;
+
+        if relevant == kept {
+            return relevant;
+        }
+        kept = relevant;
     }
+}
+
+/// Returns the delete that an unobserved write amounts to, or `None` if it cannot remove a value.
+fn reduce_to_delete(step: RegisterStep, expiry_windows: &ExpiryWindows) -> Option<RegisterStep> {
+    let mut from = step.from;
+    if let Some(value) = step.effect.value() {
+        let (earliest_expiry, _) = expiry_windows.get(&value)?;
+        from = from.max(*earliest_expiry);
+    }
+
+    let effect = match step.effect {
+        RegisterEffect::Swap { expected: None, .. } | RegisterEffect::Read(_) => return None,
+        RegisterEffect::Swap { expected, .. } => RegisterEffect::Swap { expected, new: None },
+        RegisterEffect::Write(_) => RegisterEffect::Write(None),
+    };
+    Some(RegisterStep { effect, from, ..step })
 }
 
 /// Decides whether some order explains the steps, starting from any of `initial`. Written values must be distinct.
@@ -99,9 +107,11 @@ pub(super) fn decide(
     initial: &[Option<ValueId>],
 ) -> KeyVerdict {
     let steps = relevant_steps(steps, expiry_windows);
+
     let mut written = HashSet::new();
     let puts = steps.iter().filter(|step| !matches!(step.effect, RegisterEffect::Read(_)));
-    if !puts.filter_map(|step| step.effect.value()).all(|value| written.insert(value)) {
+    let are_distinct = puts.filter_map(|step| step.effect.value()).all(|value| written.insert(value));
+    if !are_distinct {
         return KeyVerdict::Undecided;
     }
     if steps.iter().any(|step| step.to < step.from) {
@@ -121,14 +131,14 @@ struct TimedState {
 type TimedStates = HashMap<TimedState, usize>;
 
 /// Records a state if it is new or needs fewer deletes than before, and returns whether it did.
-fn insert_if_better(all: &mut TimedStates, one: &TimedState, removals: usize) -> bool {
-    match all.get_mut(one) {
-        Some(least) if *least <= removals => false,
-        Some(least) => {
-            *least = removals;
+fn insert_if_better(states: &mut TimedStates, state: &TimedState, used_deletes: usize) -> bool {
+    match states.get_mut(state) {
+        Some(fewest) if *fewest <= used_deletes => false,
+        Some(fewest) => {
+            *fewest = used_deletes;
             true
         }
-        None => all.insert(one.clone(), removals).is_none(),
+        None => states.insert(state.clone(), used_deletes).is_none(),
     }
 }
 
@@ -161,7 +171,8 @@ struct TimedSearch<'a> {
     /// Marks the completed plain puts whose value is never observed and never expires.
     is_unobserved_put: Vec<bool>,
     in_flight: Vec<usize>,
-    removals: usize,
+    /// The number of deletes of unknown outcome that have been invoked so far.
+    available_deletes: usize,
     configurations: TimedStates,
     budget: usize,
     now: u64,
@@ -171,34 +182,32 @@ impl<'a> TimedSearch<'a> {
     fn new(steps: &'a [RegisterStep], expiry_windows: &'a ExpiryWindows, initial: &[Option<ValueId>]) -> Self {
         let mut observers: HashMap<ValueId, Observers> = HashMap::new();
         for step in steps {
-            if let Some(Some(value)) = step.effect.observed() {
-                let all = observers.entry(value).or_default();
+            if let Some(value) = step.effect.observed_value() {
+                let summary = observers.entry(value).or_default();
                 if step.certain {
-                    all.last_call = all.last_call.max(step.from);
-                    all.last_response = all.last_response.max(step.to);
+                    summary.last_call = summary.last_call.max(step.from);
+                    summary.last_response = summary.last_response.max(step.to);
                 }
-                all.has_unknown_outcome |= !step.certain;
+                summary.has_unknown_outcome |= !step.certain;
             }
         }
 
         let is_unseen = |value| !observers.contains_key(&value) && !expiry_windows.contains_key(&value);
-        let is_idle = |step: &RegisterStep| {
+        let is_unobserved_put = |step: &RegisterStep| {
             step.certain && matches!(step.effect, RegisterEffect::Write(Some(value)) if is_unseen(value))
         };
-        let idle = steps.iter().map(is_idle).collect();
+        let is_unobserved_put = steps.iter().map(is_unobserved_put).collect();
 
-        let begin = |register: &Option<ValueId>| (TimedState { register: *register, happened: Vec::new() }, 0);
-        let configurations = initial.iter().map(begin).collect();
-        let left = search_budget(steps.len());
+        let initial_state = |register: &Option<ValueId>| (TimedState { register: *register, happened: Vec::new() }, 0);
         Self {
             steps,
             expiry_windows,
             observers,
-            is_unobserved_put: idle,
+            is_unobserved_put,
             in_flight: Vec::new(),
-            removals: 0,
-            configurations,
-            budget: left,
+            available_deletes: 0,
+            configurations: initial.iter().map(initial_state).collect(),
+            budget: search_budget(steps.len()),
             now: 0,
         }
     }
@@ -213,10 +222,10 @@ impl<'a> TimedSearch<'a> {
             events.push((step.from, TimedEvent::Called(index)));
             if step.certain {
                 events.push((step.to, TimedEvent::Completed(index)));
-            } else if let Some(all) = step.effect.value().and_then(|value| self.observers.get(&value))
-                && all.last_response > 0
+            } else if let Some(summary) = step.effect.value().and_then(|value| self.observers.get(&value))
+                && summary.last_response > 0
             {
-                events.push((step.from.max(all.last_response), TimedEvent::Settled(index)));
+                events.push((step.from.max(summary.last_response), TimedEvent::Settled(index)));
             }
         }
         events.sort_unstable();
@@ -228,7 +237,7 @@ impl<'a> TimedSearch<'a> {
             self.now = at;
             match event {
                 TimedEvent::Called(index) => self.in_flight.push(index),
-                TimedEvent::UnknownDelete => self.removals += 1,
+                TimedEvent::UnknownDelete => self.available_deletes += 1,
                 TimedEvent::Settled(index) => self.drop_step(index),
                 TimedEvent::Completed(index) => {
                     if !self.force_step(index) {
@@ -248,26 +257,27 @@ impl<'a> TimedSearch<'a> {
     fn drop_step(&mut self, index: usize) {
         self.in_flight.retain(|&other| other != index);
         let mut rest = TimedStates::new();
-        for (mut configuration, removals) in std::mem::take(&mut self.configurations) {
+        for (mut configuration, used_deletes) in std::mem::take(&mut self.configurations) {
             configuration.happened.retain(|&other| other != index);
-            insert_if_better(&mut rest, &configuration, removals);
+            insert_if_better(&mut rest, &configuration, used_deletes);
         }
         self.configurations = rest;
     }
 
     /// Drops conditional deletes of unknown outcome whose expected value is gone, since they can no longer apply.
     fn drop_obsolete_swaps(&mut self) {
-        let is_late = |index: &usize| {
+        let is_obsolete = |index: &usize| {
             let step = self.steps[*index];
             let RegisterEffect::Swap { expected: Some(expected), new: None } = step.effect else { return false };
-            let to_come = |other: &RegisterStep| other.effect.value() == Some(expected) && other.effect.writes();
+            let writes_expected =
+                |other: &RegisterStep| other.effect.value() == Some(expected) && other.effect.writes();
             !step.certain
-                && self.configurations.keys().all(|one| one.register != Some(expected))
-                && !self.in_flight.iter().any(|&other| to_come(&self.steps[other]))
-                && !self.steps.iter().any(|other| other.from > self.now && to_come(other))
+                && self.configurations.keys().all(|state| state.register != Some(expected))
+                && !self.in_flight.iter().any(|&other| writes_expected(&self.steps[other]))
+                && !self.steps.iter().any(|other| other.from > self.now && writes_expected(other))
         };
-        let late: Vec<usize> = self.in_flight.iter().copied().filter(is_late).collect();
-        late.into_iter().for_each(|index| self.drop_step(index));
+        let obsolete: Vec<usize> = self.in_flight.iter().copied().filter(is_obsolete).collect();
+        obsolete.into_iter().for_each(|index| self.drop_step(index));
     }
 
     /// Advances each state by the fewest steps that apply step `index`. Returns false if the budget runs out.
@@ -275,33 +285,32 @@ impl<'a> TimedSearch<'a> {
         let mut reached = TimedStates::new();
         let mut seen = TimedStates::new();
         let mut open = Vec::new();
-        for (mut configuration, removals) in std::mem::take(&mut self.configurations) {
+        for (mut configuration, used_deletes) in std::mem::take(&mut self.configurations) {
             configuration.register = self.canonical_value(configuration.register);
             let configuration = self.with_reads(configuration);
-            if insert_if_better(&mut seen, &configuration, removals) {
-                open.push((configuration, removals));
+            if insert_if_better(&mut seen, &configuration, used_deletes) {
+                open.push((configuration, used_deletes));
             }
         }
 
-        while let Some((mut configuration, removals)) = open.pop() {
-            let Some(left) = self.budget.checked_sub(1) else { return false };
-            self.budget = left;
+        while let Some((mut configuration, used_deletes)) = open.pop() {
+            let Some(remaining) = self.budget.checked_sub(1) else { return false };
+            self.budget = remaining;
             if let Ok(position) = configuration.happened.binary_search(&index) {
                 configuration.happened.remove(position);
-                insert_if_better(&mut reached, &configuration, removals);
+                insert_if_better(&mut reached, &configuration, used_deletes);
                 continue;
             }
 
             // Other unobserved puts need no branch of their own, because `after_write` orders them.
             let useful = self.in_flight.iter().filter(|&&other| other == index || !self.is_unobserved_put[other]);
-            let steps = useful.filter_map(|&other| Some((self.after_step(&configuration, other)?, removals)));
-            let removed = (removals < self.removals).then(|| self.after_write(&configuration, None, true)).flatten();
-            let removed = removed.filter(|next| *next != configuration).map(|next| (next, removals + 1));
+            let steps = useful.filter_map(|&other| Some((self.after_step(&configuration, other)?, used_deletes)));
+            let deleted = self.after_unknown_delete(&configuration, used_deletes);
 
-            for (next, removals) in steps.chain(removed) {
+            for (next, used_deletes) in steps.chain(deleted) {
                 let next = self.with_reads(next);
-                if insert_if_better(&mut seen, &next, removals) {
-                    open.push((next, removals));
+                if insert_if_better(&mut seen, &next, used_deletes) {
+                    open.push((next, used_deletes));
                 }
             }
         }
@@ -310,61 +319,68 @@ impl<'a> TimedSearch<'a> {
         true
     }
 
-    /// Returns the state after step `index`, or `None` if the step is impossible there or was already applied.
-    fn after_step(&self, configuration: &TimedState, index: usize) -> Option<TimedState> {
-        configuration.happened.binary_search(&index).err()?;
-        let effect = self.steps[index].effect;
-        if !effect.observed().is_none_or(|expected| self.may_read_as(configuration.register, expected)) {
+    /// Uses one more delete of unknown outcome, if one is left and it changes the state. Returns the new count too.
+    fn after_unknown_delete(&self, configuration: &TimedState, used_deletes: usize) -> Option<(TimedState, usize)> {
+        if used_deletes >= self.available_deletes {
             return None;
         }
-        let mut next = if effect.writes() {
-            self.after_write(configuration, effect.value(), matches!(effect, RegisterEffect::Write(_)))?
-        } else {
-            configuration.clone()
-        };
+        let next = self.after_write(configuration, RegisterEffect::Write(None))?;
+        if next == *configuration { None } else { Some((next, used_deletes + 1)) }
+    }
+
+    /// Returns the state after step `index`, or `None` if the step is impossible there or was already applied.
+    fn after_step(&self, configuration: &TimedState, index: usize) -> Option<TimedState> {
+        if configuration.happened.binary_search(&index).is_ok() {
+            return None;
+        }
+        let effect = self.steps[index].effect;
+        if let RegisterEffect::Read(expected) | RegisterEffect::Swap { expected, .. } = effect
+            && !self.may_read_as(configuration.register, expected)
+        {
+            return None;
+        }
+
+        let mut next = if effect.writes() { self.after_write(configuration, effect)? } else { configuration.clone() };
         if let Err(position) = next.happened.binary_search(&index) {
             next.happened.insert(position, index);
         }
         Some(next)
     }
 
-    /// Returns the state after writing `register`, or `None` if a later operation still observes the current value. All
+    /// Returns the state after a write, or `None` if a later operation still observes the current value. All
     /// unobserved puts in flight are ordered just before an unconditional write.
-    fn after_write(
-        &self,
-        configuration: &TimedState,
-        register: Option<ValueId>,
-        is_unconditional: bool,
-    ) -> Option<TimedState> {
+    fn after_write(&self, configuration: &TimedState, effect: RegisterEffect) -> Option<TimedState> {
         let observers = configuration.register.and_then(|value| self.observers.get(&value));
-        if observers.is_some_and(|all| all.last_call > self.now) {
+        if observers.is_some_and(|summary| summary.last_call > self.now) {
             return None;
         }
+
         let mut happened = configuration.happened.clone();
-        if is_unconditional {
-            for &idle in self.in_flight.iter().filter(|&&other| self.is_unobserved_put[other]) {
-                if let Err(position) = happened.binary_search(&idle) {
-                    happened.insert(position, idle);
+        if matches!(effect, RegisterEffect::Write(_)) {
+            for &put in self.in_flight.iter().filter(|&&other| self.is_unobserved_put[other]) {
+                if let Err(position) = happened.binary_search(&put) {
+                    happened.insert(position, put);
                 }
             }
         }
-        Some(TimedState { register: self.canonical_value(register), happened })
+        Some(TimedState { register: self.canonical_value(effect.value()), happened })
     }
 
     /// Replaces a value that will not be observed again by a canonical one, so that equivalent states merge.
     fn canonical_value(&self, register: Option<ValueId>) -> Option<ValueId> {
         let value = register?;
-        let is_seen = |all: &Observers| all.has_unknown_outcome || all.last_response >= self.now;
+        let is_seen = |summary: &Observers| summary.has_unknown_outcome || summary.last_response >= self.now;
         match self.expiry_windows.get(&value) {
             _ if self.observers.get(&value).is_some_and(is_seen) => register,
-            Some((fades, _)) if *fades <= self.now => None,
+            Some((earliest_expiry, _)) if *earliest_expiry <= self.now => None,
             Some(_) => register,
             None => Some(UNOBSERVED_VALUE),
         }
     }
 
     fn may_read_as(&self, register: Option<ValueId>, expected: Option<ValueId>) -> bool {
-        let may_have_expired = |value| self.expiry_windows.get(&value).is_some_and(|(fades, _)| *fades <= self.now);
+        let may_have_expired =
+            |value| self.expiry_windows.get(&value).is_some_and(|(earliest_expiry, _)| *earliest_expiry <= self.now);
         register == expected || (expected.is_none() && register.is_some_and(may_have_expired))
     }
 

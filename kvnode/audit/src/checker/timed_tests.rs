@@ -23,16 +23,17 @@ fn brute_force(steps: &[RegisterStep], expiry_windows: &ExpiryWindows) -> bool {
         (0..steps.len()).filter(|&index| open(index)).any(|index| {
             let step = steps[index];
             let mut at = now.max(step.from);
-            let is_there = match (step.effect.observed(), register) {
-                (None, _) => true,
-                (Some(None), Some(value)) => expiry_windows.get(&value).is_some_and(|(fades, _)| {
-                    at = at.max(*fades);
-                    true
-                }),
-                (Some(expected), register) => expected == register,
+            let is_possible = match register {
+                Some(value) if step.effect.observes_absence() => {
+                    expiry_windows.get(&value).is_some_and(|(fades, _)| {
+                        at = at.max(*fades);
+                        true
+                    })
+                }
+                _ => step.effect.is_possible_on(register),
             };
             let after = if step.effect.writes() { step.effect.value() } else { register };
-            is_there && at <= step.to && explore(steps, expiry_windows, used | 1 << index, after, at)
+            is_possible && at <= step.to && explore(steps, expiry_windows, used | 1 << index, after, at)
         })
     }
     explore(steps, expiry_windows, 0, None, 0)
@@ -222,24 +223,35 @@ fn simulated_registers_pass_and_injected_anomalies_fail() {
 
 #[test]
 fn early_and_late_expiry_are_violations() {
-    let put = |at| (RecordedKind::PutUntil { value: ValueId(1), fades: 50, ends: 80 }, 0, at);
-    let get = |observed: Option<u64>, from, to| (RecordedKind::Get { observed: observed.map(ValueId) }, from, to);
-    let assert_verdict = |kinds: &[(RecordedKind, u64, u64)], expected: Option<ViolationKind>| {
-        let operation = |&(kind, invoked_at, at): &(RecordedKind, u64, u64)| {
-            let (client, key, completion) = (ClientId(0), "k".into(), Completion::Ok { at });
-            Operation { client, key, kind, invoked_at, completion }
-        };
-        let operations: Vec<Operation> = kinds.iter().map(operation).collect();
-        let found = match check(&operations) {
-            Ok(_) => None,
-            Err(CheckFailure::Violation(violation)) => Some(violation.reason),
-            Err(other) => panic!("{other}"),
-        };
-        assert_eq!(found, expected, "{kinds:?}");
+    const EARLIEST_EXPIRY: u64 = 50;
+    const LATEST_EXPIRY: u64 = 80;
+    let value = ValueId(1);
+    let operation = |kind, span: std::ops::Range<u64>| Operation {
+        client: ClientId(0),
+        key: "k".into(),
+        kind,
+        invoked_at: span.start,
+        completion: Completion::Ok { at: span.end },
     };
-    assert_verdict(&[put(2), get(None, 48, 51), get(Some(1), 79, 90)], None);
-    assert_verdict(&[put(2), get(None, 48, 49)], Some(ViolationKind::NoOrder));
-    assert_verdict(&[put(2), get(Some(1), 81, 82)], Some(ViolationKind::ReadAfterItsEnd));
+    let put = || operation(RecordedKind::PutUntil { value, fades: EARLIEST_EXPIRY, ends: LATEST_EXPIRY }, 0..2);
+    let get_absent = |span| operation(RecordedKind::Get { observed: None }, span);
+    let get_value = |span| operation(RecordedKind::Get { observed: Some(value) }, span);
+    let violation_in = |operations: &[Operation]| match check(operations) {
+        Ok(_) => None,
+        Err(CheckFailure::Violation(violation)) => Some(violation.reason),
+        Err(other) => panic!("{other}"),
+    };
+
+    // A read that overlaps the expiry window may find the value or not, in either order.
+    let absent_in_window = get_absent(EARLIEST_EXPIRY - 2..EARLIEST_EXPIRY + 1);
+    let present_in_window = get_value(LATEST_EXPIRY - 1..LATEST_EXPIRY + 10);
+    assert_eq!(violation_in(&[put(), absent_in_window, present_in_window]), None);
+
+    let absent_too_early = get_absent(EARLIEST_EXPIRY - 2..EARLIEST_EXPIRY - 1);
+    assert_eq!(violation_in(&[put(), absent_too_early]), Some(ViolationKind::NoOrder));
+
+    let present_too_late = get_value(LATEST_EXPIRY + 1..LATEST_EXPIRY + 2);
+    assert_eq!(violation_in(&[put(), present_too_late]), Some(ViolationKind::ReadAfterItsEnd));
 }
 
 #[test]
