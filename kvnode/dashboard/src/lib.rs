@@ -64,6 +64,7 @@ pub fn serve_file(path: &str, server: DashboardHost) -> Option<Response<Full<Byt
         response.headers_mut().insert(header::LOCATION, HeaderValue::from_static(REDIRECT_TARGET));
         return Some(response);
     }
+
     let (_, content_type, text) = FILES.iter().find(|(known, ..)| *known == path)?;
     let text = match server {
         DashboardHost::Kvctl if path == DASHBOARD_PATH => {
@@ -71,6 +72,7 @@ pub fn serve_file(path: &str, server: DashboardHost) -> Option<Response<Full<Byt
         }
         _ => Bytes::from_static(text.as_bytes()),
     };
+
     let mut response = Response::new(Full::new(text));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response.headers_mut().extend(HEADERS);

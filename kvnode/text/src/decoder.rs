@@ -9,14 +9,15 @@ use crate::BOM;
 
 /// Bytes of UTF-16 that are converted at once.
 const CHUNK: u64 = 16 * 1024;
+const HIGH_SURROGATES: std::ops::Range<u16> = 0xd800..0xdc00;
 
-type Unit = fn([u8; 2]) -> u16;
+type DecodeUnit = fn([u8; 2]) -> u16;
 
 /// Reads UTF-8 or UTF-16, and yields UTF-8 without a leading byte order mark.
 pub struct Decoder<R> {
     source: Chain<Cursor<Vec<u8>>, R>,
     /// Makes a code unit of two bytes; none for UTF-8.
-    utf16: Option<Unit>,
+    utf16: Option<DecodeUnit>,
     converted: Cursor<Vec<u8>>,
 }
 
@@ -28,7 +29,7 @@ impl<R: Read> Decoder<R> {
     pub fn new(mut source: R) -> io::Result<Self> {
         let mut start = Vec::new();
         source.by_ref().take(4).read_to_end(&mut start)?;
-        let (mark, utf16): (usize, Option<Unit>) = match start[..] {
+        let (bom_length, utf16): (usize, Option<DecodeUnit>) = match start[..] {
             [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff] => return Err(encoding_error("it is UTF-32")),
             [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
             [0xfe, 0xff, ..] => (2, Some(u16::from_be_bytes)),
@@ -38,19 +39,20 @@ impl<R: Read> Decoder<R> {
             _ if start.starts_with(BOM) => (BOM.len(), None),
             _ => (0, None),
         };
-        Ok(Self { source: Cursor::new(start.split_off(mark)).chain(source), utf16, converted: Cursor::default() })
+        Ok(Self { source: Cursor::new(start.split_off(bom_length)).chain(source), utf16, converted: Cursor::default() })
     }
 
-    fn convert(&mut self, unit: Unit) -> io::Result<Vec<u8>> {
+    fn convert_chunk(&mut self, decode_unit: DecodeUnit) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.source.by_ref().take(CHUNK).read_to_end(&mut bytes)?;
         // A surrogate pair must not be split between two chunks.
-        if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&unit(*last))) {
+        if bytes.last_chunk().is_some_and(|last| HIGH_SURROGATES.contains(&decode_unit(*last))) {
             self.source.by_ref().take(2).read_to_end(&mut bytes)?;
         }
-        let (pairs, odd) = bytes.as_chunks();
-        match char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>() {
-            Ok(text) if odd.is_empty() => Ok(text.into_bytes()),
+
+        let (pairs, odd_byte) = bytes.as_chunks();
+        match char::decode_utf16(pairs.iter().copied().map(decode_unit)).collect::<Result<String, _>>() {
+            Ok(text) if odd_byte.is_empty() => Ok(text.into_bytes()),
             _ => Err(encoding_error("it starts as UTF-16 but is truncated or corrupt")),
         }
     }
@@ -58,9 +60,9 @@ impl<R: Read> Decoder<R> {
 
 impl<R: Read> Read for Decoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(unit) = self.utf16 else { return self.source.read(buffer) };
+        let Some(decode_unit) = self.utf16 else { return self.source.read(buffer) };
         if self.converted.position() == self.converted.get_ref().len() as u64 {
-            self.converted = Cursor::new(self.convert(unit)?);
+            self.converted = Cursor::new(self.convert_chunk(decode_unit)?);
         }
         self.converted.read(buffer)
     }

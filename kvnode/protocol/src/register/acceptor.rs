@@ -130,10 +130,13 @@ impl Proposal {
     /// Whether every write with this stamp or a later one is still remembered.
     #[must_use]
     pub fn remembers_from(&self, stamp: Stamp) -> bool {
+        let writes = || outcome_indexes(&self.decided, true);
+        let refusals = outcome_indexes(&self.decided, false);
+
         // Only the last writes have no gaps between them; the pinned ones before them do.
-        let mut last = outcome_indexes(&self.decided, true).rev().take(RETAINED_OUTCOMES);
+        let mut last = writes().rev().take(RETAINED_OUTCOMES);
         let reaches_back = last.any(|position| self.decided[position].stamp <= stamp);
-        let remembered = outcome_indexes(&self.decided, true).count() + outcome_indexes(&self.decided, false).count();
+        let remembered = writes().count() + refusals.count();
         self.stamp < stamp || reaches_back || self.count == remembered as u64
     }
 
