@@ -67,7 +67,7 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
 
     let mut watched = None;
     let mut dimensions = BTreeSet::new();
-    for (name, value) in alarm.dimensions().iter().filter_map(|one| one.name().zip(one.value())) {
+    for (name, value) in alarm.dimensions().iter().filter_map(|dimension| dimension.name().zip(dimension.value())) {
         match RESOURCE_DIMENSIONS.into_iter().find(|(_, known)| *known == name) {
             Some((kind, _)) => watched = Some((kind, Reference::Id(watched_id(alarm, kind, value)))),
             None => dimensions.extend([format!("{name}={value}")]),
@@ -101,8 +101,8 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
 /// Converts a dimension's value to a resource id. A load balancer is in the alarm's own account and region.
 fn watched_id(alarm: &MetricAlarm, kind: Kind, value: &str) -> String {
     match alarm.alarm_arn().and_then(|arn| arn.split_once(":alarm:")) {
-        Some((start, _)) if kind == Kind::LoadBalancer => {
-            format!("{}{LOAD_BALANCER_MARKER}{value}", start.replace(":cloudwatch:", ":elasticloadbalancing:"))
+        Some((arn_prefix, _)) if kind == Kind::LoadBalancer => {
+            format!("{}{LOAD_BALANCER_MARKER}{value}", arn_prefix.replace(":cloudwatch:", ":elasticloadbalancing:"))
         }
         _ => value.to_owned(),
     }
@@ -124,11 +124,13 @@ pub(super) async fn create(cx: ResourceContext<'_>, spec: &Alarm, _token: &str) 
 
 /// Creates the alarm, or overwrites all its settings.
 async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfiguration>) -> Result<(), CloudFailure> {
-    let mut dimensions: Vec<(&str, &str)> = spec.dimensions.iter().filter_map(|one| one.split_once('=')).collect();
+    let mut dimensions: Vec<(&str, &str)> = spec.dimensions.iter().filter_map(|pair| pair.split_once('=')).collect();
     if let Some((kind, reference)) = &spec.watched {
         let id = cx.resolve(PUT, reference)?;
         let value = id.split_once(LOAD_BALANCER_MARKER).map_or(id, |(_, suffix)| suffix);
-        dimensions.extend(RESOURCE_DIMENSIONS.iter().find(|(known, _)| known == kind).map(|(_, name)| (*name, value)));
+        if let Some((_, name)) = RESOURCE_DIMENSIONS.iter().find(|(known, _)| known == kind) {
+            dimensions.push((*name, value));
+        }
     }
     let dimensions: Vec<Dimension> =
         dimensions.into_iter().map(|(name, value)| Dimension::builder().name(name).value(value).build()).collect();
@@ -159,8 +161,8 @@ async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfig
 
 pub(super) async fn find(cx: ResourceContext<'_>, _spec: &Alarm) -> Result<Vec<String>, CloudFailure> {
     let Some(alarm) = find_by_name(cx.clients, &cx.resource.name).await? else { return Ok(Vec::new()) };
-    let ours = read_tags(cx.clients, &alarm).await?.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
-    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
+    let is_owned = read_tags(cx.clients, &alarm).await?.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
+    Ok(if is_owned { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
 pub(super) async fn configure(

@@ -63,7 +63,8 @@ pub async fn check_topic(clients: &AwsClients, arn: &str) -> Result<Option<Topic
         return Ok(Some(TopicProblem::Forbidden));
     }
     let subscriptions = topic::list_subscriptions(clients, arn).await?;
-    Ok(subscriptions.iter().all(|one| topic::confirmed_arn(one).is_none()).then_some(TopicProblem::NoRecipient))
+    let has_recipient = subscriptions.iter().any(|subscription| topic::confirmed_arn(subscription).is_some());
+    Ok(if has_recipient { None } else { Some(TopicProblem::NoRecipient) })
 }
 
 /// Whether the cluster's own topic has a subscription that neither engine made.
@@ -71,8 +72,10 @@ pub async fn check_topic(clients: &AwsClients, arn: &str) -> Result<Option<Topic
 /// # Errors
 /// The read failed.
 pub async fn has_added_subscriptions(clients: &AwsClients, found: &ObservedResource) -> Result<bool, CloudFailure> {
-    let all = topic::list_subscriptions(clients, &found.id).await?;
-    Ok(all.iter().any(|one| one.protocol() != Some("email") || one.endpoint.as_ref() != found.tags.get(EMAIL_TAG)))
+    let subscriptions = topic::list_subscriptions(clients, &found.id).await?;
+    Ok(subscriptions.iter().any(|subscription| {
+        subscription.protocol() != Some("email") || subscription.endpoint.as_ref() != found.tags.get(EMAIL_TAG)
+    }))
 }
 
 /// A policy may have a single value wherever it may have a list.
@@ -80,17 +83,24 @@ fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
+/// Whether one of a policy's `patterns` may match a name that starts with `name_prefix`, which is in lower case.
+fn may_match(patterns: &Value, name_prefix: &str) -> bool {
+    let mut patterns = items(patterns).iter().filter_map(Value::as_str).map(str::to_ascii_lowercase);
+    patterns.any(|pattern| match pattern.strip_suffix('*') {
+        // A wildcard: `sns:*` covers `sns:publish`.
+        Some(before_wildcard) => name_prefix.starts_with(before_wildcard),
+        // A full name: `cloudwatch.amazonaws.com` starts with `cloudwatch.`.
+        None => pattern.starts_with(name_prefix),
+    })
+}
+
 fn may_admit_cloudwatch(policy: &Value) -> bool {
-    let names = |value: &Value, name: &str| {
-        let mut patterns = items(value).iter().filter_map(Value::as_str).map(str::to_ascii_lowercase);
-        patterns
-            .any(|pattern| pattern.strip_suffix('*').map_or(pattern.starts_with(name), |start| name.starts_with(start)))
-    };
     items(&policy["Statement"]).iter().any(|statement| {
         let principal = &statement["Principal"];
+        let principals = [principal, &principal["AWS"], &principal["Service"]];
         statement["Effect"] == "Allow"
-            && names(&statement["Action"], "sns:publish")
-            && [principal, &principal["AWS"], &principal["Service"]].iter().any(|one| names(one, "cloudwatch."))
+            && may_match(&statement["Action"], "sns:publish")
+            && principals.iter().any(|patterns| may_match(patterns, "cloudwatch."))
     })
 }
 

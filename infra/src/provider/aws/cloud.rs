@@ -113,10 +113,17 @@ impl Aws {
     /// See [`Aws::renew_parameter`].
     #[doc(hidden)]
     pub async fn reimport_certificate(&self, desired: &[DesiredResource]) -> Result<(), CloudFailure> {
-        let imported = desired.iter().find(|one| one.key.kind == Kind::Certificate && one.key.role == "lb");
+        let imported =
+            desired.iter().find(|resource| resource.key.kind == Kind::Certificate && resource.key.role == "lb");
         let Some(resource) = imported else { return Ok(()) };
-        let [field, from, to] = ["ends soon", "true", "false"].map(str::to_owned);
-        let changes = [FieldDifference { field, from, to, on_change: OnChange::Configure }];
+
+        // `configure` reimports a certificate that ends soon.
+        let changes = [FieldDifference {
+            field: "ends soon".to_owned(),
+            from: "true".to_owned(),
+            to: "false".to_owned(),
+            on_change: OnChange::Configure,
+        }];
         let ids = ResourceIds::new();
         for arn in self.find(resource, &ids).await? {
             self.configure(&arn, resource, Some(&changes), &ids).await?;
@@ -129,7 +136,8 @@ impl Aws {
     /// # Errors
     /// See [`Aws::renew_parameter`].
     pub async fn continue_tokens(&self, desired: &[DesiredResource]) -> Result<(), CloudFailure> {
-        let tokens = desired.iter().find(|one| one.key.kind == Kind::Parameter && one.key.role == "tokens");
+        let tokens =
+            desired.iter().find(|resource| resource.key.kind == Kind::Parameter && resource.key.role == "tokens");
         match tokens {
             Some(tokens) => parameter::write_token_continuations(&self.clients, tokens, self.material.as_ref()).await,
             None => Ok(()),
@@ -176,14 +184,14 @@ impl Aws {
         &self,
         cluster: &str,
         desired: &[DesiredResource],
-        chosen: impl Fn(&ObservationQuery<'_>) -> bool,
+        is_chosen: impl Fn(&ObservationQuery<'_>) -> bool,
     ) -> Result<ObservedCluster, CloudFailure> {
         let scope = ObservationScope::new(cluster, desired).with_former_roles(self.clients.region());
         let mut observed = ObservedCluster { cluster: cluster.to_owned(), ..ObservedCluster::default() };
         let is_desired = |kind: &Kind| scope.desired_of_kind(*kind).next().is_some();
-        let (unused, needed): (Vec<_>, Vec<_>) = by_kind::queries(&self.clients, &scope)
+        let (alert_queries, needed): (Vec<_>, Vec<_>) = by_kind::queries(&self.clients, &scope)
             .into_iter()
-            .filter(chosen)
+            .filter(is_chosen)
             .partition(|query| matches!(query.kinds, [kind @ (Kind::Topic | Kind::Alarm)] if !is_desired(kind)));
 
         for query in try_join_all(needed.into_iter().map(ObservationQuery::run)).await? {
@@ -195,7 +203,7 @@ impl Aws {
 
         // Only a cluster that has had alerts can have leftovers. Its operators may have lost the permission to see them.
         if observed.of(Kind::Bucket).any(|bucket| bucket.tags.contains_key(ALERTS_TAG)) {
-            let leftovers = try_join_all(unused.into_iter().map(ObservationQuery::run)).await?;
+            let leftovers = try_join_all(alert_queries.into_iter().map(ObservationQuery::run)).await?;
             observed.found.extend(leftovers.into_iter().flatten().flatten());
         }
         Ok(observed)
@@ -222,26 +230,33 @@ impl<'a> ObservationQuery<'a> {
             Err(CloudFailure { class: FailureClass::Denied, action, message, .. }) => {
                 Ok(Err(UnreadableKinds { kinds: self.kinds.to_vec(), action, reason: message, permission: true }))
             }
-            other => other.map(Ok),
+            Err(failure) => Err(failure),
+            Ok(found) => {
+                debug_assert!(
+                    found.iter().all(|resource| self.kinds.contains(&resource.kind())),
+                    "a query must declare every kind that it returns, or its denial would make that kind look absent"
+                );
+                Ok(Ok(found))
+            }
         }
     }
 }
 
 impl Cloud for Aws {
     async fn observe(&self, cluster: &str, desired: &[DesiredResource]) -> Result<ObservedCluster, CloudFailure> {
-        let mut queries = 1;
+        let mut attempts = 1;
         loop {
             let mut observed = self.observe_once(cluster, desired, |_| true).await?;
-            let hidden = consistency::find_unlisted(&self.clients, cluster, &observed.found).await?;
-            if hidden.is_empty() {
+            let unlisted = consistency::find_unlisted(&self.clients, cluster, &observed.found).await?;
+            if unlisted.is_empty() {
                 return Ok(observed);
             }
-            if queries == MAX_OBSERVATIONS {
-                observed.unseen.push(consistency::report_unlisted(cluster, &hidden));
+            if attempts == MAX_OBSERVATIONS {
+                observed.unseen.push(consistency::report_unlisted(cluster, &unlisted));
                 return Ok(observed);
             }
-            pause(OBSERVATION_RETRY_DELAY * queries).await;
-            queries += 1;
+            pause(OBSERVATION_RETRY_DELAY * attempts).await;
+            attempts += 1;
         }
     }
 

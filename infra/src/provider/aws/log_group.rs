@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use aws_sdk_cloudwatchlogs::types::LogGroup as Answer;
+use aws_sdk_cloudwatchlogs::types::LogGroup as SdkLogGroup;
 
 use super::client::clients::AwsClients;
 use super::client::failure::CallEffect;
@@ -41,24 +41,24 @@ pub(super) async fn observe(
     Ok(all)
 }
 
-async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<Answer>, CloudFailure> {
+async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<SdkLogGroup>, CloudFailure> {
     let page = |next| clients.logs.describe_log_groups().log_group_name_prefix(name).set_next_token(next).send();
     let groups = clients.pages(DESCRIBE, page, |response| (response.log_groups, response.next_token)).await?;
     Ok(groups.into_iter().find(|group| group.log_group_name() == Some(name)))
 }
 
 /// Returns the ARN without its trailing `:*`, as the tagging calls require.
-fn tagging_arn(group: &Answer) -> Option<&str> {
+fn tagging_arn(group: &SdkLogGroup) -> Option<&str> {
     group.log_group_arn().or(group.arn()).map(|arn| arn.strip_suffix(":*").unwrap_or(arn))
 }
 
-async fn read_tags(clients: &AwsClients, group: &Answer) -> Result<Tags, CloudFailure> {
+async fn read_tags(clients: &AwsClients, group: &SdkLogGroup) -> Result<Tags, CloudFailure> {
     let arn = tagging_arn(group).ok_or_else(|| incomplete_response(DESCRIBE, "ARN", FailureClass::Invalid))?;
     let response = clients.read(LIST_TAGS, || clients.logs.list_tags_for_resource().resource_arn(arn).send()).await?;
     Ok(response.tags.unwrap_or_default().into_iter().filter(|(key, _)| !key.starts_with("aws:")).collect())
 }
 
-fn to_observed(name: &str, group: &Answer, tags: Tags) -> ObservedResource {
+fn to_observed(name: &str, group: &SdkLogGroup, tags: Tags) -> ObservedResource {
     let retention_days = group.retention_in_days().and_then(|days| u32::try_from(days).ok());
     ObservedResource {
         id: name.to_owned(),
@@ -89,8 +89,8 @@ pub(super) async fn create(cx: ResourceContext<'_>, _spec: &LogGroup, _token: &s
 pub(super) async fn find(cx: ResourceContext<'_>, _spec: &LogGroup) -> Result<Vec<String>, CloudFailure> {
     let Some(group) = find_by_name(cx.clients, &cx.resource.name).await? else { return Ok(Vec::new()) };
     let tags = none_if_not_found(read_tags(cx.clients, &group).await)?;
-    let ours = tags.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
-    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
+    let is_owned = tags.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
+    Ok(if is_owned { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
 /// Sets the log group's retention period and tags.
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn converts_sdk_log_group() {
         for (days, reported) in [(Some(30), Some(30)), (None, None), (Some(-1), None)] {
-            let group = Answer::builder().log_group_name("/kvstore/dev").set_retention_in_days(days).build();
+            let group = SdkLogGroup::builder().log_group_name("/kvstore/dev").set_retention_in_days(days).build();
             let found = to_observed("/kvstore/dev", &group, Tags::new());
             assert_eq!(found.spec, Spec::LogGroup(LogGroup { retention_days: reported }));
             assert_eq!((found.id.as_str(), found.name.as_str()), ("/kvstore/dev", "/kvstore/dev"));
@@ -155,12 +155,12 @@ mod tests {
         let plain = "arn:aws:logs:us-east-1:123456789012:log-group:/kvstore/dev";
         let star = format!("{plain}:*");
         for group in [
-            Answer::builder().arn(&star),
-            Answer::builder().arn(plain),
-            Answer::builder().log_group_arn(plain).arn(&star),
+            SdkLogGroup::builder().arn(&star),
+            SdkLogGroup::builder().arn(plain),
+            SdkLogGroup::builder().log_group_arn(plain).arn(&star),
         ] {
             assert_eq!(tagging_arn(&group.build()), Some(plain));
         }
-        assert_eq!(tagging_arn(&Answer::builder().build()), None);
+        assert_eq!(tagging_arn(&SdkLogGroup::builder().build()), None);
     }
 }

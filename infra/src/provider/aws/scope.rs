@@ -49,7 +49,8 @@ impl<'a> ObservationScope<'a> {
 
     /// Returns the names to look up for `kind`: the desired ones, and those that the cluster may have used before.
     pub(super) fn names(&self, kind: Kind) -> BTreeSet<&str> {
-        let optional = self.optional.iter().filter(|(of, _)| *of == kind).map(|(_, name)| name.as_str());
+        let optional =
+            self.optional.iter().filter(|(named_kind, _)| *named_kind == kind).map(|(_, name)| name.as_str());
         self.desired_of_kind(kind).map(|resource| resource.name.as_str()).chain(optional).collect()
     }
 

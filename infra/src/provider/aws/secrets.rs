@@ -82,7 +82,7 @@ impl AwsClients {
         if parts.is_empty() {
             return Ok(None);
         }
-        let whole = tokens::join_parts(&parts).map(Secret::new);
-        whole.map(Some).ok_or_else(|| incomplete_response(GET_PARAMETER, "complete token list", FailureClass::Invalid))
+        let joined = tokens::join_parts(&parts).map(Secret::new);
+        joined.map(Some).ok_or_else(|| incomplete_response(GET_PARAMETER, "complete token list", FailureClass::Invalid))
     }
 }

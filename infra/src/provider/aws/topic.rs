@@ -35,7 +35,10 @@ async fn read_tags(clients: &AwsClients, arn: &str) -> Result<Option<Tags>, Clou
 
 /// Returns the subscription of the address in `tags`.
 async fn find_subscription(clients: &AwsClients, arn: &str, tags: &Tags) -> Result<Option<Subscription>, CloudFailure> {
-    Ok(list_subscriptions(clients, arn).await?.into_iter().find(|one| one.endpoint.as_ref() == tags.get(EMAIL_TAG)))
+    Ok(list_subscriptions(clients, arn)
+        .await?
+        .into_iter()
+        .find(|subscription| subscription.endpoint.as_ref() == tags.get(EMAIL_TAG)))
 }
 
 /// Returns the confirmed and the pending subscriptions.
@@ -45,7 +48,7 @@ pub(super) async fn list_subscriptions(clients: &AwsClients, arn: &str) -> Resul
     Ok(none_if_not_found(all)?
         .into_iter()
         .flatten()
-        .filter(|one| one.subscription_arn() != Some(UNSUBSCRIBED))
+        .filter(|subscription| subscription.subscription_arn() != Some(UNSUBSCRIBED))
         .collect())
 }
 
@@ -65,8 +68,8 @@ pub(super) async fn observe(
     let id = topic_arn(clients, &name).await?;
     let Some(tags) = read_tags(clients, &id).await? else { return Ok(Vec::new()) };
     let subscription = find_subscription(clients, &id, &tags).await?;
-    let unconfirmed = subscription.as_ref().is_some_and(|one| confirmed_arn(one).is_none());
-    let spec = Spec::Topic(Topic { email: subscription.and_then(|one| one.endpoint), unconfirmed });
+    let unconfirmed = subscription.as_ref().is_some_and(|subscription| confirmed_arn(subscription).is_none());
+    let spec = Spec::Topic(Topic { email: subscription.and_then(|subscription| subscription.endpoint), unconfirmed });
     Ok(vec![ObservedResource { id, name, tags, spec, condition: ResourceStatus::Ready }])
 }
 
@@ -78,8 +81,8 @@ pub(super) async fn create(cx: ResourceContext<'_>, _spec: &Topic, _token: &str)
 
 pub(super) async fn find(cx: ResourceContext<'_>, _spec: &Topic) -> Result<Vec<String>, CloudFailure> {
     let arn = topic_arn(cx.clients, &cx.resource.name).await?;
-    let ours = read_tags(cx.clients, &arn).await?.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
-    Ok(ours.then_some(arn).into_iter().collect())
+    let is_owned = read_tags(cx.clients, &arn).await?.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
+    Ok(if is_owned { vec![arn] } else { Vec::new() })
 }
 
 /// Replaces the subscription. The tag changes last, so that an interrupted run still knows the old address.

@@ -90,17 +90,17 @@ impl CloudFaults {
     #[must_use]
     pub fn mixture(seed: u64) -> Self {
         let mut rng = FaultRng::new(seed);
-        let mut some = |most: u64| u32::try_from(rng.below(most)).unwrap_or(0);
+        let mut below = |bound: u64| u32::try_from(rng.below(bound)).unwrap_or(0);
         Self {
-            throttled: some(150),
-            transient: some(80),
-            lost_replies: some(120),
-            lost_requests: some(80),
-            failing_gateways: some(150),
+            throttled: below(150),
+            transient: below(80),
+            lost_replies: below(120),
+            lost_requests: below(80),
+            failing_gateways: below(150),
             no_capacity: 0,
-            invisible: Duration::from_millis(some(12_000).into()),
-            stale: Duration::from_millis(some(10_000).into()),
-            propagation: Duration::from_millis(some(30_000).into()),
+            invisible: Duration::from_millis(below(12_000).into()),
+            stale: Duration::from_millis(below(10_000).into()),
+            propagation: Duration::from_millis(below(30_000).into()),
             slow: true,
             denied: BTreeSet::new(),
             quotas: BTreeMap::new(),

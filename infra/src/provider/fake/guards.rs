@@ -17,7 +17,7 @@ type GuardResult = Result<(), CloudFailure>;
 pub(super) fn check_create(world: &mut FakeCloudState, action: &str, name: &str, spec: &Spec) -> GuardResult {
     let kind = spec.kind();
     let count = || world.resources.values().filter(|stored| stored.kind() == kind).count();
-    if world.faults.quotas.get(&kind).is_some_and(|most| count() >= *most) {
+    if world.faults.quotas.get(&kind).is_some_and(|quota| count() >= *quota) {
         return Err(cloud_failure(action, &format!("{}LimitExceeded", kind.noun()), FailureClass::Quota));
     }
     if let Some(other) = world.resources.values().find(|stored| conflicts_with(stored, name, spec)) {
@@ -96,8 +96,8 @@ fn check_instance_running(world: &FakeCloudState, action: &str, attachment: &Vol
 
 /// Whether a role or profile is not yet known to other services.
 fn is_propagating(world: &FakeCloudState, reference: &Reference) -> bool {
-    let made = world.resources.get(&reference.to_string()).map(|stored| stored.created_at);
-    made.is_some_and(|made| world.now < made + world.faults.propagation)
+    let created_at = world.resources.get(&reference.to_string()).map(|stored| stored.created_at);
+    created_at.is_some_and(|created_at| world.now < created_at + world.faults.propagation)
 }
 
 /// Returns the reason that a resource will fail after its creation is accepted, if any.
@@ -107,7 +107,7 @@ pub(super) fn failure_reason(world: &mut FakeCloudState, spec: &Spec) -> Option<
             let subnet = world.resources.get(&gateway.subnet.to_string())?;
             let Spec::Subnet(subnet) = &subnet.spec else { return None };
             let attached = world.resources.values().any(
-                |stored| matches!(&stored.spec, Spec::InternetGateway(one) if one.vpc.as_ref() == Some(&subnet.vpc)),
+                |stored| matches!(&stored.spec, Spec::InternetGateway(igw) if igw.vpc.as_ref() == Some(&subnet.vpc)),
             );
             match (attached, world.rng.permille(world.faults.failing_gateways)) {
                 (false, _) => Some("Gateway.NotAttached".to_owned()),
@@ -152,21 +152,21 @@ pub(super) fn check_delete(world: &FakeCloudState, action: &str, id: &str) -> Gu
 /// Returns the resources that block a deletion.
 pub(super) fn find_holders(world: &FakeCloudState, id: &str) -> Vec<ResourceHolder> {
     let Some(stored) = world.resources.get(id) else { return Vec::new() };
-    let things = blocking_resources(world, stored).map(|holder| ResourceHolder {
+    let resources = blocking_resources(world, stored).map(|holder| ResourceHolder {
         id: holder.id.clone(),
         what: format!("{} {} ({})", holder.kind().noun(), holder.id, holder.name),
         state: if holder.deleted_at.is_some() { "deleting" } else { "in-use" }.to_owned(),
         ours: !holder.kind().takes_tags() || holder.tags.get(CLUSTER_TAG) == stored.tags.get(CLUSTER_TAG),
     });
-    let traces = world.lingering_holds.iter().filter(|trace| trace.holds.iter().any(|held| held == id)).map(|trace| {
+    let remnants = world.lingering_holds.iter().filter(|hold| hold.holds.iter().any(|held| held == id)).map(|hold| {
         ResourceHolder {
             id: "eni-of-the-service".to_owned(),
-            what: trace.what.clone(),
+            what: hold.what.clone(),
             state: "in-use".to_owned(),
             ours: true,
         }
     });
-    things.chain(traces).collect()
+    resources.chain(remnants).collect()
 }
 
 fn blocking_resources<'a>(
@@ -198,7 +198,7 @@ fn has_public_addresses_via_gateway(world: &FakeCloudState, gateway: &FakeResour
 }
 
 fn has_lingering_hold(world: &FakeCloudState, id: &str) -> bool {
-    world.lingering_holds.iter().any(|trace| world.now < trace.until && trace.holds.iter().any(|held| held == id))
+    world.lingering_holds.iter().any(|hold| world.now < hold.until && hold.holds.iter().any(|held| held == id))
 }
 
 /// Returns the hold on other resources that outlasts the deletion of `id`, if any.

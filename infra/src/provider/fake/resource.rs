@@ -68,7 +68,7 @@ impl FakeResource {
                 .fields()
                 .iter()
                 .zip(spec.fields())
-                .all(|(mine, theirs)| mine.on_change != OnChange::Replace || mine.value == theirs.value)
+                .all(|(stored, requested)| stored.on_change != OnChange::Replace || stored.value == requested.value)
     }
 
     pub(super) fn condition(&self, now: Duration) -> ResourceStatus {

@@ -95,7 +95,7 @@ impl FakeCloudState {
             .map(|stored| stored.id.clone())
             .collect();
         ended.iter().for_each(|id| self.remove(id));
-        self.lingering_holds.retain(|trace| now < trace.until);
+        self.lingering_holds.retain(|hold| now < hold.until);
         self.recently_deleted.retain(|(_, until)| now < *until);
     }
 
@@ -113,7 +113,7 @@ impl FakeCloudState {
     pub fn take(&mut self, id: &str) -> Option<FakeResource> {
         let stored = self.resources.get(id).cloned();
         self.remove(id);
-        self.recently_deleted.retain(|(ghost, _)| ghost.id != id);
+        self.recently_deleted.retain(|(deleted, _)| deleted.id != id);
         stored
     }
 
@@ -136,7 +136,9 @@ impl FakeCloudState {
         run: impl FnOnce(&mut Self) -> Result<T, CloudFailure>,
     ) -> Result<T, CloudFailure> {
         *self.calls.entry(action.to_owned()).or_default() += 1;
-        self.changes += u64::from(effect != FakeCallEffect::Read);
+        if effect != FakeCallEffect::Read {
+            self.changes += 1;
+        }
 
         let lost = if effect == FakeCallEffect::Create { FailureClass::Unknown } else { FailureClass::Transient };
         if self.faults.denied.contains(action) {
@@ -183,7 +185,7 @@ impl FakeCloudState {
     ) -> Result<String, CloudFailure> {
         let spec = self.resolved(action, &resource.spec, ids)?;
         let takes_token = defaults::accepts_client_token(resource.key.kind);
-        if let Some((earlier, tags, id)) = self.tokens.get(token).filter(|_| takes_token) {
+        if takes_token && let Some((earlier, tags, id)) = self.tokens.get(token) {
             return match (earlier, tags) == (&spec, &resource.tags) {
                 true => Ok(id.clone()),
                 false => Err(cloud_failure(action, "IdempotentParameterMismatch", FailureClass::Invalid)),
@@ -248,19 +250,19 @@ impl FakeCloudState {
     /// Adds the default group and rules that AWS creates implicitly.
     fn add_implicit_resources(&mut self, id: &str) {
         let Some(stored) = self.resources.get(id).cloned() else { return };
-        let mut beside = |id: String, name: &str, spec: Spec| {
-            let twin =
+        let mut add = |id: String, name: &str, spec: Spec| {
+            let implicit =
                 FakeResource { id: id.clone(), name: name.to_owned(), tags: Tags::new(), spec, ..stored.clone() };
-            self.resources.insert(id, twin);
+            self.resources.insert(id, implicit);
         };
         match &stored.spec {
             Spec::Vpc(_) => {
                 let group = format!("sg-default-of-{id}");
-                beside(group.clone(), "default", defaults::default_group(id));
-                beside(format!("sgr-in-of-{group}"), "", defaults::rule_from_itself(&group));
-                beside(format!("sgr-out-of-{group}"), "", defaults::rule_to_all(&group));
+                add(group.clone(), "default", defaults::default_group(id));
+                add(format!("sgr-in-of-{group}"), "", defaults::rule_from_itself(&group));
+                add(format!("sgr-out-of-{group}"), "", defaults::rule_to_all(&group));
             }
-            Spec::SecurityGroup(_) => beside(format!("sgr-out-of-{id}"), "", defaults::rule_to_all(id)),
+            Spec::SecurityGroup(_) => add(format!("sgr-out-of-{id}"), "", defaults::rule_to_all(id)),
             _ => {}
         }
     }
@@ -324,8 +326,9 @@ impl FakeCloudState {
                     tags.extend(resource.tags.clone());
                 }
                 if (&spec, &tags) != (&stored.spec, &stored.tags) {
-                    let before = (std::mem::replace(&mut stored.spec, spec), std::mem::replace(&mut stored.tags, tags));
-                    stored.stale_version = Some((before.0, before.1, until));
+                    let old_spec = std::mem::replace(&mut stored.spec, spec);
+                    let old_tags = std::mem::replace(&mut stored.tags, tags);
+                    stored.stale_version = Some((old_spec, old_tags, until));
                 }
             }
             Ok(())
@@ -366,15 +369,15 @@ impl FakeCloudState {
 
     fn start_deletion(&mut self, kind: Kind, id: &str) {
         let slow = self.faults.slow;
-        let takes = if slow { times::deletion_delay(kind, &mut self.rng) } else { Duration::ZERO };
-        let lingers = if slow { times::lingering_hold_duration(kind, &mut self.rng) } else { Duration::ZERO };
+        let deletion_time = if slow { times::deletion_delay(kind, &mut self.rng) } else { Duration::ZERO };
+        let hold_time = if slow { times::lingering_hold_duration(kind, &mut self.rng) } else { Duration::ZERO };
         let now = self.now;
-        if let Some(trace) = guards::lingering_hold(self, id, now + takes + lingers) {
-            self.expiry_times.insert(trace.until);
-            self.lingering_holds.push(trace);
+        if let Some(hold) = guards::lingering_hold(self, id, now + deletion_time + hold_time) {
+            self.expiry_times.insert(hold.until);
+            self.lingering_holds.push(hold);
         }
         if let Some(stored) = self.resources.get_mut(id) {
-            self.expiry_times.insert(*stored.deleted_at.get_or_insert(now + takes));
+            self.expiry_times.insert(*stored.deleted_at.get_or_insert(now + deletion_time));
         }
         // A load balancer's listeners disappear at once, even while its own deletion is pending.
         if kind == Kind::LoadBalancer {

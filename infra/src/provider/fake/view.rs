@@ -49,14 +49,14 @@ impl FakeCloudState {
         // Sort parents before their children.
         resources.sort_by_key(FakeResource::kind);
         for stored in resources {
-            let default_of_ours = matches!(&stored.spec, Spec::SecurityGroup(group)
+            let is_own_group = matches!(&stored.spec, Spec::SecurityGroup(group)
                 if (group.default || group_names(cluster).contains(&stored.name)) && shown.contains(&group.vpc.to_string()));
-            let inside = stored.spec.parent().is_some_and(|parent| shown.contains(&parent.to_string()));
+            let has_shown_parent = stored.spec.parent().is_some_and(|parent| shown.contains(&parent.to_string()));
             // Like in AWS, kinds identified by name are not found by tag, except parameters and target groups.
             let by_tags = stored.kind().identity() != IdentifiedBy::Name
                 || matches!(stored.kind(), Kind::Parameter | Kind::TargetGroup);
             let tagged = by_tags && stored.tags.get(CLUSTER_TAG).is_some_and(|value| value == cluster);
-            if tagged || inside || default_of_ours || names.contains(&(stored.kind(), stored.name.as_str())) {
+            if tagged || has_shown_parent || is_own_group || names.contains(&(stored.kind(), stored.name.as_str())) {
                 shown.insert(stored.id.clone());
                 found.push(stored.to_observed(self.now));
             }
@@ -73,11 +73,11 @@ impl FakeCloudState {
                 continue;
             }
 
-            let old = self.rng.below(2) == 0;
+            let reads_stale = self.rng.below(2) == 0;
             let Some(stored) = self.resources.get(&id) else { continue };
             let mut stored = stored.clone();
             if let Some((spec, tags, until)) = stored.stale_version.take()
-                && old
+                && reads_stale
                 && self.now < until
             {
                 stored.spec = spec;
@@ -86,9 +86,9 @@ impl FakeCloudState {
             shown.push(stored);
         }
 
-        for (ghost, _) in self.recently_deleted.clone() {
-            if self.rng.below(2) == 0 && !self.resources.contains_key(&ghost.id) {
-                shown.push(ghost);
+        for (deleted, _) in self.recently_deleted.clone() {
+            if self.rng.below(2) == 0 && !self.resources.contains_key(&deleted.id) {
+                shown.push(deleted);
             }
         }
         shown

@@ -36,7 +36,9 @@ impl AwsClients {
     {
         call.await.map_err(|error| {
             let mut failure = from_sdk_error(action, effect, &error);
-            if let Some(profile) = self.mfa_profile.as_ref().filter(|_| failure.code == "credentials") {
+            if failure.code == "credentials"
+                && let Some(profile) = &self.mfa_profile
+            {
                 failure.message = format!(
                     "profile {profile} has mfa_serial, but kvctl cannot ask for an MFA code: {}",
                     failure.message
@@ -101,6 +103,10 @@ impl AwsClients {
         E: ProvideErrorMetadata + std::error::Error + 'static,
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
+        debug_assert!(
+            effect != CallEffect::Create || matches!(classes, [FailureClass::Throttled]),
+            "{action} is not idempotent, so it may be repeated only after throttling"
+        );
         let mut wait = FIRST_RETRY_DELAY;
         let mut tries = 1;
 

@@ -234,11 +234,13 @@ async fn profile_exists(name: &str) -> bool {
 #[expect(clippy::default_trait_access, reason = "aws-config does not export these types")]
 async fn find_mfa_profile(selected: Option<String>) -> Option<String> {
     let selected = selected.map(Into::into);
-    let all = aws_config::profile::load(&Default::default(), &Default::default(), &Default::default(), selected).await;
-    let all = all.ok()?;
-    let first = all.get_profile(all.selected_profile());
-    std::iter::successors(first, |profile| all.get_profile(profile.get("source_profile")?))
-        .take(all.profiles().count())
+    let profiles =
+        aws_config::profile::load(&Default::default(), &Default::default(), &Default::default(), selected).await;
+    let profiles = profiles.ok()?;
+    let first = profiles.get_profile(profiles.selected_profile());
+    // The limit ends a cycle of profiles.
+    std::iter::successors(first, |profile| profiles.get_profile(profile.get("source_profile")?))
+        .take(profiles.profiles().count())
         .find(|profile| profile.get("role_arn").and(profile.get("mfa_serial")).is_some())
         .map(|profile| profile.name().to_owned())
 }

@@ -23,6 +23,8 @@ use super::rate_limit::CallRateLimiter;
 
 /// Capacity of the call log. The first `up` of 100 nodes makes a few thousand calls.
 const MAX_LOGGED_CALLS: usize = 100_000;
+/// Bytes at the start of a form body that are searched for the action's name.
+const ACTION_PREFIX_BYTES: usize = 200;
 /// Largest CA bundle; the bundle of a Linux distribution has about 250 KiB.
 const MAX_CA_BUNDLE_BYTES: u64 = 16 << 20;
 
@@ -102,6 +104,7 @@ pub(crate) fn build_client(
         store = store.with_pem_certificate(text_file::read_bytes(path, MAX_CA_BUNDLE_BYTES)?);
     }
     let tls = TlsContext::builder().with_trust_store(store).build().map_err(std::io::Error::other)?;
+
     let has_remote_proxy = loopback_only && names_remote_proxy(|name| std::env::var(name).ok());
     let proxy = if has_remote_proxy { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
     // The client's builder has no proxy setting; the SDK builds its own default client this way.
@@ -167,10 +170,11 @@ fn action_name(request: &HttpRequest) -> String {
         return target.rsplit('.').next().unwrap_or(target).to_owned();
     }
     let body = request.body().bytes().unwrap_or_default();
-    let form = std::str::from_utf8(&body[..body.len().min(200)]).unwrap_or_default();
+    let form = std::str::from_utf8(&body[..body.len().min(ACTION_PREFIX_BYTES)]).unwrap_or_default();
     match form.strip_prefix("Action=") {
         Some(rest) => rest.split('&').next().unwrap_or(rest).to_owned(),
         None => {
+            // The path follows the third slash of `scheme://host/path`.
             let path = request.uri().splitn(4, '/').nth(3).unwrap_or_default();
             format!("{} /{path}", request.method())
         }

@@ -35,7 +35,7 @@ pub(crate) fn from_sdk_error<E>(action: &str, effect: CallEffect, error: &SdkErr
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    let reported = |code: &str, message: String, class| CloudFailure {
+    let failure = |code: &str, message: String, class| CloudFailure {
         action: action.to_owned(),
         code: code.to_owned(),
         message,
@@ -46,36 +46,36 @@ where
         SdkError::ServiceError(service) => {
             let status = service.raw().status().as_u16();
             let Some(code) = service.err().code() else {
-                return reported(
+                return failure(
                     "unreadable answer",
                     format!("HTTP status {status}: {}", format_causes(error)),
                     classify_without_code(status, effect),
                 );
             };
             let message = service.err().message().unwrap_or("no message");
-            reported(code, message.to_owned(), classify(code, message, status, effect))
+            failure(code, message.to_owned(), classify(code, message, status, effect))
         }
         SdkError::ResponseError(response) => {
             let status = response.raw().status().as_u16();
-            reported(
+            failure(
                 "unreadable answer",
                 format!("HTTP status {status}: {}", format_causes(error)),
                 effect.unknown_outcome_class(),
             )
         }
-        SdkError::TimeoutError(_) => reported("timeout", format_causes(error), effect.unknown_outcome_class()),
+        SdkError::TimeoutError(_) => failure("timeout", format_causes(error), effect.unknown_outcome_class()),
         SdkError::DispatchFailure(dispatch) if dispatch.is_user() => {
-            reported("refused", format_causes(error), FailureClass::Invalid)
+            failure("refused", format_causes(error), FailureClass::Invalid)
         }
         SdkError::DispatchFailure(dispatch) if dispatch.is_io() || dispatch.is_timeout() => {
-            reported("connection", format_causes(error), effect.unknown_outcome_class())
+            failure("connection", format_causes(error), effect.unknown_outcome_class())
         }
         // A missing profile, missing credentials or an expired session.
         _ if format_causes(error).to_lowercase().contains("credentials") => {
-            reported("credentials", format_causes(error), FailureClass::Credentials)
+            failure("credentials", format_causes(error), FailureClass::Credentials)
         }
-        SdkError::ConstructionFailure(_) => reported("request", format_causes(error), FailureClass::Invalid),
-        _ => reported("dispatch", format_causes(error), effect.unknown_outcome_class()),
+        SdkError::ConstructionFailure(_) => failure("request", format_causes(error), FailureClass::Invalid),
+        _ => failure("dispatch", format_causes(error), effect.unknown_outcome_class()),
     }
 }
 

@@ -79,11 +79,11 @@ pub(crate) fn empty_if_not_found<T>(response: Result<Vec<T>, CloudFailure>) -> R
 pub(crate) fn convert_all<T>(
     action: &str,
     items: &[T],
-    one: impl Fn(&T) -> Option<ObservedResource>,
+    convert: impl Fn(&T) -> Option<ObservedResource>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     items
         .iter()
-        .map(|item| one(item).ok_or_else(|| incomplete_response(action, "readable item", FailureClass::Transient)))
+        .map(|item| convert(item).ok_or_else(|| incomplete_response(action, "readable item", FailureClass::Transient)))
         .collect()
 }
 

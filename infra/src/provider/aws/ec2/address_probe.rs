@@ -33,27 +33,10 @@ pub async fn probe_addresses(
     subnets: &[&str],
 ) -> Result<Vec<Ipv4Addr>, CloudFailure> {
     tags.insert(CLUSTER_TAG.to_owned(), cluster.to_owned());
-    let tagged = |kind| TagSpecification::builder().resource_type(kind).set_tags(Some(ec2_tags(&tags))).build();
-
-    let filters = [filter("vpc-id", vpc), filter("group-name", name), super::tags::cluster_filter(cluster)];
-    let group = match security_group::describe(clients, &filters).await?.pop() {
-        Some(left) => left.group_id,
-        None => {
-            let call = clients
-                .ec2
-                .create_security_group()
-                .vpc_id(vpc)
-                .group_name(name)
-                .description("temporary; kvctl looks for free addresses");
-            let call = call.tag_specifications(tagged(ResourceType::SecurityGroup)).send();
-            clients.call("ec2:CreateSecurityGroup", CallEffect::Create, call).await?.group_id
-        }
-    };
-    let group =
-        group.ok_or_else(|| incomplete_response("ec2:CreateSecurityGroup", "group id", FailureClass::Unknown))?;
+    let group = ensure_group(clients, cluster, vpc, name, &tags).await?;
 
     // Interfaces that an interrupted probe left in the group are deleted with the new ones.
-    let mut made = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
+    let mut interfaces = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
     let mut addresses = Vec::new();
     let mut outcome = Ok(());
     // No interface is deleted until all exist, so that EC2 cannot pick an address twice.
@@ -63,15 +46,18 @@ pub async fn probe_addresses(
             .create_network_interface()
             .subnet_id(*subnet)
             .groups(&group)
-            .tag_specifications(tagged(ResourceType::NetworkInterface));
-        let create =
-            || async { clients.call(CREATE, CallEffect::Create, call.clone().send()).await.map_err(await_group) };
+            .tag_specifications(tag_specification(ResourceType::NetworkInterface, &tags));
+        let create = || async {
+            clients.call(CREATE, CallEffect::Create, call.clone().send()).await.map_err(classify_missing_group)
+        };
         match with_retries(create).await {
             Ok(response) => {
                 addresses.extend(
-                    response.network_interface().and_then(|one| one.private_ip_address()?.parse::<Ipv4Addr>().ok()),
+                    response
+                        .network_interface()
+                        .and_then(|interface| interface.private_ip_address()?.parse::<Ipv4Addr>().ok()),
                 );
-                made.extend(response.network_interface);
+                interfaces.extend(response.network_interface);
             }
             Err(failure) => {
                 outcome = Err(failure);
@@ -81,7 +67,7 @@ pub async fn probe_addresses(
     }
 
     // A failed creation is reported only after this cleanup.
-    for id in made.iter().filter_map(|one| one.network_interface_id()) {
+    for id in interfaces.iter().filter_map(|interface| interface.network_interface_id()) {
         let call = clients.ec2.delete_network_interface().network_interface_id(id);
         none_if_not_found(
             with_retries(|| clients.call("ec2:DeleteNetworkInterface", CallEffect::Idempotent, call.clone().send()))
@@ -98,8 +84,38 @@ pub async fn probe_addresses(
     }
 }
 
+fn tag_specification(kind: ResourceType, tags: &Tags) -> TagSpecification {
+    TagSpecification::builder().resource_type(kind).set_tags(Some(ec2_tags(tags))).build()
+}
+
+/// Returns the id of the temporary security group: that of an interrupted probe, or a new one.
+async fn ensure_group(
+    clients: &AwsClients,
+    cluster: &str,
+    vpc: &str,
+    name: &str,
+    tags: &Tags,
+) -> Result<String, CloudFailure> {
+    let action = "ec2:CreateSecurityGroup";
+    let filters = [filter("vpc-id", vpc), filter("group-name", name), super::tags::cluster_filter(cluster)];
+    let id = match security_group::describe(clients, &filters).await?.pop() {
+        Some(leftover) => leftover.group_id,
+        None => {
+            let call = clients
+                .ec2
+                .create_security_group()
+                .vpc_id(vpc)
+                .group_name(name)
+                .description("temporary; kvctl looks for free addresses")
+                .tag_specifications(tag_specification(ResourceType::SecurityGroup, tags));
+            clients.call(action, CallEffect::Create, call.send()).await?.group_id
+        }
+    };
+    id.ok_or_else(|| incomplete_response(action, "group id", FailureClass::Unknown))
+}
+
 /// EC2 may not know the new group yet.
-fn await_group(failure: CloudFailure) -> CloudFailure {
+fn classify_missing_group(failure: CloudFailure) -> CloudFailure {
     if failure.class == FailureClass::Gone && failure.code.contains("Group") {
         return CloudFailure { class: FailureClass::NotYet, ..failure };
     }

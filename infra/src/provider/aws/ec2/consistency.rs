@@ -30,26 +30,29 @@ pub(crate) async fn find_unlisted(
     if dangling.is_empty() {
         return Ok(Vec::new());
     }
-    let ours = filter_tagged(clients, cluster, &dangling).await?;
+    let tagged = filter_tagged(clients, cluster, &dangling).await?;
     // A VPC that kvctl created is needed even if it has lost its tag.
-    let networks =
-        dangling.iter().filter(|(kind, id)| *kind == Kind::Vpc && !ours.contains(id) && is_own_vpc(id, found));
-    let networks: Vec<String> = networks.map(|(_, id)| id.clone()).collect();
-    let untagged_vpcs = vpc::filter_existing_ids(clients, &networks).await?;
-    let hidden = dangling.into_iter().filter(|(_, id)| ours.contains(id) || untagged_vpcs.contains(id));
-    Ok(hidden.collect())
+    let own_vpcs =
+        dangling.iter().filter(|(kind, id)| *kind == Kind::Vpc && !tagged.contains(id) && is_own_vpc(id, found));
+    let own_vpcs: Vec<String> = own_vpcs.map(|(_, id)| id.clone()).collect();
+    let untagged_vpcs = vpc::filter_existing_ids(clients, &own_vpcs).await?;
+    let unlisted = dangling.into_iter().filter(|(_, id)| tagged.contains(id) || untagged_vpcs.contains(id));
+    Ok(unlisted.collect())
 }
 
 /// Returns whether the cluster has subnets, route tables or ACLs in `vpc`, which means that kvctl created the VPC.
 fn is_own_vpc(vpc: &str, found: &[ObservedResource]) -> bool {
-    let parts = found.iter().filter(|one| matches!(one.kind(), Kind::Subnet | Kind::RouteTable | Kind::NetworkAcl));
-    parts.flat_map(|one| one.spec.typed_references()).any(|(kind, id)| kind == Kind::Vpc && id.to_string() == vpc)
+    let parts =
+        found.iter().filter(|resource| matches!(resource.kind(), Kind::Subnet | Kind::RouteTable | Kind::NetworkAcl));
+    parts
+        .flat_map(|resource| resource.spec.typed_references())
+        .any(|(kind, id)| kind == Kind::Vpc && id.to_string() == vpc)
 }
 
 /// Reports the resources that are still missing after all attempts.
-pub(crate) fn report_unlisted(cluster: &str, hidden: &[UnlistedResource]) -> UnreadableKinds {
-    let kinds: BTreeSet<Kind> = hidden.iter().map(|(kind, _)| *kind).collect();
-    let ids: Vec<&str> = hidden.iter().map(|(_, id)| id.as_str()).collect();
+pub(crate) fn report_unlisted(cluster: &str, unlisted: &[UnlistedResource]) -> UnreadableKinds {
+    let kinds: BTreeSet<Kind> = unlisted.iter().map(|(kind, _)| *kind).collect();
+    let ids: Vec<&str> = unlisted.iter().map(|(_, id)| id.as_str()).collect();
     let reason = format!(
         "other resources of the cluster refer to {}, but AWS does not list it with the tag {CLUSTER_TAG}={cluster}; \
          try again in a minute, and restore the tag if it was removed",
@@ -65,12 +68,12 @@ pub(crate) fn report_unlisted(cluster: &str, hidden: &[UnlistedResource]) -> Unr
 
 /// Returns the unresolved references to resources that cannot be deleted while they are in use.
 fn dangling_references(found: &[ObservedResource]) -> BTreeSet<UnlistedResource> {
-    let there: BTreeSet<(Kind, &str)> = found.iter().map(|one| (one.kind(), one.id.as_str())).collect();
+    let listed: BTreeSet<(Kind, &str)> = found.iter().map(|resource| (resource.kind(), resource.id.as_str())).collect();
     let mut dangling = BTreeSet::new();
-    for one in found.iter().filter(|one| pins_its_references(one)) {
-        for (kind, reference) in one.spec.typed_references() {
+    for resource in found.iter().filter(|resource| pins_its_references(resource)) {
+        for (kind, reference) in resource.spec.typed_references() {
             let id = reference.to_string();
-            if can_be_pinned(kind) && !id.is_empty() && !there.contains(&(kind, id.as_str())) {
+            if can_be_pinned(kind) && !id.is_empty() && !listed.contains(&(kind, id.as_str())) {
                 dangling.insert((kind, id));
             }
         }
@@ -106,18 +109,18 @@ async fn filter_tagged(
     ids: &BTreeSet<UnlistedResource>,
 ) -> Result<BTreeSet<String>, CloudFailure> {
     let ids: Vec<String> = ids.iter().map(|(_, id)| id.clone()).collect();
-    let mut ours = BTreeSet::new();
+    let mut tagged = BTreeSet::new();
     for chunk in ids.chunks(MAX_FILTER_VALUES) {
         let chunk = aws_sdk_ec2::types::Filter::builder().name("resource-id").set_values(Some(chunk.to_vec())).build();
         let filters = vec![filter("key", CLUSTER_TAG), filter("value", cluster), chunk];
         let page = |token| clients.ec2.describe_tags().set_filters(Some(filters.clone())).set_next_token(token).send();
         match clients.pages("ec2:DescribeTags", page, |response| (response.tags, response.next_token)).await {
-            Ok(tags) => ours.extend(tags.into_iter().filter_map(|tag| tag.resource_id)),
+            Ok(tags) => tagged.extend(tags.into_iter().filter_map(|tag| tag.resource_id)),
             Err(failure) if failure.class == FailureClass::Denied => {}
             Err(failure) => return Err(failure),
         }
     }
-    Ok(ours)
+    Ok(tagged)
 }
 
 #[cfg(test)]

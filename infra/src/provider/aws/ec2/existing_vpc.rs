@@ -36,8 +36,8 @@ pub(crate) fn existing_vpc_id(desired: &[DesiredResource]) -> Option<&str> {
 }
 
 fn subnet_route_table<'a>(tables: &'a [RouteTable], subnet: &str) -> Option<&'a RouteTable> {
-    let own = tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(subnet)));
-    own.or_else(|| tables.iter().find(|table| table.associations().iter().any(|link| link.main() == Some(true))))
+    let explicit = tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(subnet)));
+    explicit.or_else(|| tables.iter().find(|table| table.associations().iter().any(|link| link.main() == Some(true))))
 }
 
 /// The layout of a VPC; none if this account sees no such VPC, or if it is the one that kvctl created for this cluster.
@@ -51,30 +51,17 @@ pub async fn vpc_layout(
     desired: &[DesiredResource],
 ) -> Result<Option<VpcLayout>, CloudFailure> {
     let clients = aws.clients();
-    let inside = [filter("vpc-id", id)];
-    let Some(vpc) = vpc::list(clients, &inside).await?.pop() else { return Ok(None) };
+    let in_vpc = [filter("vpc-id", id)];
+    let Some(vpc) = vpc::list(clients, &in_vpc).await?.pop() else { return Ok(None) };
     let is_own = from_ec2_tags(vpc.tags()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
-    let Some(cidr) = vpc.cidr_block().and_then(|cidr| cidr.parse().ok()).filter(|_| !is_own) else { return Ok(None) };
+    if is_own {
+        return Ok(None);
+    }
+    let Some(cidr) = vpc.cidr_block().and_then(|cidr| cidr.parse().ok()) else { return Ok(None) };
 
-    let tables = route_table::list(clients, &inside).await?;
-    let subnets = subnet::list(clients, &inside)
-        .await?
-        .into_iter()
-        .filter_map(|one| {
-            let routes = subnet_route_table(&tables, one.subnet_id()?).map_or(&[][..], RouteTable::routes);
-            let is_public =
-                routes.iter().any(|one| matches!(route::route_target(one), RouteTarget::InternetGateway(_)));
-            let is_default = |one: &aws_sdk_ec2::types::Route| one.destination_cidr_block() == Some("0.0.0.0/0");
-            Some(SubnetLayout {
-                is_isolated: !routes.is_empty() && !routes.iter().any(is_default),
-                cidr: one.cidr_block()?.parse().ok()?,
-                free: u32::try_from(one.available_ip_address_count?).ok()?,
-                id: one.subnet_id?,
-                zone: one.availability_zone?,
-                is_public,
-            })
-        })
-        .collect();
+    let tables = route_table::list(clients, &in_vpc).await?;
+    let subnets = subnet::list(clients, &in_vpc).await?;
+    let subnets = subnets.into_iter().filter_map(|subnet| subnet_layout(subnet, &tables)).collect();
 
     let own = aws.observe_only(&[Kind::Instance, Kind::Parameter, Kind::LoadBalancer], cluster, desired).await?;
     let balancers = own.found.iter().filter_map(|found| match &found.spec {
@@ -93,6 +80,19 @@ pub async fn vpc_layout(
     }))
 }
 
+fn subnet_layout(subnet: aws_sdk_ec2::types::Subnet, tables: &[RouteTable]) -> Option<SubnetLayout> {
+    let routes = subnet_route_table(tables, subnet.subnet_id()?).map_or(&[][..], RouteTable::routes);
+    let has_default_route = routes.iter().any(|route| route.destination_cidr_block() == Some("0.0.0.0/0"));
+    Some(SubnetLayout {
+        is_public: routes.iter().any(|route| matches!(route::route_target(route), RouteTarget::InternetGateway(_))),
+        is_isolated: !routes.is_empty() && !has_default_route,
+        cidr: subnet.cidr_block()?.parse().ok()?,
+        free: u32::try_from(subnet.available_ip_address_count?).ok()?,
+        id: subnet.subnet_id?,
+        zone: subnet.availability_zone?,
+    })
+}
+
 /// The addresses that the cluster's nodes already have, by node name.
 fn node_addresses(own: &ObservedCluster, cluster: &str) -> BTreeMap<String, Ipv4Addr> {
     let mut nodes = BTreeMap::new();
@@ -101,6 +101,7 @@ fn node_addresses(own: &ObservedCluster, cluster: &str) -> BTreeMap<String, Ipv4
     {
         let (node, address) = match &found.spec {
             Spec::Instance(instance) => (found.role(), Some(instance.address)),
+            // A parameter's role is `nodes/NAME/FILE`.
             _ => (
                 found.role().and_then(|role| role.split('/').nth(1)),
                 found.tags.get(ADDRESS_TAG).and_then(|tag| tag.parse().ok()),
@@ -113,23 +114,24 @@ fn node_addresses(own: &ObservedCluster, cluster: &str) -> BTreeMap<String, Ipv4
 
 /// The addresses of all interfaces but the cluster's own, each with its interface.
 fn used_addresses(interfaces: &[NetworkInterface], own: &ObservedCluster, cluster: &str) -> BTreeMap<Ipv4Addr, String> {
-    let is_node = |one: &NetworkInterface| {
-        let instance = one.attachment().and_then(|attachment| attachment.instance_id());
+    let is_own = |interface: &NetworkInterface| {
+        let instance = interface.attachment().and_then(|attachment| attachment.instance_id());
         own.of(Kind::Instance).any(|found| Some(found.id.as_str()) == instance)
-            || from_ec2_tags(one.tag_set()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster)
+            || from_ec2_tags(interface.tag_set()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster)
     };
     let mut taken = BTreeMap::new();
-    for one in interfaces.iter().filter(|one| !is_node(one)) {
-        let single = one
+    for interface in interfaces.iter().filter(|interface| !is_own(interface)) {
+        let assigned = interface
             .private_ip_addresses()
             .iter()
             .filter_map(|address| address.private_ip_address())
-            .chain(one.private_ip_address());
-        let prefixes = one.ipv4_prefixes().iter().filter_map(|prefix| prefix.ipv4_prefix()?.parse::<Ipv4Net>().ok());
+            .chain(interface.private_ip_address());
+        let prefixes =
+            interface.ipv4_prefixes().iter().filter_map(|prefix| prefix.ipv4_prefix()?.parse::<Ipv4Net>().ok());
         let delegated = prefixes.flat_map(|prefix| ipnet::Ipv4AddrRange::new(prefix.network(), prefix.broadcast()));
-        let holder = one.network_interface_id().unwrap_or_default();
+        let holder = interface.network_interface_id().unwrap_or_default();
         taken.extend(
-            single.filter_map(|text| text.parse().ok()).chain(delegated).map(|address| (address, holder.to_owned())),
+            assigned.filter_map(|text| text.parse().ok()).chain(delegated).map(|address| (address, holder.to_owned())),
         );
     }
     taken
@@ -137,11 +139,12 @@ fn used_addresses(interfaces: &[NetworkInterface], own: &ObservedCluster, cluste
 
 pub(crate) async fn list_interfaces(
     clients: &AwsClients,
-    by: &str,
+    filter_name: &str,
     value: &str,
 ) -> Result<Vec<NetworkInterface>, CloudFailure> {
-    let page =
-        |token| clients.ec2.describe_network_interfaces().filters(filter(by, value)).set_next_token(token).send();
+    let page = |token| {
+        clients.ec2.describe_network_interfaces().filters(filter(filter_name, value)).set_next_token(token).send()
+    };
     clients
         .pages("ec2:DescribeNetworkInterfaces", page, |response| (response.network_interfaces, response.next_token))
         .await
@@ -157,13 +160,13 @@ pub(crate) async fn observe_owner_resources(
     clients: &AwsClients,
     id: &str,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
-    let inside = [filter("vpc-id", id)];
-    let Some(vpc) = vpc::list(clients, &inside).await?.pop() else { return Ok(Vec::new()) };
+    let in_vpc = [filter("vpc-id", id)];
+    let Some(vpc) = vpc::list(clients, &in_vpc).await?.pop() else { return Ok(Vec::new()) };
     let mut all: Vec<ObservedResource> = vpc::describe(clients, &vpc).await?.into_iter().collect();
 
     let subnets: Vec<ObservedResource> =
-        subnet::list(clients, &inside).await?.iter().filter_map(subnet::to_observed).collect();
-    let tables = route_table::list(clients, &inside).await?;
+        subnet::list(clients, &in_vpc).await?.iter().filter_map(subnet::to_observed).collect();
+    let tables = route_table::list(clients, &in_vpc).await?;
     let reference = |id: &str| Reference::Id(id.to_owned());
     for subnet in &subnets {
         let Some(table) = subnet_route_table(&tables, &subnet.id).and_then(RouteTable::route_table_id) else {
@@ -179,7 +182,7 @@ pub(crate) async fn observe_owner_resources(
     all.extend(subnets);
     all.extend(observe_routes(clients, id, &tables).await?);
 
-    for acl in network_acl::describe(clients, &inside).await? {
+    for acl in network_acl::describe(clients, &in_vpc).await? {
         all.extend(network_acl_entry::observed_entries(&acl));
         for subnet in acl.associations().iter().filter_map(|link| link.subnet_id()) {
             let spec = NetworkAclAssociation {
@@ -194,8 +197,8 @@ pub(crate) async fn observe_owner_resources(
         }
     }
 
-    all.extend(nat_gateway::list(clients, &inside).await?.iter().filter_map(nat_gateway::to_observed));
-    let endpoints = gateway_endpoint::list(clients, &inside).await?;
+    all.extend(nat_gateway::list(clients, &in_vpc).await?.iter().filter_map(nat_gateway::to_observed));
+    let endpoints = gateway_endpoint::list(clients, &in_vpc).await?;
     let groups: BTreeSet<String> =
         endpoints.iter().flat_map(VpcEndpoint::groups).filter_map(|group| group.group_id.clone()).collect();
     all.extend(security_group_rule::observe(clients, &Vec::from_iter(groups)).await?);
@@ -208,7 +211,10 @@ pub(crate) async fn observe_owner_resources(
 
     // Tags such as ManagedBy must not be taken for the cluster's.
     all.iter_mut().for_each(|found| found.tags.clear());
-    if let (Some(first), true) = (all.first_mut(), is_shared(clients, vpc.owner_id()).await?) {
+    // The VPC is the first resource.
+    if is_shared(clients, vpc.owner_id()).await?
+        && let Some(first) = all.first_mut()
+    {
         first.tags.insert(SHARED_TAG.to_owned(), String::new());
     }
     Ok(all)
@@ -226,17 +232,17 @@ async fn observe_routes(
     let page = |token| clients.ec2.describe_prefix_lists().filters(named.clone()).set_next_token(token).send();
     let lists =
         clients.pages("ec2:DescribePrefixLists", page, |response| (response.prefix_lists, response.next_token)).await?;
-    let s3 = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
+    let s3_list = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
 
     let mut all = Vec::new();
-    for (table, one) in tables.iter().flat_map(|table| table.routes().iter().map(move |route| (table, route))) {
-        let (Some(table), Some(destination)) = (table.route_table_id(), route::route_destination(one)) else {
-            continue;
-        };
+    for (table, route) in tables.iter().flat_map(|table| table.routes().iter().map(move |route| (table, route))) {
+        let Some(table) = table.route_table_id() else { continue };
+        let Some(destination) = route::route_destination(route) else { continue };
         let mut destinations = vec![destination.to_owned()];
-        let target = route::route_target(one);
-        if let (Some(list), RouteTarget::Other(endpoint)) =
-            (s3.filter(|list| list.prefix_list_id() == Some(destination)), &target)
+        let target = route::route_target(route);
+        if let Some(list) = s3_list
+            && list.prefix_list_id() == Some(destination)
+            && let RouteTarget::Other(endpoint) = &target
             && endpoint.starts_with("vpce-")
         {
             // `verify::owner` follows packets by address, so the prefix list is expanded to its blocks.

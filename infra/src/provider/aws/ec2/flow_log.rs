@@ -6,7 +6,8 @@
 use aws_sdk_ec2::operation::create_flow_logs::builders::CreateFlowLogsFluentBuilder;
 use aws_sdk_ec2::operation::delete_flow_logs::builders::DeleteFlowLogsFluentBuilder;
 use aws_sdk_ec2::types::{
-    Filter, FlowLog as Answer, FlowLogsResourceType, LogDestinationType, ResourceType, TrafficType, UnsuccessfulItem,
+    Filter, FlowLog as SdkFlowLog, FlowLogsResourceType, LogDestinationType, ResourceType, TrafficType,
+    UnsuccessfulItem,
 };
 
 use super::dry_run::{DryRun, probe};
@@ -38,12 +39,12 @@ pub(crate) async fn observe(
     convert_all(DESCRIBE, &describe(clients, &[cluster_filter(scope.cluster)]).await?, to_observed)
 }
 
-async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<Answer>, CloudFailure> {
+async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<SdkFlowLog>, CloudFailure> {
     let page = |token| clients.ec2.describe_flow_logs().set_filter(Some(filters.to_vec())).set_next_token(token).send();
     clients.pages(DESCRIBE, page, |response| (response.flow_logs, response.next_token)).await
 }
 
-fn to_observed(log: &Answer) -> Option<ObservedResource> {
+fn to_observed(log: &SdkFlowLog) -> Option<ObservedResource> {
     let id = |reported: Option<&str>| Reference::Id(reported.unwrap_or_default().to_owned());
     let seconds = log.max_aggregation_interval().and_then(|seconds| u32::try_from(seconds).ok());
     let spec = FlowLog {
@@ -56,7 +57,7 @@ fn to_observed(log: &Answer) -> Option<ObservedResource> {
     Some(observed_with_tags(log.flow_log_id()?, log.tags(), Spec::FlowLog(spec), status_of(log)))
 }
 
-fn status_of(log: &Answer) -> ResourceStatus {
+fn status_of(log: &SdkFlowLog) -> ResourceStatus {
     if log.deliver_logs_status() == Some("FAILED") {
         let reason = log.deliver_logs_error_message().unwrap_or("delivery of logs failed");
         return ResourceStatus::Failed { reason: reason.to_owned() };
@@ -116,6 +117,7 @@ async fn planned_role_arn(clients: &AwsClients, role: &str) -> Result<String, Cl
 /// Returns the log group's ARN, in the role's account. Terraform specifies the destination by ARN, and would replace a
 /// flow log that was created with the group's name.
 fn log_group_arn(role: &str, region: &str, group: &str) -> Option<String> {
+    // The role is `arn:PARTITION:iam::ACCOUNT:role/NAME`.
     let mut segments = role.split(':').skip(1);
     let partition = segments.next()?;
     let account = segments.nth(2).filter(|account| !account.is_empty())?;
@@ -192,7 +194,7 @@ mod tests {
 
     #[test]
     fn converts_sdk_flow_log() {
-        let log = Answer::builder()
+        let log = SdkFlowLog::builder()
             .flow_log_id("fl-1")
             .resource_id("vpc-1")
             .log_group_name("/kvstore/dev/flow")
@@ -233,7 +235,7 @@ mod tests {
             (Some("ACTIVE"), None, None, ResourceStatus::Ready),
             (Some("CREATING"), None, None, ResourceStatus::Pending { state: "CREATING".to_owned() }),
         ] {
-            let log = Answer::builder()
+            let log = SdkFlowLog::builder()
                 .set_flow_log_status(status.map(str::to_owned))
                 .set_deliver_logs_status(delivery.map(str::to_owned))
                 .set_deliver_logs_error_message(message.map(str::to_owned));

@@ -113,12 +113,12 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &GatewayEndpoint) -> Res
     let vpc = cx.resolve(DESCRIBE, &spec.vpc)?;
     let endpoints = list(cx.clients, &resource_filters(cx.resource)).await?;
     // An endpoint that is being deleted or is in another VPC cannot be the new one.
-    let same = |endpoint: &types::VpcEndpoint| {
+    let is_match = |endpoint: &types::VpcEndpoint| {
         is_gateway(endpoint)
             && endpoint.vpc_id() == Some(vpc)
             && !matches!(status_of(endpoint), ResourceStatus::Gone | ResourceStatus::Deleting { .. })
     };
-    Ok(endpoints.into_iter().filter(same).filter_map(|endpoint| endpoint.vpc_endpoint_id).collect())
+    Ok(endpoints.into_iter().filter(is_match).filter_map(|endpoint| endpoint.vpc_endpoint_id).collect())
 }
 
 pub(crate) async fn configure(
@@ -137,17 +137,17 @@ async fn repair_tables(clients: &AwsClients, id: &str, desired: &BTreeSet<String
     let endpoint = find_by_id(clients, id)
         .await?
         .ok_or_else(|| incomplete_response(MODIFY, "such endpoint", FailureClass::Gone))?;
-    let now: BTreeSet<String> = endpoint.route_table_ids().iter().cloned().collect();
-    if now == *desired {
+    let current: BTreeSet<String> = endpoint.route_table_ids().iter().cloned().collect();
+    if current == *desired {
         return Ok(());
     }
-    let some = |tables: Vec<String>| Some(tables).filter(|tables| !tables.is_empty());
+    let non_empty = |tables: Vec<String>| Some(tables).filter(|tables| !tables.is_empty());
     let call = clients
         .ec2
         .modify_vpc_endpoint()
         .vpc_endpoint_id(id)
-        .set_add_route_table_ids(some(desired.difference(&now).cloned().collect()))
-        .set_remove_route_table_ids(some(now.difference(desired).cloned().collect()))
+        .set_add_route_table_ids(non_empty(desired.difference(&current).cloned().collect()))
+        .set_remove_route_table_ids(non_empty(current.difference(desired).cloned().collect()))
         .send();
     clients.call(MODIFY, CallEffect::Idempotent, call).await.map(drop)
 }

@@ -70,12 +70,12 @@ async fn read_boot_settings(
     id: &str,
     digest: &str,
 ) -> Result<Option<BootSettings>, CloudFailure> {
-    let same = scope.desired_of_kind(Kind::Instance).find_map(|resource| match &resource.spec {
+    let known = scope.desired_of_kind(Kind::Instance).find_map(|resource| match &resource.spec {
         Spec::Instance(desired) if desired.user_data_digest == digest => desired.started_with,
         _ => None,
     });
-    if same.is_some() {
-        return Ok(same);
+    if known.is_some() {
+        return Ok(known);
     }
 
     let call = || {
@@ -133,7 +133,7 @@ fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
 fn attached_security_groups(instance: &types::Instance) -> &[types::GroupIdentifier] {
     match (instance.security_groups(), instance.network_interfaces()) {
         ([], [first, ..]) => first.groups(),
-        (own, _) => own,
+        (groups, _) => groups,
     }
 }
 
@@ -196,8 +196,9 @@ async fn repair_disk_tags(
     resource: &DesiredResource,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let shared = |one: &&FieldDifference| one.field.strip_prefix("tag ").is_some_and(|name| name != ROLE_TAG);
-    let changes: Vec<FieldDifference> = changes.unwrap_or_default().iter().filter(shared).cloned().collect();
+    let is_disk_tag =
+        |change: &&FieldDifference| change.field.strip_prefix("tag ").is_some_and(|name| name != ROLE_TAG);
+    let changes: Vec<FieldDifference> = changes.unwrap_or_default().iter().filter(is_disk_tag).cloned().collect();
     if changes.is_empty() {
         return Ok(());
     }

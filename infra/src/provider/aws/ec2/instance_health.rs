@@ -73,6 +73,7 @@ fn describe_upcoming_event(event: &InstanceStatusEvent) -> Option<String> {
 /// The read failed.
 pub async fn lacks_device(clients: &AwsClients, id: &str, device: &str) -> Result<bool, CloudFailure> {
     let instance = instance::find_by_id(clients, id).await?;
-    Ok(instance
-        .is_some_and(|instance| instance.block_device_mappings().iter().all(|one| one.device_name() != Some(device))))
+    Ok(instance.is_some_and(|instance| {
+        instance.block_device_mappings().iter().all(|mapping| mapping.device_name() != Some(device))
+    }))
 }

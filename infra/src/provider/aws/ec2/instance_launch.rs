@@ -43,29 +43,29 @@ async fn read_root_disk_mapping(clients: &AwsClients, image: &str) -> Result<Opt
 
 fn encrypted_root_mapping(image: &Image) -> Option<BlockDeviceMapping> {
     let name = image.root_device_name()?;
-    let own = image.block_device_mappings().iter().find(|one| one.device_name() == Some(name));
+    let original = image.block_device_mappings().iter().find(|mapping| mapping.device_name() == Some(name));
     let disk = EbsBlockDevice::builder()
         .encrypted(true)
         .delete_on_termination(true)
         .volume_type(VolumeType::Gp3)
-        .set_volume_size(own.and_then(BlockDeviceMapping::ebs).and_then(EbsBlockDevice::volume_size))
+        .set_volume_size(original.and_then(BlockDeviceMapping::ebs).and_then(EbsBlockDevice::volume_size))
         .build();
     Some(BlockDeviceMapping::builder().device_name(name).ebs(disk).build())
 }
 
 /// Only the instance gets the role tag. With it, the root volume would be mistaken for the data volume.
 fn launch_tag_specifications(resource: &DesiredResource, spec: &Instance) -> Vec<TagSpecification> {
-    let mut instance = resource.tags.clone();
-    let mut part = resource.tags.clone();
-    instance.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
-    part.remove(ROLE_TAG);
-    let of = |resource_type, tags| {
+    let mut instance_tags = resource.tags.clone();
+    let mut attachment_tags = resource.tags.clone();
+    instance_tags.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
+    attachment_tags.remove(ROLE_TAG);
+    let specification = |resource_type, tags| {
         TagSpecification::builder().resource_type(resource_type).set_tags(Some(ec2_tags(tags))).build()
     };
     vec![
-        of(ResourceType::Instance, &instance),
-        of(ResourceType::NetworkInterface, &part),
-        of(ResourceType::Volume, &part),
+        specification(ResourceType::Instance, &instance_tags),
+        specification(ResourceType::NetworkInterface, &attachment_tags),
+        specification(ResourceType::Volume, &attachment_tags),
     ]
 }
 
@@ -106,6 +106,7 @@ pub(crate) async fn create_request(
         .http_put_response_hop_limit(METADATA_HOPS)
         .build();
 
+    let user_data = (!spec.user_data.is_empty()).then(|| aws_smithy_types::base64::encode(&spec.user_data));
     Ok(cx
         .clients
         .ec2
@@ -118,7 +119,7 @@ pub(crate) async fn create_request(
         .metadata_options(metadata)
         .set_iam_instance_profile(profile)
         .set_block_device_mappings(root.map(|root| vec![root]))
-        .set_user_data((!spec.user_data.is_empty()).then(|| aws_smithy_types::base64::encode(&spec.user_data)))
+        .set_user_data(user_data)
         .set_tag_specifications(Some(launch_tag_specifications(cx.resource, spec))))
 }
 

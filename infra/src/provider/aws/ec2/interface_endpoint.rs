@@ -26,7 +26,9 @@ fn attached_group_ids(endpoint: &types::VpcEndpoint) -> Vec<String> {
 
 /// Converts an interface endpoint. Returns `None` for other endpoint types.
 pub(crate) fn to_observed(endpoint: &types::VpcEndpoint) -> Option<ObservedResource> {
-    endpoint.vpc_endpoint_type().filter(|kind| **kind == VpcEndpointType::Interface)?;
+    if endpoint.vpc_endpoint_type() != Some(&VpcEndpointType::Interface) {
+        return None;
+    }
     let spec = InterfaceEndpoint {
         vpc: Reference::Id(endpoint.vpc_id()?.to_owned()),
         service: endpoint.service_name()?.to_owned(),
@@ -43,7 +45,7 @@ pub(crate) fn to_observed(endpoint: &types::VpcEndpoint) -> Option<ObservedResou
 }
 
 fn resolve_all(cx: ResourceContext<'_>, references: &BTreeSet<Reference>) -> Result<Vec<String>, CloudFailure> {
-    references.iter().map(|one| cx.resolve(CREATE, one).map(str::to_owned)).collect()
+    references.iter().map(|reference| cx.resolve(CREATE, reference).map(str::to_owned)).collect()
 }
 
 fn create_request(
@@ -78,14 +80,15 @@ pub(crate) async fn create(
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &InterfaceEndpoint) -> Result<Vec<String>, CloudFailure> {
     let vpc = cx.resolve(DESCRIBE, &spec.vpc)?;
-    let same = |one: &types::VpcEndpoint| {
-        one.vpc_id() == Some(vpc) && !matches!(status_of(one), ResourceStatus::Gone | ResourceStatus::Deleting { .. })
+    let is_match = |endpoint: &types::VpcEndpoint| {
+        endpoint.vpc_id() == Some(vpc)
+            && !matches!(status_of(endpoint), ResourceStatus::Gone | ResourceStatus::Deleting { .. })
     };
     Ok(list(cx.clients, &resource_filters(cx.resource))
         .await?
         .into_iter()
-        .filter(same)
-        .filter_map(|one| one.vpc_endpoint_id)
+        .filter(is_match)
+        .filter_map(|endpoint| endpoint.vpc_endpoint_id)
         .collect())
 }
 
@@ -96,23 +99,24 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     if ["subnets", "groups", "private dns"].iter().any(|field| field_differs(changes, field)) {
-        let now = find_by_id(cx.clients, id).await?.ok_or_else(|| not_found(MODIFY, id))?;
-        let only_in = |one: &[String], other: &[String]| {
-            Some(one.iter().filter(|id| !other.contains(id)).cloned().collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
+        let current = find_by_id(cx.clients, id).await?.ok_or_else(|| not_found(MODIFY, id))?;
+        let difference = |ids: &[String], excluded: &[String]| {
+            let remaining: Vec<String> = ids.iter().filter(|id| !excluded.contains(id)).cloned().collect();
+            if remaining.is_empty() { None } else { Some(remaining) }
         };
         let subnets = resolve_all(cx, &spec.subnets)?;
-        let desired = resolve_all(cx, &spec.groups)?;
-        let attached = attached_group_ids(&now);
+        let groups = resolve_all(cx, &spec.groups)?;
+        let attached = attached_group_ids(&current);
 
         let call = cx
             .clients
             .ec2
             .modify_vpc_endpoint()
             .vpc_endpoint_id(id)
-            .set_add_subnet_ids(only_in(&subnets, now.subnet_ids()))
-            .set_remove_subnet_ids(only_in(now.subnet_ids(), &subnets))
-            .set_add_security_group_ids(only_in(&desired, &attached))
-            .set_remove_security_group_ids(only_in(&attached, &desired))
+            .set_add_subnet_ids(difference(&subnets, current.subnet_ids()))
+            .set_remove_subnet_ids(difference(current.subnet_ids(), &subnets))
+            .set_add_security_group_ids(difference(&groups, &attached))
+            .set_remove_security_group_ids(difference(&attached, &groups))
             .set_private_dns_enabled(field_differs(changes, "private dns").then_some(spec.private_dns));
         cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await?;
     }

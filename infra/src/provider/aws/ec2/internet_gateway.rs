@@ -64,12 +64,12 @@ fn attached_vpc_id(gateway: &types::InternetGateway) -> Option<&str> {
 }
 
 fn status_of(gateway: &types::InternetGateway) -> ResourceStatus {
-    let moving = attachments(gateway).filter_map(InternetGatewayAttachment::state).find_map(|state| match state {
+    let transition = attachments(gateway).filter_map(InternetGatewayAttachment::state).find_map(|state| match state {
         AttachmentStatus::Attaching | AttachmentStatus::Detaching => Some(state.as_str().to_owned()),
         // The documentation says `attached`, the service says `available`.
         _ => None,
     });
-    moving.map_or(ResourceStatus::Ready, |state| ResourceStatus::Pending { state })
+    transition.map_or(ResourceStatus::Ready, |state| ResourceStatus::Pending { state })
 }
 
 fn create_request(cx: ResourceContext<'_>) -> CreateInternetGatewayFluentBuilder {
@@ -102,15 +102,19 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     let desired = spec.vpc.as_ref().map(|vpc| cx.resolve(ATTACH, vpc)).transpose()?;
     if field_differs(changes, "attached to") {
-        let now = find_by_id(cx.clients, id).await?;
-        let now = now.as_ref().and_then(attached_vpc_id);
-        if let Some(other) = now.filter(|now| desired != Some(*now)) {
-            detach(cx.clients, id, other).await?;
+        let current = find_by_id(cx.clients, id).await?;
+        let current = current.as_ref().and_then(attached_vpc_id);
+        if current != desired {
+            if let Some(vpc) = current {
+                detach(cx.clients, id, vpc).await?;
+            }
+            if let Some(vpc) = desired {
+                attach(cx.clients, id, vpc).await?;
+            }
         }
-        if let Some(vpc) = desired.filter(|desired| now != Some(*desired)) {
-            attach(cx.clients, id, vpc).await?;
-        }
-    } else if let (None, Some(vpc)) = (changes, desired) {
+    } else if changes.is_none()
+        && let Some(vpc) = desired
+    {
         attach(cx.clients, id, vpc).await?;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await
@@ -125,8 +129,8 @@ async fn attach(clients: &AwsClients, id: &str, vpc: &str) -> Result<(), CloudFa
     match clients.call(ATTACH, CallEffect::Idempotent, call).await {
         // An earlier attempt may have succeeded and lost its response.
         Err(failure) if failure.code == "Resource.AlreadyAssociated" => {
-            let now = find_by_id(clients, id).await?;
-            if now.as_ref().and_then(attached_vpc_id) == Some(vpc) { Ok(()) } else { Err(failure) }
+            let current = find_by_id(clients, id).await?;
+            if current.as_ref().and_then(attached_vpc_id) == Some(vpc) { Ok(()) } else { Err(failure) }
         }
         other => other.map(drop),
     }

@@ -38,9 +38,9 @@ pub(crate) async fn observe(
 
 pub(crate) fn to_observed(gateway: &types::NatGateway) -> Option<ObservedResource> {
     let addresses = gateway.nat_gateway_addresses();
-    let first = addresses.iter().find(|address| address.is_primary() == Some(true)).or(addresses.first());
+    let primary = addresses.iter().find(|address| address.is_primary() == Some(true)).or(addresses.first());
     // A failed or deleting gateway may have lost its address.
-    let address = first.and_then(|address| address.allocation_id()).unwrap_or_default();
+    let address = primary.and_then(|address| address.allocation_id()).unwrap_or_default();
     let spec = NatGateway {
         subnet: Reference::Id(gateway.subnet_id()?.to_owned()),
         address: Reference::Id(address.to_owned()),
@@ -110,17 +110,17 @@ async fn check_address_released(
 /// Returns whether `gateway` is being deleted and still holds `address`.
 fn holds_while_deleting(gateway: &types::NatGateway, address: &str) -> bool {
     gateway.state() == Some(&NatGatewayState::Deleting)
-        && gateway.nat_gateway_addresses().iter().any(|one| one.allocation_id() == Some(address))
+        && gateway.nat_gateway_addresses().iter().any(|held| held.allocation_id() == Some(address))
 }
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &NatGateway) -> Result<Vec<String>, CloudFailure> {
     let subnet = cx.resolve(DESCRIBE, &spec.subnet)?;
     let gateways = list(cx.clients, &resource_filters(cx.resource)).await?;
     // A gateway that is being deleted or is in another subnet cannot be the new one.
-    let same = |gateway: &types::NatGateway| {
+    let is_match = |gateway: &types::NatGateway| {
         gateway.subnet_id() == Some(subnet) && gateway.state() != Some(&NatGatewayState::Deleting)
     };
-    Ok(gateways.into_iter().filter(same).filter_map(|gateway| gateway.nat_gateway_id).collect())
+    Ok(gateways.into_iter().filter(is_match).filter_map(|gateway| gateway.nat_gateway_id).collect())
 }
 
 pub(crate) async fn configure(

@@ -5,7 +5,7 @@
 
 use aws_sdk_ec2::operation::create_network_acl::builders::CreateNetworkAclFluentBuilder;
 use aws_sdk_ec2::operation::delete_network_acl::builders::DeleteNetworkAclFluentBuilder;
-use aws_sdk_ec2::types::{Filter, NetworkAcl as Answer, ResourceType};
+use aws_sdk_ec2::types::{Filter, NetworkAcl as SdkAcl, ResourceType};
 
 use super::dry_run::{DryRun, probe};
 use super::tagged::{observed_with_tags, repair_tags, resource_filters};
@@ -38,19 +38,19 @@ pub(crate) async fn observe(
 }
 
 /// Returns the ACLs that match `filters`, with their entries and associations.
-pub(crate) async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<Answer>, CloudFailure> {
+pub(crate) async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<SdkAcl>, CloudFailure> {
     let page =
         |token| clients.ec2.describe_network_acls().set_filters(Some(filters.to_vec())).set_next_token(token).send();
     clients.pages(DESCRIBE, page, |response| (response.network_acls, response.next_token)).await
 }
 
-pub(crate) async fn find_by_id(clients: &AwsClients, id: &str) -> Result<Option<Answer>, CloudFailure> {
+pub(crate) async fn find_by_id(clients: &AwsClients, id: &str) -> Result<Option<SdkAcl>, CloudFailure> {
     let call = || clients.ec2.describe_network_acls().network_acl_ids(id).send();
     let response = none_if_not_found(clients.read(DESCRIBE, call).await)?;
     Ok(response.and_then(|response| response.network_acls.unwrap_or_default().into_iter().next()))
 }
 
-fn to_observed(acl: &Answer) -> Option<ObservedResource> {
+fn to_observed(acl: &SdkAcl) -> Option<ObservedResource> {
     let spec = NetworkAcl { vpc: Reference::Id(acl.vpc_id()?.to_owned()) };
     Some(observed_with_tags(acl.network_acl_id()?, acl.tags(), Spec::NetworkAcl(spec), ResourceStatus::Ready))
 }
@@ -122,7 +122,7 @@ mod tests {
     fn converts_sdk_acl() {
         let name = Tag::builder().key("Name").value("kvstore-dev-acl-public").build();
         let own = Tag::builder().key("aws:cloudformation:stack-name").value("x").build();
-        let acl = Answer::builder().network_acl_id("acl-1").vpc_id("vpc-1").tags(name).tags(own).build();
+        let acl = SdkAcl::builder().network_acl_id("acl-1").vpc_id("vpc-1").tags(name).tags(own).build();
         let found = to_observed(&acl).unwrap();
         assert_eq!((found.id.as_str(), found.name.as_str()), ("acl-1", "kvstore-dev-acl-public"));
         assert_eq!(found.tags.len(), 1, "the cloud's own tags are left out");

@@ -7,7 +7,7 @@
 use aws_sdk_ec2::operation::replace_network_acl_association::builders::ReplaceNetworkAclAssociationFluentBuilder;
 use std::collections::BTreeMap;
 
-use aws_sdk_ec2::types::{Filter, NetworkAcl as List};
+use aws_sdk_ec2::types::{Filter, NetworkAcl as SdkAcl};
 
 use super::dry_run::{DryRun, is_placeholder, placeholder_id, probe};
 use super::network_acl::{self, DESCRIBE};
@@ -40,16 +40,16 @@ pub(crate) async fn observe_subnets(
     subnets: &[String],
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut all = Vec::new();
-    for some in subnets.chunks(MAX_FILTER_VALUES) {
-        all.extend(list_associations(clients, some).await?);
+    for chunk in subnets.chunks(MAX_FILTER_VALUES) {
+        all.extend(list_associations(clients, chunk).await?);
     }
     Ok(all.into_iter().map(to_observed).collect())
 }
 
 async fn list_associations(clients: &AwsClients, subnets: &[String]) -> Result<Vec<AclAssociation>, CloudFailure> {
     let filter = Filter::builder().name("association.subnet-id").set_values(Some(subnets.to_vec())).build();
-    let lists = network_acl::describe(clients, &[filter]).await?;
-    Ok(lists.iter().flat_map(associations).filter(|current| subnets.contains(&current.subnet)).collect())
+    let acls = network_acl::describe(clients, &[filter]).await?;
+    Ok(acls.iter().flat_map(associations).filter(|current| subnets.contains(&current.subnet)).collect())
 }
 
 /// Returns AWS's association id for each subnet, which is the id that Terraform uses.
@@ -58,26 +58,26 @@ pub(crate) async fn association_ids(
     subnets: &[String],
 ) -> Result<BTreeMap<String, String>, CloudFailure> {
     let mut all = BTreeMap::new();
-    for some in subnets.chunks(MAX_FILTER_VALUES) {
+    for chunk in subnets.chunks(MAX_FILTER_VALUES) {
         all.extend(
-            list_associations(clients, some).await?.into_iter().map(|current| (current.subnet, current.association)),
+            list_associations(clients, chunk).await?.into_iter().map(|current| (current.subnet, current.association)),
         );
     }
     Ok(all)
 }
 
 /// Returns all associations of an ACL, including those of subnets that the query did not ask for.
-fn associations(list: &List) -> Vec<AclAssociation> {
-    let current = |association: &aws_sdk_ec2::types::NetworkAclAssociation| {
+fn associations(acl: &SdkAcl) -> Vec<AclAssociation> {
+    let convert = |association: &aws_sdk_ec2::types::NetworkAclAssociation| {
         Some(AclAssociation {
             association: association.network_acl_association_id()?.to_owned(),
             subnet: association.subnet_id()?.to_owned(),
-            acl: list.network_acl_id()?.to_owned(),
-            is_default: list.is_default().unwrap_or_default(),
-            vpc: list.vpc_id().unwrap_or_default().to_owned(),
+            acl: acl.network_acl_id()?.to_owned(),
+            is_default: acl.is_default().unwrap_or_default(),
+            vpc: acl.vpc_id().unwrap_or_default().to_owned(),
         })
     };
-    list.associations().iter().filter_map(current).collect()
+    acl.associations().iter().filter_map(convert).collect()
 }
 
 async fn find_by_subnet(clients: &AwsClients, subnet: &str) -> Result<Option<AclAssociation>, CloudFailure> {
@@ -202,7 +202,7 @@ mod tests {
         let response = |id: &str, subnet: &str| {
             Answer::builder().network_acl_association_id(id).network_acl_id("acl-1").subnet_id(subnet).build()
         };
-        let list = List::builder()
+        let list = SdkAcl::builder()
             .network_acl_id("acl-1")
             .vpc_id("vpc-1")
             .is_default(true)

@@ -4,7 +4,9 @@
 
 use aws_sdk_ec2::operation::create_network_acl_entry::builders::CreateNetworkAclEntryFluentBuilder;
 use aws_sdk_ec2::operation::delete_network_acl_entry::builders::DeleteNetworkAclEntryFluentBuilder;
-use aws_sdk_ec2::types::{IcmpTypeCode, NetworkAcl as List, NetworkAclEntry as Answer, PortRange as Ports, RuleAction};
+use aws_sdk_ec2::types::{
+    IcmpTypeCode, NetworkAcl as SdkAcl, NetworkAclEntry as SdkAclEntry, PortRange as Ports, RuleAction,
+};
 
 use super::dry_run::{DryRun, probe};
 use super::network_acl::{self, DESCRIBE};
@@ -23,11 +25,16 @@ const DELETE: &str = "ec2:DeleteNetworkAclEntry";
 const REPLACE: &str = "ec2:ReplaceNetworkAclEntry";
 /// The highest assignable entry number. The implicit final deny is 32767.
 const MAX_ENTRY_NUMBER: i32 = 32766;
+// IP protocol numbers.
+const ICMP: &str = "1";
+const TCP: &str = "6";
+const UDP: &str = "17";
+const ICMPV6: &str = "58";
 /// Matches any ICMP type and code.
 const ANY_ICMP: PortRange = PortRange { from: -1, to: -1 };
 
 /// Returns an ACL's entries, except the implicit final deny.
-pub(crate) fn observed_entries(list: &List) -> Vec<ObservedResource> {
+pub(crate) fn observed_entries(list: &SdkAcl) -> Vec<ObservedResource> {
     let acl = list.network_acl_id().unwrap_or_default();
     let specs = list.entries().iter().filter_map(|entry| to_spec(acl, entry));
     specs
@@ -36,19 +43,19 @@ pub(crate) fn observed_entries(list: &List) -> Vec<ObservedResource> {
 }
 
 /// Converts any entry for verification, including the implicit final deny. Returns `None` if it is malformed.
-pub(crate) fn to_snapshot_entry(entry: &Answer) -> Option<SnapshotAclEntry> {
+pub(crate) fn to_snapshot_entry(entry: &SdkAclEntry) -> Option<SnapshotAclEntry> {
     let spec = parse_entry("", entry)?;
     let cidr = spec.cidr.parse().ok()?;
     let NetworkAclEntry { direction, number, allow, protocol, ports, .. } = spec;
     Some(SnapshotAclEntry { direction, number, allow, protocol, ports, cidr })
 }
 
-fn to_spec(acl: &str, entry: &Answer) -> Option<NetworkAclEntry> {
+fn to_spec(acl: &str, entry: &SdkAclEntry) -> Option<NetworkAclEntry> {
     entry.rule_number().filter(|number| (1..=MAX_ENTRY_NUMBER).contains(number))?;
     parse_entry(acl, entry)
 }
 
-fn parse_entry(acl: &str, entry: &Answer) -> Option<NetworkAclEntry> {
+fn parse_entry(acl: &str, entry: &SdkAclEntry) -> Option<NetworkAclEntry> {
     let protocol = normalize_protocol(entry.protocol().unwrap_or("-1"));
     let ports = entry.port_range().and_then(|ports| Some(PortRange { from: ports.from()?, to: ports.to()? }));
     let icmp = entry.icmp_type_code().and_then(|icmp| Some(PortRange { from: icmp.r#type()?, to: icmp.code()? }));
@@ -58,9 +65,9 @@ fn parse_entry(acl: &str, entry: &Answer) -> Option<NetworkAclEntry> {
         number: u16::try_from(entry.rule_number()?).ok()?,
         allow: entry.rule_action() == Some(&RuleAction::Allow),
         ports: match protocol {
-            "6" | "17" => ports,
+            TCP | UDP => ports,
             // AWS always reports type and code. If they are missing, assume that all match.
-            "1" | "58" => Some(icmp.unwrap_or(ANY_ICMP)),
+            ICMP | ICMPV6 => Some(icmp.unwrap_or(ANY_ICMP)),
             _ => None,
         },
         protocol: protocol.to_owned(),
@@ -71,10 +78,10 @@ fn parse_entry(acl: &str, entry: &Answer) -> Option<NetworkAclEntry> {
 /// Normalises a protocol to its number. EC2 always returns numbers, but compatible endpoints may echo names.
 fn normalize_protocol(reported: &str) -> &str {
     match reported {
-        "tcp" => "6",
-        "udp" => "17",
-        "icmp" => "1",
-        "icmpv6" => "58",
+        "tcp" => TCP,
+        "udp" => UDP,
+        "icmp" => ICMP,
+        "icmpv6" => ICMPV6,
         "all" => "-1",
         other => other,
     }
@@ -98,21 +105,20 @@ fn parse_id(id: &str) -> Option<(&str, bool, i32)> {
 }
 
 /// Sets the parameters that `CreateNetworkAclEntry` and `ReplaceNetworkAclEntry` share.
-macro_rules! say {
+macro_rules! with_entry_parameters {
     ($call:expr, $acl:expr, $spec:expr) => {{
-        let (spec, ports) = ($spec, $spec.ports);
-        let icmp = matches!(spec.protocol.as_str(), "1" | "58");
-        let (v6, cidr) = (spec.cidr.contains(':'), spec.cidr.clone());
-        $call
+        let spec = $spec;
+        let call = $call
             .network_acl_id($acl)
             .rule_number(i32::from(spec.number))
             .egress(spec.direction == Direction::Out)
             .protocol(&spec.protocol)
-            .rule_action(if spec.allow { RuleAction::Allow } else { RuleAction::Deny })
-            .set_cidr_block((!v6).then(|| cidr.clone()))
-            .set_ipv6_cidr_block(v6.then_some(cidr))
-            .set_port_range(ports.filter(|_| !icmp).map(port_range))
-            .set_icmp_type_code(icmp.then(|| icmp_type_code(ports)))
+            .rule_action(if spec.allow { RuleAction::Allow } else { RuleAction::Deny });
+        let call = if spec.cidr.contains(':') { call.ipv6_cidr_block(&spec.cidr) } else { call.cidr_block(&spec.cidr) };
+        match spec.protocol.as_str() {
+            ICMP | ICMPV6 => call.icmp_type_code(icmp_type_code(spec.ports)),
+            _ => call.set_port_range(spec.ports.map(port_range)),
+        }
     }};
 }
 
@@ -131,7 +137,7 @@ fn create_request(
     spec: &NetworkAclEntry,
 ) -> Result<CreateNetworkAclEntryFluentBuilder, CloudFailure> {
     let acl = cx.resolve(CREATE, &spec.acl)?;
-    Ok(say!(cx.clients.ec2.create_network_acl_entry(), acl, spec))
+    Ok(with_entry_parameters!(cx.clients.ec2.create_network_acl_entry(), acl, spec))
 }
 
 /// Creates the ACL entry. EC2 rejects a duplicate rule number.
@@ -150,11 +156,11 @@ pub(crate) async fn create(
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &NetworkAclEntry) -> Result<Vec<String>, CloudFailure> {
     let acl = cx.resolve(DESCRIBE, &spec.acl)?;
     let list = network_acl::find_by_id(cx.clients, acl).await?;
-    let same = |entry: &Answer| {
+    let is_match = |entry: &SdkAclEntry| {
         to_spec(acl, entry).is_some_and(|seen| (seen.direction, seen.number) == (spec.direction, spec.number))
     };
-    let there = list.is_some_and(|list| list.entries().iter().any(same));
-    Ok(there.then(|| format_id(acl, spec)).into_iter().collect())
+    let exists = list.is_some_and(|list| list.entries().iter().any(is_match));
+    Ok(if exists { vec![format_id(acl, spec)] } else { Vec::new() })
 }
 
 /// Replaces the whole ACL entry if it differs or was adopted.
@@ -167,7 +173,8 @@ pub(crate) async fn configure(
     if changes.is_some_and(<[_]>::is_empty) {
         return Ok(());
     }
-    let call = say!(cx.clients.ec2.replace_network_acl_entry(), cx.resolve(REPLACE, &spec.acl)?, spec);
+    let call =
+        with_entry_parameters!(cx.clients.ec2.replace_network_acl_entry(), cx.resolve(REPLACE, &spec.acl)?, spec);
     cx.clients.call(REPLACE, CallEffect::Idempotent, call.send()).await.map(|_| ())
 }
 
@@ -175,8 +182,8 @@ pub(crate) async fn configure(
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {
     let Some((acl, egress, number)) = parse_id(id) else { return Ok(ResourceStatus::Gone) };
     let list = network_acl::find_by_id(clients, acl).await?;
-    let is_it = |entry: &&Answer| entry.egress() == Some(egress) && entry.rule_number() == Some(number);
-    Ok(ready_if_exists(list.as_ref().and_then(|list| list.entries().iter().find(is_it))))
+    let is_match = |entry: &&SdkAclEntry| entry.egress() == Some(egress) && entry.rule_number() == Some(number);
+    Ok(ready_if_exists(list.as_ref().and_then(|list| list.entries().iter().find(is_match))))
 }
 
 pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFailure> {
@@ -202,7 +209,7 @@ mod tests {
 
     fn entry(number: i32, protocol: &str) -> aws_sdk_ec2::types::builders::NetworkAclEntryBuilder {
         let ports = port_range(PortRange { from: 8080, to: 8080 });
-        Answer::builder()
+        SdkAclEntry::builder()
             .rule_number(number)
             .protocol(protocol)
             .egress(false)
@@ -221,7 +228,7 @@ mod tests {
             (entry(32766, "1").egress(true), "acl-1/out/32766", "1", range(-1, -1), "0.0.0.0/0"),
             (entry(1, "-1").set_cidr_block(None).ipv6_cidr_block("::/0"), "acl-1/in/1", "-1", None, "::/0"),
         ] {
-            let list = List::builder().network_acl_id("acl-1").entries(entry.build()).build();
+            let list = SdkAcl::builder().network_acl_id("acl-1").entries(entry.build()).build();
             let found = observed_entries(&list);
             let Spec::NetworkAclEntry(spec) = &found[0].spec else { panic!("{found:?}") };
             assert_eq!(found[0].id, id);
@@ -233,7 +240,7 @@ mod tests {
     #[test]
     fn skips_implicit_deny_entry() {
         for number in [32767, 0, -1, 40_000] {
-            let list = List::builder().network_acl_id("acl-1").entries(entry(number, "6").build()).build();
+            let list = SdkAcl::builder().network_acl_id("acl-1").entries(entry(number, "6").build()).build();
             assert_eq!(observed_entries(&list), [], "{number}");
         }
     }

@@ -29,14 +29,14 @@ const BLACKHOLE: &str = "blackhole";
 /// The routes of a table; none if the table has no id.
 pub(crate) fn to_observed(table: &types::RouteTable) -> Option<Vec<ObservedResource>> {
     let id = table.route_table_id()?;
-    let own = |route: &types::Route| {
+    let convert = |route: &types::Route| {
         let destination = route_destination(route)?.to_owned();
         let target = deletable_target(route)?;
         let name = format_id(id, &destination);
         let spec = Route { table: Reference::Id(id.to_owned()), destination, target };
         Some(observed_without_tags(name, Spec::Route(spec), ResourceStatus::Ready))
     };
-    Some(table.routes().iter().filter_map(own).collect())
+    Some(table.routes().iter().filter_map(convert).collect())
 }
 
 /// The block or the prefix list that a route is for.
@@ -184,9 +184,11 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     let (table, destination) = parse_id(REPLACE, id)?;
     // An adopted route may have any target. The cluster owns the table, so the route is corrected.
-    if !field_differs(changes, "target")
-        && (changes.is_some() || has_desired_target(cx.clients, id, spec, cx.ids).await?)
-    {
+    let is_correct = match changes {
+        Some(_) => !field_differs(changes, "target"),
+        None => has_desired_target(cx.clients, id, spec, cx.ids).await?,
+    };
+    if is_correct {
         return Ok(());
     }
 
@@ -209,9 +211,9 @@ pub(crate) async fn configure(
 }
 
 async fn exists(clients: &AwsClients, id: &str) -> Result<bool, CloudFailure> {
-    let (table, desired) = parse_id(DESCRIBE, id)?;
+    let (table, destination) = parse_id(DESCRIBE, id)?;
     let table = route_table::find_by_id(clients, table).await?;
-    Ok(table.is_some_and(|table| table.routes().iter().any(|route| route_destination(route) == Some(desired))))
+    Ok(table.is_some_and(|table| table.routes().iter().any(|route| route_destination(route) == Some(destination))))
 }
 
 /// Returns whether the route already has the desired target.
@@ -221,13 +223,13 @@ async fn has_desired_target(
     spec: &Route,
     ids: &ResourceIds,
 ) -> Result<bool, CloudFailure> {
-    let (table, desired) = parse_id(DESCRIBE, id)?;
+    let (table, destination) = parse_id(DESCRIBE, id)?;
     let intended = desired_target(DESCRIBE, &spec.target, ids)?;
     let table = route_table::find_by_id(clients, table).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
-    let route = table.routes().iter().find(|route| route_destination(route) == Some(desired));
+    let route = table.routes().iter().find(|route| route_destination(route) == Some(destination));
     // An observed target is already an id, so resolving it needs no lookup.
-    let same = |seen: RouteTarget| desired_target(DESCRIBE, &seen, ids).is_ok_and(|seen| seen == intended);
-    Ok(route.and_then(deletable_target).is_some_and(same))
+    let is_intended = |seen: RouteTarget| desired_target(DESCRIBE, &seen, ids).is_ok_and(|seen| seen == intended);
+    Ok(route.and_then(deletable_target).is_some_and(is_intended))
 }
 
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {

@@ -35,11 +35,11 @@ pub(crate) async fn observe_associations(
         let filter = types::Filter::builder().name(BY_SUBNET).set_values(Some(chunk.to_vec())).build();
         let others = route_table::list(clients, &[filter]).await?;
         // These tables may also be associated with foreign subnets.
-        let ours = |found: &ObservedResource| subnets.iter().any(|subnet| parse_id(&found.id).0 == subnet);
-        all.extend(associations_of(&others).into_iter().filter(ours));
+        let is_requested = |found: &ObservedResource| subnets.iter().any(|subnet| parse_id(&found.id).0 == subnet);
+        all.extend(associations_of(&others).into_iter().filter(is_requested));
     }
-    all.sort_by(|one, other| one.id.cmp(&other.id));
-    all.dedup_by(|one, other| one.id == other.id);
+    all.sort_by(|a, b| a.id.cmp(&b.id));
+    all.dedup_by(|a, b| a.id == b.id);
     Ok(all)
 }
 
@@ -60,7 +60,10 @@ fn to_observed(table: &str, association: &types::RouteTableAssociation) -> Optio
         subnet: Reference::Id(subnet.to_owned()),
     };
     let condition = status_of(association);
-    (condition != ResourceStatus::Gone).then(|| observed_without_tags(id, Spec::RouteTableAssociation(spec), condition))
+    if condition == ResourceStatus::Gone {
+        return None;
+    }
+    Some(observed_without_tags(id, Spec::RouteTableAssociation(spec), condition))
 }
 
 fn status_of(association: &types::RouteTableAssociation) -> ResourceStatus {
@@ -100,9 +103,9 @@ pub(crate) async fn create(
 ) -> Result<String, CloudFailure> {
     let call = create_request(cx, spec)?.send();
     let response = cx.clients.call(CREATE, CallEffect::Create, call).await.map_err(classify_already_associated)?;
-    let own =
+    let association_id =
         response.association_id.ok_or_else(|| incomplete_response(CREATE, "association id", FailureClass::Unknown))?;
-    Ok(format!("{}/{own}", cx.resolve(CREATE, &spec.subnet)?))
+    Ok(format!("{}/{association_id}", cx.resolve(CREATE, &spec.subnet)?))
 }
 
 /// Treats "already associated" as `Exists`, so that the engine adopts the association and corrects it.
@@ -132,17 +135,20 @@ pub(crate) async fn configure(
         return Ok(());
     }
     let table = cx.resolve(REPLACE, &spec.table)?;
-    // An earlier attempt may have succeeded without a response, which changes the association's id.
-    let now = list_by_subnet(cx.clients, parse_id(id).0).await?;
-    let own = now.first().map_or(parse_id(id).1, |found| parse_id(&found.id).1);
-    let done = now.iter().any(|found| match &found.spec {
+    let (subnet, _) = parse_id(id);
+    let current = list_by_subnet(cx.clients, subnet).await?;
+    let has_table = current.iter().any(|found| match &found.spec {
         Spec::RouteTableAssociation(association) => association.table == Reference::Id(table.to_owned()),
         _ => false,
     });
-    if done {
+    if has_table {
         return Ok(());
     }
-    let call = cx.clients.ec2.replace_route_table_association().association_id(own).route_table_id(table).send();
+
+    // An earlier attempt may have succeeded without a response, which changes the association's id.
+    let (_, association_id) = parse_id(current.first().map_or(id, |found| found.id.as_str()));
+    let call =
+        cx.clients.ec2.replace_route_table_association().association_id(association_id).route_table_id(table).send();
     cx.clients.call(REPLACE, CallEffect::Idempotent, call).await.map(drop)
 }
 

@@ -6,7 +6,7 @@
 
 use aws_sdk_ec2::operation::create_security_group::builders::CreateSecurityGroupFluentBuilder;
 use aws_sdk_ec2::operation::delete_security_group::builders::DeleteSecurityGroupFluentBuilder;
-use aws_sdk_ec2::types::{Filter, IpPermission, IpRange, ResourceType, SecurityGroup as Answer, SecurityGroupRule};
+use aws_sdk_ec2::types::{Filter, IpPermission, IpRange, ResourceType, SecurityGroup as SdkGroup, SecurityGroupRule};
 
 use super::dry_run::{DryRun, probe};
 use super::security_group_rule;
@@ -42,13 +42,16 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
-async fn list_cluster_groups(clients: &AwsClients, scope: &ObservationScope<'_>) -> Result<Vec<Answer>, CloudFailure> {
+async fn list_cluster_groups(
+    clients: &AwsClients,
+    scope: &ObservationScope<'_>,
+) -> Result<Vec<SdkGroup>, CloudFailure> {
     let mut groups = describe(clients, &[cluster_filter(scope.cluster)]).await?;
     let names = group_names(scope.cluster).into_iter().chain([DEFAULT_GROUP_NAME.to_owned()]).collect::<Vec<_>>();
     let named = Filter::builder().name("group-name").set_values(Some(names)).build();
-    for networks in scope.vpc_ids(clients).await?.chunks(MAX_FILTER_VALUES) {
-        let inside = Filter::builder().name("vpc-id").set_values(Some(networks.to_vec())).build();
-        for group in describe(clients, &[inside, named.clone()]).await? {
+    for vpcs in scope.vpc_ids(clients).await?.chunks(MAX_FILTER_VALUES) {
+        let in_vpcs = Filter::builder().name("vpc-id").set_values(Some(vpcs.to_vec())).build();
+        for group in describe(clients, &[in_vpcs, named.clone()]).await? {
             if !groups.iter().any(|known| known.group_id == group.group_id) {
                 groups.push(group);
             }
@@ -58,19 +61,19 @@ async fn list_cluster_groups(clients: &AwsClients, scope: &ObservationScope<'_>)
 }
 
 /// Returns all groups that match `filters`, including foreign ones.
-pub(crate) async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<Answer>, CloudFailure> {
+pub(crate) async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<SdkGroup>, CloudFailure> {
     let page =
         |token| clients.ec2.describe_security_groups().set_filters(Some(filters.to_vec())).set_next_token(token).send();
     clients.pages(DESCRIBE, page, |response| (response.security_groups, response.next_token)).await
 }
 
-async fn find_by_id(clients: &AwsClients, id: &str) -> Result<Option<Answer>, CloudFailure> {
+async fn find_by_id(clients: &AwsClients, id: &str) -> Result<Option<SdkGroup>, CloudFailure> {
     let call = || clients.ec2.describe_security_groups().group_ids(id).send();
     let response = none_if_not_found(clients.read(DESCRIBE, call).await)?;
     Ok(response.and_then(|response| response.security_groups.unwrap_or_default().into_iter().next()))
 }
 
-fn to_observed(group: &Answer) -> Option<ObservedResource> {
+fn to_observed(group: &SdkGroup) -> Option<ObservedResource> {
     let name = group.group_name()?;
     let spec = SecurityGroup {
         vpc: Reference::Id(group.vpc_id().unwrap_or_default().to_owned()),
@@ -126,19 +129,21 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     repair_tags(cx.clients, id, cx.resource, changes).await?;
-    if changes.is_none() && spec.default {
+    if changes.is_some() {
+        return Ok(());
+    }
+
+    // The default group is adopted, so no create call has tagged it.
+    if spec.default {
         set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
-    if changes.is_none() {
-        let rules = security_group_rule::list_by_groups(cx.clients, &[id.to_owned()]).await?;
-        if rules.is_empty() {
-            // The initial rules may not be visible yet.
-            return revoke_initial_egress(cx.clients, id).await;
-        }
-        let rules: Vec<_> = rules.into_iter().filter(|rule| spec.default || is_initial_egress_rule(rule)).collect();
-        revoke(cx.clients, id, &rules).await?;
+    let mut rules = security_group_rule::list_by_groups(cx.clients, &[id.to_owned()]).await?;
+    if rules.is_empty() {
+        // The initial rules may not be visible yet.
+        return revoke_initial_egress(cx.clients, id).await;
     }
-    Ok(())
+    rules.retain(|rule| spec.default || is_initial_egress_rule(rule));
+    revoke(cx.clients, id, &rules).await
 }
 
 /// Returns whether `rule` is the untagged allow-all egress rule that AWS adds to a new group.
@@ -160,11 +165,12 @@ async fn revoke_initial_egress(clients: &AwsClients, id: &str) -> Result<(), Clo
 
 /// Revokes `rules`, ignoring those that no longer exist.
 async fn revoke(clients: &AwsClients, id: &str, rules: &[SecurityGroupRule]) -> Result<(), CloudFailure> {
-    let ids = |egress: bool| {
-        let rules = rules.iter().filter(move |rule| rule.is_egress().unwrap_or_default() == egress);
-        rules.filter_map(|rule| rule.security_group_rule_id.clone()).collect::<Vec<_>>()
-    };
-    for (egress, ids) in [(false, ids(false)), (true, ids(true))] {
+    for egress in [false, true] {
+        let ids: Vec<String> = rules
+            .iter()
+            .filter(|rule| rule.is_egress().unwrap_or_default() == egress)
+            .filter_map(|rule| rule.security_group_rule_id.clone())
+            .collect();
         if !ids.is_empty() {
             none_if_not_found(security_group_rule::revoke(clients, id, egress, ids).await)?;
         }
@@ -217,7 +223,7 @@ mod tests {
     fn converts_sdk_security_group() {
         let group = |name: &str| {
             let tag = Tag::builder().key("kvstore:cluster").value("kvstore-dev").build();
-            Answer::builder().group_id("sg-1").group_name(name).vpc_id("vpc-1").description("why").tags(tag).build()
+            SdkGroup::builder().group_id("sg-1").group_name(name).vpc_id("vpc-1").description("why").tags(tag).build()
         };
         for (name, default) in [("kvstore-dev-sg-nodes", false), ("default", true)] {
             let found = to_observed(&group(name)).unwrap();
@@ -227,7 +233,7 @@ mod tests {
             assert_eq!(found.cluster(), Some("kvstore-dev"));
             assert_eq!(found.spec, Spec::SecurityGroup(SecurityGroup { vpc, description: "why".to_owned(), default }));
         }
-        assert_eq!(to_observed(&Answer::builder().group_name("nameless").build()), None);
+        assert_eq!(to_observed(&SdkGroup::builder().group_name("nameless").build()), None);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use aws_sdk_ec2::operation::authorize_security_group_ingress::builders::Authoriz
 use aws_sdk_ec2::operation::revoke_security_group_egress::builders::RevokeSecurityGroupEgressFluentBuilder;
 use aws_sdk_ec2::operation::revoke_security_group_ingress::builders::RevokeSecurityGroupIngressFluentBuilder;
 use aws_sdk_ec2::types::{
-    Filter, IpPermission, IpRange, Ipv6Range, PrefixListId, ResourceType, SecurityGroupRule as Answer,
+    Filter, IpPermission, IpRange, Ipv6Range, PrefixListId, ResourceType, SecurityGroupRule as SdkRule,
     SecurityGroupRuleRequest, SecurityGroupRuleUpdate, UserIdGroupPair,
 };
 
@@ -41,7 +41,7 @@ pub(crate) async fn observe(clients: &AwsClients, groups: &[String]) -> Result<V
 }
 
 /// Returns the rules of `groups` as SDK values.
-pub(crate) async fn list_by_groups(clients: &AwsClients, groups: &[String]) -> Result<Vec<Answer>, CloudFailure> {
+pub(crate) async fn list_by_groups(clients: &AwsClients, groups: &[String]) -> Result<Vec<SdkRule>, CloudFailure> {
     let mut rules = Vec::new();
     for groups in groups.chunks(MAX_FILTER_VALUES) {
         let filter = Filter::builder().name("group-id").set_values(Some(groups.to_vec())).build();
@@ -54,18 +54,18 @@ pub(crate) async fn list_by_groups(clients: &AwsClients, groups: &[String]) -> R
     Ok(rules)
 }
 
-async fn find_by_id(clients: &AwsClients, id: &str) -> Result<Option<Answer>, CloudFailure> {
+async fn find_by_id(clients: &AwsClients, id: &str) -> Result<Option<SdkRule>, CloudFailure> {
     let call = || clients.ec2.describe_security_group_rules().security_group_rule_ids(id).send();
     let response = none_if_not_found(clients.read(DESCRIBE, call).await)?;
     Ok(response.and_then(|response| response.security_group_rules.unwrap_or_default().into_iter().next()))
 }
 
-fn to_observed(rule: &Answer) -> Option<ObservedResource> {
+fn to_observed(rule: &SdkRule) -> Option<ObservedResource> {
     let spec = Spec::SecurityGroupRule(to_spec(rule));
     Some(observed_with_tags(rule.security_group_rule_id()?, rule.tags(), spec, ResourceStatus::Ready))
 }
 
-fn to_spec(rule: &Answer) -> SecurityGroupRule {
+fn to_spec(rule: &SdkRule) -> SecurityGroupRule {
     let protocol = normalize_protocol(rule.ip_protocol().unwrap_or("-1"));
     SecurityGroupRule {
         group: Reference::Id(rule.group_id().unwrap_or_default().to_owned()),
@@ -91,10 +91,10 @@ fn normalize_protocol(reported: &str) -> &str {
 /// Only four protocols have ports. For the others, EC2 returns -1 or nothing.
 fn to_port_range(protocol: &str, from: Option<i32>, to: Option<i32>) -> Option<PortRange> {
     let has_ports = matches!(protocol, "tcp" | "udp" | "icmp" | "icmpv6");
-    from.zip(to).filter(|_| has_ports).map(|(from, to)| PortRange { from, to })
+    if has_ports { Some(PortRange { from: from?, to: to? }) } else { None }
 }
 
-fn to_peer(rule: &Answer) -> Peer {
+fn to_peer(rule: &SdkRule) -> Peer {
     let group = rule.referenced_group_info().and_then(|group| group.group_id());
     match (rule.cidr_ipv4().or(rule.cidr_ipv6()), group, rule.prefix_list_id()) {
         (Some(cidr), _, _) => Peer::Cidr(cidr.to_owned()),
@@ -120,8 +120,8 @@ fn resolve_references(
 }
 
 /// Whether two rules let the same packets pass; descriptions do not matter.
-fn same_packets(one: &SecurityGroupRule, other: &SecurityGroupRule) -> bool {
-    let described = SecurityGroupRule { description: other.description.clone(), ..one.clone() };
+fn same_packets(rule: &SecurityGroupRule, other: &SecurityGroupRule) -> bool {
+    let described = SecurityGroupRule { description: other.description.clone(), ..rule.clone() };
     described == *other
 }
 
@@ -173,7 +173,7 @@ pub(crate) async fn create(
     _token: &str,
 ) -> Result<String, CloudFailure> {
     let rule = resolve_references(AUTHORIZE_IN, spec, cx.ids)?;
-    let (action, made) = match spec.direction {
+    let (action, created) = match spec.direction {
         Direction::In => {
             let call = ingress_request(cx, spec)?.send();
             let response = cx.clients.call(AUTHORIZE_IN, CallEffect::Idempotent, call).await?;
@@ -186,13 +186,13 @@ pub(crate) async fn create(
         }
     };
 
-    let made = made.unwrap_or_default().into_iter().next();
-    let (id, described) = made.map_or((None, None), |made| (made.security_group_rule_id, made.description));
+    let created = created.unwrap_or_default().into_iter().next();
+    let id = created.as_ref().and_then(|created| created.security_group_rule_id.clone());
     // The rule exists even if its id is missing, so `Unknown` makes the engine look it up.
     let id = id.ok_or_else(|| incomplete_response(action, "rule id", FailureClass::Unknown))?;
 
     // Some AWS-compatible endpoints drop the description of a rule that refers to a group.
-    if described.unwrap_or_default() != rule.description {
+    if created.and_then(|created| created.description).unwrap_or_default() != rule.description {
         set_description(cx.clients, &id, &rule).await?;
     }
     Ok(id)
@@ -222,19 +222,19 @@ pub(crate) async fn configure(
     spec: &SecurityGroupRule,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let (repair, tag) = match changes {
-        Some(_) => (field_differs(changes, "description"), false),
-        None => {
-            let rule = find_by_id(cx.clients, id).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
-            let tags = from_ec2_tags(rule.tags());
-            let tag = cx.resource.tags.iter().any(|(key, value)| tags.get(key) != Some(value));
-            (rule.description().unwrap_or_default() != spec.description, tag)
-        }
-    };
-    if repair {
+    let mut description_differs = field_differs(changes, "description");
+    let mut lacks_tags = false;
+    if changes.is_none() {
+        let rule = find_by_id(cx.clients, id).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
+        let tags = from_ec2_tags(rule.tags());
+        description_differs = rule.description().unwrap_or_default() != spec.description;
+        lacks_tags = cx.resource.tags.iter().any(|(key, value)| tags.get(key) != Some(value));
+    }
+
+    if description_differs {
         set_description(cx.clients, id, &resolve_references(MODIFY, spec, cx.ids)?).await?;
     }
-    if tag {
+    if lacks_tags {
         set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await
@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn converts_sdk_rules() {
-        let rule = || Answer::builder().security_group_rule_id("sgr-1").group_id("sg-1").description("why");
+        let rule = || SdkRule::builder().security_group_rule_id("sgr-1").group_id("sg-1").description("why");
         let group = ReferencedSecurityGroup::builder().group_id("sg-2").build();
         for (response, reported) in [
             (

@@ -74,10 +74,10 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Subnet) -> Result<Vec<S
     let vpc = cx.resolve(DESCRIBE, &spec.vpc)?;
     let subnets = list(cx.clients, &resource_filters(cx.resource)).await?;
     // A subnet with the same tags but another VPC or block is the one being replaced.
-    let same = |subnet: &types::Subnet| {
+    let is_match = |subnet: &types::Subnet| {
         subnet.vpc_id() == Some(vpc) && subnet.cidr_block().and_then(|cidr| cidr.parse().ok()) == Some(spec.cidr)
     };
-    Ok(subnets.into_iter().filter(same).filter_map(|subnet| subnet.subnet_id).collect())
+    Ok(subnets.into_iter().filter(is_match).filter_map(|subnet| subnet.subnet_id).collect())
 }
 
 pub(crate) async fn configure(
@@ -86,8 +86,8 @@ pub(crate) async fn configure(
     spec: &Subnet,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let of_new = changes.is_none() && spec.public_addresses;
-    if of_new || field_differs(changes, "public addresses") {
+    let is_new_and_public = changes.is_none() && spec.public_addresses;
+    if is_new_and_public || field_differs(changes, "public addresses") {
         let value = AttributeBooleanValue::builder().value(spec.public_addresses).build();
         let call = cx.clients.ec2.modify_subnet_attribute().subnet_id(id).map_public_ip_on_launch(value).send();
         cx.clients.call("ec2:ModifySubnetAttribute", CallEffect::Idempotent, call).await?;

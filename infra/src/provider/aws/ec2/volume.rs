@@ -44,10 +44,10 @@ pub(crate) async fn observe(
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut all = Vec::new();
     for volume in list(clients, &[cluster_filter(scope.cluster)]).await? {
-        let readable = to_observed(&volume)
+        let found = to_observed(&volume)
             .ok_or_else(|| incomplete_response(DESCRIBE, "readable volume", FailureClass::Transient))?;
-        if readable.condition != ResourceStatus::Gone && readable.tags.contains_key(ROLE_TAG) {
-            all.push(readable);
+        if found.condition != ResourceStatus::Gone && found.tags.contains_key(ROLE_TAG) {
+            all.push(found);
             all.extend(volume_attachment::observed_attachments(&volume));
         }
     }

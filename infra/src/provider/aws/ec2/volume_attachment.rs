@@ -37,24 +37,24 @@ fn failure(action: &str, code: &str, message: String, class: FailureClass) -> Cl
 
 /// Returns the current attachments of a volume.
 pub(crate) fn observed_attachments(volume: &types::Volume) -> Vec<ObservedResource> {
-    volume.attachments().iter().filter_map(|one| to_observed(volume.volume_id()?, one)).collect()
+    volume.attachments().iter().filter_map(|attachment| to_observed(volume.volume_id()?, attachment)).collect()
 }
 
-fn to_observed(volume: &str, one: &types::VolumeAttachment) -> Option<ObservedResource> {
-    let instance = one.instance_id()?;
+fn to_observed(volume: &str, attachment: &types::VolumeAttachment) -> Option<ObservedResource> {
+    let instance = attachment.instance_id()?;
     let spec = VolumeAttachment {
         volume: Reference::Id(volume.to_owned()),
         instance: Reference::Id(instance.to_owned()),
-        device: one.device().unwrap_or("none").to_owned(),
+        device: attachment.device().unwrap_or("none").to_owned(),
     };
-    match status_of(one) {
+    match status_of(attachment) {
         ResourceStatus::Gone => None,
         condition => Some(observed_without_tags(format_id(volume, instance), Spec::VolumeAttachment(spec), condition)),
     }
 }
 
-fn status_of(one: &types::VolumeAttachment) -> ResourceStatus {
-    match one.state().map_or("unknown", VolumeAttachmentState::as_str) {
+fn status_of(attachment: &types::VolumeAttachment) -> ResourceStatus {
+    match attachment.state().map_or("unknown", VolumeAttachmentState::as_str) {
         "attached" => ResourceStatus::Ready,
         "detached" => ResourceStatus::Gone,
         // "busy" means that a detach was requested but the instance still uses the volume.
@@ -69,7 +69,7 @@ async fn find_current_attachment(
     volume: &str,
 ) -> Result<Option<types::VolumeAttachment>, CloudFailure> {
     let attachments = find_by_id(clients, volume).await?.and_then(|volume| volume.attachments).unwrap_or_default();
-    Ok(attachments.into_iter().find(|one| status_of(one) != ResourceStatus::Gone))
+    Ok(attachments.into_iter().find(|attachment| status_of(attachment) != ResourceStatus::Gone))
 }
 
 fn attach_request(clients: &AwsClients, volume: &str, instance: &str, device: &str) -> AttachVolumeFluentBuilder {
@@ -106,7 +106,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &VolumeAttachment) -> Re
     let attached = find_current_attachment(cx.clients, volume)
         .await?
         .is_some_and(|attached| attached.instance_id() == Some(instance));
-    Ok(attached.then(|| format_id(volume, instance)).into_iter().collect())
+    Ok(if attached { vec![format_id(volume, instance)] } else { Vec::new() })
 }
 
 /// Moves the volume to the desired instance. While it is detaching, this fails with [`FailureClass::InUse`], so that

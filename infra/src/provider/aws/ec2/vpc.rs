@@ -26,8 +26,9 @@ use crate::resource::{Spec, Vpc};
 const DESCRIBE: &str = "ec2:DescribeVpcs";
 const ATTRIBUTE: &str = "ec2:DescribeVpcAttribute";
 
-/// The (DNS support, DNS hostnames) attributes of a new VPC.
-const DEFAULT_DNS_ATTRIBUTES: (bool, bool) = (true, false);
+// The attributes of a new VPC.
+const DEFAULT_DNS_SUPPORT: bool = true;
+const DEFAULT_DNS_HOSTNAMES: bool = false;
 
 pub(crate) async fn list(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<types::Vpc>, CloudFailure> {
     let page = |token| clients.ec2.describe_vpcs().set_filters(Some(filters.to_vec())).set_next_token(token).send();
@@ -40,9 +41,9 @@ pub(crate) async fn filter_existing_ids(
     ids: &[String],
 ) -> Result<BTreeSet<String>, CloudFailure> {
     let mut existing = BTreeSet::new();
-    for some in ids.chunks(MAX_FILTER_VALUES) {
+    for chunk in ids.chunks(MAX_FILTER_VALUES) {
         // Use a filter, because a lookup by ids fails if any of them does not exist.
-        let filter = Filter::builder().name("vpc-id").set_values(Some(some.to_vec())).build();
+        let filter = Filter::builder().name("vpc-id").set_values(Some(chunk.to_vec())).build();
         existing.extend(list(clients, &[filter]).await?.into_iter().filter_map(|vpc| vpc.vpc_id));
     }
     Ok(existing)
@@ -93,14 +94,14 @@ fn to_observed(vpc: &types::Vpc, (dns_support, dns_hostnames): (bool, bool)) -> 
 
 /// Returns the secondary IPv4 blocks and all IPv6 blocks.
 fn secondary_cidr_blocks(vpc: &types::Vpc) -> BTreeSet<String> {
-    let there = |state: Option<&types::VpcCidrBlockState>| {
+    let is_active = |state: Option<&types::VpcCidrBlockState>| {
         let state = state.and_then(types::VpcCidrBlockState::state);
         !matches!(state, Some(VpcCidrBlockStateCode::Disassociated | VpcCidrBlockStateCode::Failed))
     };
-    let v4 = vpc.cidr_block_association_set().iter().filter(|one| there(one.cidr_block_state()));
-    let v4 = v4.filter_map(|one| one.cidr_block()).filter(|block| vpc.cidr_block() != Some(*block));
-    let v6 = vpc.ipv6_cidr_block_association_set().iter().filter(|one| there(one.ipv6_cidr_block_state()));
-    v4.chain(v6.filter_map(|one| one.ipv6_cidr_block())).map(str::to_owned).collect()
+    let v4 = vpc.cidr_block_association_set().iter().filter(|link| is_active(link.cidr_block_state()));
+    let v4 = v4.filter_map(|link| link.cidr_block()).filter(|block| vpc.cidr_block() != Some(*block));
+    let v6 = vpc.ipv6_cidr_block_association_set().iter().filter(|link| is_active(link.ipv6_cidr_block_state()));
+    v4.chain(v6.filter_map(|link| link.ipv6_cidr_block())).map(str::to_owned).collect()
 }
 
 fn status_of(vpc: &types::Vpc) -> ResourceStatus {
@@ -133,21 +134,21 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Vpc) -> Result<Vec<Stri
 
 /// Returns the attributes to set, in a valid order: DNS hostnames require DNS support.
 fn attributes_to_set(spec: &Vpc, changes: Option<&[FieldDifference]>) -> Vec<(VpcAttributeName, bool)> {
-    let desired = |field: &str, is: bool, new: bool| match changes {
-        None => is != new,
+    let must_set = |field: &str, desired: bool, initial: bool| match changes {
+        None => desired != initial,
         Some(_) => field_differs(changes, field),
     };
-    let mut set = Vec::new();
-    if desired("dns support", spec.dns_support, DEFAULT_DNS_ATTRIBUTES.0) {
-        set.push((VpcAttributeName::EnableDnsSupport, spec.dns_support));
+    let mut attributes = Vec::new();
+    if must_set("dns support", spec.dns_support, DEFAULT_DNS_SUPPORT) {
+        attributes.push((VpcAttributeName::EnableDnsSupport, spec.dns_support));
     }
-    if desired("dns hostnames", spec.dns_hostnames, DEFAULT_DNS_ATTRIBUTES.1) {
-        set.push((VpcAttributeName::EnableDnsHostnames, spec.dns_hostnames));
+    if must_set("dns hostnames", spec.dns_hostnames, DEFAULT_DNS_HOSTNAMES) {
+        attributes.push((VpcAttributeName::EnableDnsHostnames, spec.dns_hostnames));
     }
     if !spec.dns_support {
-        set.reverse();
+        attributes.reverse();
     }
-    set
+    attributes
 }
 
 pub(crate) async fn configure(

@@ -32,7 +32,9 @@ pub(crate) async fn find_record(
     };
     let response = none_if_not_found(clients.read("route53:ListResourceRecordSets", call).await)?;
     let mut records = response.into_iter().flat_map(|response| response.resource_record_sets);
-    Ok(records.find(|one| Alias::same_host(&one.name, &alias.name) && matches!(one.r#type, RrType::A | RrType::Cname)))
+    Ok(records.find(|record| {
+        Alias::same_host(&record.name, &alias.name) && matches!(record.r#type, RrType::A | RrType::Cname)
+    }))
 }
 
 /// Returns whether `record` is a simple alias for `host`. Weighted and regional records belong to the user.

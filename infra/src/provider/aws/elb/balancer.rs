@@ -31,23 +31,24 @@ pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
-    let ours = |found: &ObservedResource| found.cluster() == Some(scope.cluster);
+    let is_owned = |found: &ObservedResource| found.cluster() == Some(scope.cluster);
     let mut all = load_balancer::observe(clients, scope.names(Kind::LoadBalancer).into_iter()).await?;
-    let mut inside = Vec::new();
-    for balancer in all.iter().filter(|found| ours(found)) {
+    let mut children = Vec::new();
+    for balancer in all.iter().filter(|found| is_owned(found)) {
         let listeners = listener::list(clients, &balancer.id).await?;
         for listener in &listeners {
-            inside.extend(listener_rule::list(clients, &listener.id).await?);
+            children.extend(listener_rule::list(clients, &listener.id).await?);
         }
-        inside.extend(listeners);
+        children.extend(listeners);
     }
-    fill_in_tags(clients, &mut inside).await?;
+    fill_in_tags(clients, &mut children).await?;
+
     let groups = target_group::observe(clients, scope).await?;
-    for group in groups.iter().filter(|found| ours(found)) {
-        inside.extend(target_registration::list(clients, &group.id).await?);
+    for group in groups.iter().filter(|found| is_owned(found)) {
+        children.extend(target_registration::list(clients, &group.id).await?);
     }
     all.extend(groups);
-    all.extend(inside);
+    all.extend(children);
     Ok(all)
 }
 
@@ -65,11 +66,11 @@ async fn fill_in_tags(clients: &AwsClients, list: &mut [ObservedResource]) -> Re
 /// Reads the tags of `arns`, excluding reserved ones (`aws:…`).
 pub(crate) async fn read_tags(clients: &AwsClients, arns: &[String]) -> Result<TagsByArn, CloudFailure> {
     let mut all = TagsByArn::new();
-    for some in arns.chunks(MAX_ARNS_PER_CALL) {
-        let call = || clients.elb.describe_tags().set_resource_arns(Some(some.to_vec())).send();
+    for chunk in arns.chunks(MAX_ARNS_PER_CALL) {
+        let call = || clients.elb.describe_tags().set_resource_arns(Some(chunk.to_vec())).send();
         let response = clients.read("elasticloadbalancing:DescribeTags", call).await?;
-        for one in response.tag_descriptions() {
-            all.insert(one.resource_arn().unwrap_or_default().to_owned(), from_elb_tags(one.tags()));
+        for description in response.tag_descriptions() {
+            all.insert(description.resource_arn().unwrap_or_default().to_owned(), from_elb_tags(description.tags()));
         }
     }
     Ok(all)

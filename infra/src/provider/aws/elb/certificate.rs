@@ -45,7 +45,7 @@ async fn list_tagged(clients: &AwsClients, cluster: &str) -> Result<Vec<(String,
     let filter = Filters::builder().set_key_types(Some(ALGORITHMS.to_vec())).build();
     let page = |token| clients.acm.list_certificates().includes(filter.clone()).set_next_token(token).send();
     let all = clients.pages(LIST, page, |response| (response.certificate_summary_list, response.next_token)).await?;
-    let mut ours = Vec::new();
+    let mut tagged = Vec::new();
     for arn in all.into_iter().filter(may_belong_to_cluster).filter_map(|summary| summary.certificate_arn) {
         let call = || clients.acm.list_tags_for_certificate().certificate_arn(&arn).send();
         let tags = match clients.read("acm:ListTagsForCertificate", call).await {
@@ -55,10 +55,10 @@ async fn list_tagged(clients: &AwsClients, cluster: &str) -> Result<Vec<(String,
             Err(failure) => return Err(failure),
         };
         if tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster) {
-            ours.push((arn, tags));
+            tagged.push((arn, tags));
         }
     }
-    Ok(ours)
+    Ok(tagged)
 }
 
 /// Reading tags takes one call for each certificate. Both engines request ECDSA keys, so the many certificates with
@@ -82,8 +82,8 @@ fn from_acm_tags(tags: &[Tag]) -> Tags {
 }
 
 fn acm_tags(action: &str, tags: &Tags) -> Result<Vec<Tag>, CloudFailure> {
-    let one = |(key, value): (&String, &String)| Tag::builder().key(key).value(value).build();
-    let tags: Result<_, _> = tags.iter().map(one).collect();
+    let to_tag = |(key, value): (&String, &String)| Tag::builder().key(key).value(value).build();
+    let tags: Result<_, _> = tags.iter().map(to_tag).collect();
     tags.map_err(|error| CloudFailure {
         action: action.to_owned(),
         code: "request".to_owned(),
@@ -122,7 +122,7 @@ pub(crate) async fn observe(
             let role = tags.get(ROLE_TAG);
             let desired = scope
                 .desired_of_kind(Kind::Certificate)
-                .find(|one| Some(&one.key.role) == role)
+                .find(|resource| Some(&resource.key.role) == role)
                 .and_then(desired_certificate);
             let domain = desired.map(|desired| desired.domain.as_str());
 
@@ -150,14 +150,14 @@ fn to_observed(
     arn: String,
     tags: Tags,
     detail: &CertificateDetail,
-    desired: Option<&str>,
+    desired_domain: Option<&str>,
     now: i64,
 ) -> ObservedResource {
     // ACM may report any of the certificate's names as its domain, so check the alternative names too.
     let covers = |domain: &&str| {
         detail.domain_name() == Some(*domain) || detail.subject_alternative_names().iter().any(|name| name == domain)
     };
-    let domain = desired.filter(covers).or(detail.domain_name()).unwrap_or("none");
+    let domain = desired_domain.filter(covers).or(detail.domain_name()).unwrap_or("none");
     let ends_soon = !is_requested(detail) && expires_soon(detail, now);
     let spec = Certificate { domain: domain.to_owned(), ends_soon, validation_zone: None };
     let name = tags.get("Name").cloned().unwrap_or_default();
@@ -174,16 +174,16 @@ fn expires_soon(detail: &CertificateDetail, now: i64) -> bool {
 }
 
 fn status_of(detail: &CertificateDetail) -> ResourceStatus {
-    let word = detail.status().map_or("unknown", CertificateStatus::as_str);
-    match word {
+    let status = detail.status().map_or("unknown", CertificateStatus::as_str);
+    match status {
         "ISSUED" => ResourceStatus::Ready,
         "FAILED" | "REVOKED" | "VALIDATION_TIMED_OUT" => ResourceStatus::Failed {
-            reason: detail.failure_reason().map_or(word, |reason| reason.as_str()).to_lowercase(),
+            reason: detail.failure_reason().map_or(status, |reason| reason.as_str()).to_lowercase(),
         },
         // ACM does not renew a certificate that has expired.
-        "EXPIRED" if is_requested(detail) => ResourceStatus::Failed { reason: word.to_lowercase() },
+        "EXPIRED" if is_requested(detail) => ResourceStatus::Failed { reason: status.to_lowercase() },
         "PENDING_VALIDATION" => ResourceStatus::Pending { state: "pending validation in public DNS".to_owned() },
-        _ => ResourceStatus::Pending { state: word.to_lowercase() },
+        _ => ResourceStatus::Pending { state: status.to_lowercase() },
     }
 }
 
@@ -242,9 +242,9 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Certificate) -> Result
     let Some(cluster) = cx.resource.tags.get(CLUSTER_TAG) else {
         return Ok(Vec::new());
     };
-    let ours = list_tagged(cx.clients, cluster).await?;
-    let same = |tags: &Tags| tags.get(ROLE_TAG) == Some(&cx.resource.key.role);
-    Ok(ours.into_iter().filter(|(_, tags)| same(tags)).map(|(arn, _)| arn).collect())
+    let tagged = list_tagged(cx.clients, cluster).await?;
+    let has_role = |tags: &Tags| tags.get(ROLE_TAG) == Some(&cx.resource.key.role);
+    Ok(tagged.into_iter().filter(|(_, tags)| has_role(tags)).map(|(arn, _)| arn).collect())
 }
 
 pub(crate) async fn configure(
@@ -254,17 +254,15 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
     material: &dyn MaterialSource,
 ) -> Result<(), CloudFailure> {
-    if let Some(zone) = spec.validation_zone.as_ref().filter(|_| needs_setting(changes, "validation record")) {
+    if needs_setting(changes, "validation record")
+        && let Some(zone) = &spec.validation_zone
+    {
         certificate_validation::write(cx.clients, read_detail(cx.clients, id).await?.as_ref(), zone).await?;
     }
 
-    let again = any_differs(changes, &["ends soon"]);
-    if again {
-        import(cx.clients, &spec.domain, Some(id), None, material).await?;
-    }
-
     let mut tags = tags_to_repair(cx.resource, changes);
-    if again {
+    if any_differs(changes, &["ends soon"]) {
+        import(cx.clients, &spec.domain, Some(id), None, material).await?;
         // Some AWS-compatible endpoints drop the tags on reimport.
         tags.clone_from(&cx.resource.tags);
     }

@@ -28,7 +28,8 @@ pub(super) async fn exists(
 ) -> Result<bool, CloudFailure> {
     let Some((name, value)) = required_record(certificate, zone) else { return Ok(false) };
     let record = find_record(clients, &name).await?;
-    Ok(record.is_some_and(|record| record.resource_records().iter().any(|one| Alias::same_host(one.value(), value))))
+    Ok(record
+        .is_some_and(|record| record.resource_records().iter().any(|entry| Alias::same_host(entry.value(), value))))
 }
 
 /// Writes the validation record. `certificate` is `None` while a new certificate is not visible.

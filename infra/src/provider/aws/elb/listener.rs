@@ -12,7 +12,7 @@ use crate::plan::FieldDifference;
 use crate::provider::aws::changes::any_differs;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
-use crate::provider::aws::client::pages::{convert_all as translate_all, empty_if_not_found};
+use crate::provider::aws::client::pages::{convert_all, empty_if_not_found};
 use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::aws::operation::ResourceContext;
 use crate::provider::{CloudFailure, FailureClass};
@@ -32,7 +32,7 @@ async fn list_by_load_balancer(
 
 /// The listeners of a load balancer; their tags and names are not read.
 pub(crate) async fn list(clients: &AwsClients, load_balancer: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
-    translate_all(DESCRIBE, &list_by_load_balancer(clients, load_balancer).await?, to_observed)
+    convert_all(DESCRIBE, &list_by_load_balancer(clients, load_balancer).await?, to_observed)
 }
 
 fn to_observed(listener: &types::Listener) -> Option<ObservedResource> {

@@ -28,12 +28,13 @@ async fn list_by_listener(clients: &AwsClients, listener: &str) -> Result<Vec<ty
 /// Returns a listener's rules except the default one, without their tags and names.
 pub(crate) async fn list(clients: &AwsClients, listener: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
     let rules = list_by_listener(clients, listener).await?;
-    let own = rules.iter().filter(|rule| rule.is_default() != Some(true) && rule.priority() != Some("default"));
-    own.map(|rule| {
-        to_observed(rule, listener)
-            .ok_or_else(|| incomplete_response(DESCRIBE, "readable rule", FailureClass::Transient))
-    })
-    .collect()
+    let custom = rules.iter().filter(|rule| rule.is_default() != Some(true) && rule.priority() != Some("default"));
+    custom
+        .map(|rule| {
+            to_observed(rule, listener)
+                .ok_or_else(|| incomplete_response(DESCRIBE, "readable rule", FailureClass::Transient))
+        })
+        .collect()
 }
 
 fn to_observed(rule: &types::Rule, listener: &str) -> Option<ObservedResource> {

@@ -73,7 +73,8 @@ async fn fetch_attributes(clients: &AwsClients, arn: &str) -> Result<Attributes,
 }
 
 fn parse_attributes(list: &[LoadBalancerAttribute]) -> Attributes {
-    let value = |key: &str| list.iter().find(|one| one.key() == Some(key)).and_then(LoadBalancerAttribute::value);
+    let value =
+        |key: &str| list.iter().find(|attribute| attribute.key() == Some(key)).and_then(LoadBalancerAttribute::value);
     Attributes {
         drop_invalid_headers: value(DROP_INVALID_HEADERS)
             .map_or(DEFAULT_ATTRIBUTES.drop_invalid_headers, |text| text.eq_ignore_ascii_case("true")),
@@ -151,7 +152,8 @@ pub(crate) async fn create(cx: ResourceContext<'_>, spec: &LoadBalancer, _token:
 
 pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &LoadBalancer) -> Result<Vec<String>, CloudFailure> {
     let balancers = find_by_name(cx.clients, &cx.resource.name).await?;
-    filter_owned(cx.clients, cx.resource, balancers.into_iter().filter_map(|one| one.load_balancer_arn).collect()).await
+    let arns = balancers.into_iter().filter_map(|balancer| balancer.load_balancer_arn).collect();
+    filter_owned(cx.clients, cx.resource, arns).await
 }
 
 pub(crate) async fn configure(

@@ -39,13 +39,15 @@ pub(crate) async fn observe(
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let names = scope.names(Kind::TargetGroup);
-    let networks = scope.vpc_ids(clients).await?;
+    let vpcs = scope.vpc_ids(clients).await?;
     let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
     let groups = clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await?;
 
-    let named = |group: &types::TargetGroup| group.target_group_name().is_some_and(|name| names.contains(name));
-    let near = |group: &types::TargetGroup| networks.iter().any(|network| group.vpc_id() == Some(network));
-    let groups: Vec<_> = groups.into_iter().filter(|group| named(group) || near(group)).collect();
+    let has_cluster_name =
+        |group: &types::TargetGroup| group.target_group_name().is_some_and(|name| names.contains(name));
+    let is_in_cluster_vpc = |group: &types::TargetGroup| vpcs.iter().any(|vpc| group.vpc_id() == Some(vpc));
+    let groups: Vec<_> =
+        groups.into_iter().filter(|group| has_cluster_name(group) || is_in_cluster_vpc(group)).collect();
     let arns: Vec<String> = groups.iter().filter_map(|group| group.target_group_arn.clone()).collect();
     let mut tags = read_tags(clients, &arns).await?;
 
@@ -55,7 +57,7 @@ pub(crate) async fn observe(
         let arn = group.target_group_arn().ok_or_else(unreadable)?;
         let tags = tags.remove(arn).unwrap_or_default();
         let tagged = tags.get(CLUSTER_TAG).is_some_and(|cluster| cluster == scope.cluster);
-        if tagged || named(group) {
+        if tagged || has_cluster_name(group) {
             // A foreign group matters only as a name conflict, so its attributes are not read.
             let delay = if tagged { read_deregistration_delay(clients, arn).await? } else { DEFAULT_DELAY };
             all.push(to_observed(group, delay, tags).ok_or_else(unreadable)?);
@@ -81,8 +83,8 @@ pub(crate) async fn read_owner_and_dependents(
 async fn read_deregistration_delay(clients: &AwsClients, arn: &str) -> Result<u32, CloudFailure> {
     let call = || clients.elb.describe_target_group_attributes().target_group_arn(arn).send();
     let response = clients.read("elasticloadbalancing:DescribeTargetGroupAttributes", call).await?;
-    let attribute = response.attributes().iter().find(|one| one.key() == Some(DELAY_ATTRIBUTE));
-    Ok(attribute.and_then(|one| one.value()?.parse().ok()).unwrap_or(DEFAULT_DELAY))
+    let attribute = response.attributes().iter().find(|attribute| attribute.key() == Some(DELAY_ATTRIBUTE));
+    Ok(attribute.and_then(|attribute| attribute.value()?.parse().ok()).unwrap_or(DEFAULT_DELAY))
 }
 
 fn to_observed(group: &types::TargetGroup, deregistration_delay_seconds: u32, tags: Tags) -> Option<ObservedResource> {
@@ -149,7 +151,7 @@ pub(crate) async fn create(cx: ResourceContext<'_>, spec: &TargetGroup, _token: 
 
 pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &TargetGroup) -> Result<Vec<String>, CloudFailure> {
     let groups = find_by_name(cx.clients, &cx.resource.name).await?;
-    filter_owned(cx.clients, cx.resource, groups.into_iter().filter_map(|one| one.target_group_arn).collect()).await
+    filter_owned(cx.clients, cx.resource, groups.into_iter().filter_map(|group| group.target_group_arn).collect()).await
 }
 
 pub(crate) async fn configure(

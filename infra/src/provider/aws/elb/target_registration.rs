@@ -62,9 +62,10 @@ pub(crate) async fn read_health_states(
     clients: &AwsClients,
     group: &str,
 ) -> Result<Vec<(String, String)>, CloudFailure> {
-    let state = |one: &TargetHealthDescription| {
-        let target = one.target()?;
-        let state = one.target_health().and_then(|health| health.state()).map_or("unknown", |state| state.as_str());
+    let state = |description: &TargetHealthDescription| {
+        let target = description.target()?;
+        let state =
+            description.target_health().and_then(|health| health.state()).map_or("unknown", |state| state.as_str());
         Some((format_id(group, target.id()?, target.port()?), state.to_owned()))
     };
     Ok(read_target_health(clients, group, None).await?.iter().filter_map(state).collect())
@@ -73,19 +74,23 @@ pub(crate) async fn read_health_states(
 /// The registrations of a target group.
 pub(crate) async fn list(clients: &AwsClients, group: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut all = Vec::new();
-    for one in read_target_health(clients, group, None).await? {
-        let condition = status_of(one.target_health());
+    for description in read_target_health(clients, group, None).await? {
+        let condition = status_of(description.target_health());
         if condition == ResourceStatus::Gone {
             continue;
         }
-        let found = to_observed(&one, group, condition);
+        let found = to_observed(&description, group, condition);
         all.push(found.ok_or_else(|| incomplete_response(DESCRIBE, "readable target", FailureClass::Transient))?);
     }
     Ok(all)
 }
 
-fn to_observed(one: &TargetHealthDescription, group: &str, condition: ResourceStatus) -> Option<ObservedResource> {
-    let (instance, port) = one.target().and_then(|target| Some((target.id()?, target.port()?)))?;
+fn to_observed(
+    description: &TargetHealthDescription,
+    group: &str,
+    condition: ResourceStatus,
+) -> Option<ObservedResource> {
+    let (instance, port) = description.target().and_then(|target| Some((target.id()?, target.port()?)))?;
     let spec = TargetRegistration {
         target_group: Reference::Id(group.to_owned()),
         instance: Reference::Id(instance.to_owned()),
@@ -158,7 +163,7 @@ pub(crate) async fn configure(
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {
     let (group, instance, port) = parse_id(DESCRIBE, id)?;
     let health = read_target_health(clients, group, Some(vec![target(instance, port)])).await?;
-    Ok(health.first().map_or(ResourceStatus::Gone, |one| status_of(one.target_health())))
+    Ok(health.first().map_or(ResourceStatus::Gone, |description| status_of(description.target_health())))
 }
 
 pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFailure> {

@@ -14,9 +14,14 @@ use crate::provider::aws::ec2::tags::filter;
 const DESCRIPTION_PREFIXES: [(&str, &str); 3] =
     [("ELB ", "load balancer"), ("Interface for NAT Gateway ", "nat gateway"), ("VPC Endpoint Interface ", "endpoint")];
 
-pub(super) async fn list(clients: &AwsClients, by: &str, value: &str) -> Result<Vec<NetworkInterface>, CloudFailure> {
-    let page =
-        |token| clients.ec2.describe_network_interfaces().filters(filter(by, value)).set_next_token(token).send();
+pub(super) async fn list(
+    clients: &AwsClients,
+    filter_name: &str,
+    value: &str,
+) -> Result<Vec<NetworkInterface>, CloudFailure> {
+    let page = |token| {
+        clients.ec2.describe_network_interfaces().filters(filter(filter_name, value)).set_next_token(token).send()
+    };
     let split = |response: aws_sdk_ec2::operation::describe_network_interfaces::DescribeNetworkInterfacesOutput| {
         (response.network_interfaces, response.next_token)
     };
@@ -26,32 +31,32 @@ pub(super) async fn list(clients: &AwsClients, by: &str, value: &str) -> Result<
 /// Describes an interface that blocks a deletion.
 pub(super) fn to_holder(interface: &NetworkInterface) -> RawHolder {
     let state = interface.status().map_or("unknown", NetworkInterfaceStatus::as_str);
-    let plain = RawHolder::new("network interface", interface.network_interface_id(), state);
+    let holder = RawHolder::new("network interface", interface.network_interface_id(), state);
 
     let instance = interface.attachment().and_then(|attachment| attachment.instance_id()).filter(|id| !id.is_empty());
     if let Some(instance) = instance {
         return RawHolder {
-            what: format!("{} of instance {instance}", plain.what),
+            what: format!("{} of instance {instance}", holder.what),
             owners: vec![instance.to_owned()],
-            ..plain
+            ..holder
         };
     }
 
     let description = interface.description().unwrap_or_default();
-    let known = DESCRIPTION_PREFIXES.iter().find_map(|(start, noun)| Some((*noun, description.strip_prefix(start)?)));
+    let known = DESCRIPTION_PREFIXES.iter().find_map(|(prefix, noun)| Some((*noun, description.strip_prefix(prefix)?)));
     match known {
         Some((noun @ "load balancer", rest)) => {
             let name = balancer_name(rest);
             RawHolder {
-                what: format!("{} of {noun} {}", plain.what, without_trailing_id(rest)),
+                what: format!("{} of {noun} {}", holder.what, without_trailing_id(rest)),
                 balancer: Some(name.to_owned()),
-                ..plain
+                ..holder
             }
         }
         Some((noun, id)) => {
-            RawHolder { what: format!("{} of {noun} {id}", plain.what), owners: vec![id.to_owned()], ..plain }
+            RawHolder { what: format!("{} of {noun} {id}", holder.what), owners: vec![id.to_owned()], ..holder }
         }
-        None => RawHolder { what: format!("{} ({})", plain.what, describe_unknown(interface)), ..plain },
+        None => RawHolder { what: format!("{} ({})", holder.what, describe_unknown(interface)), ..holder },
     }
 }
 
@@ -68,10 +73,10 @@ fn without_trailing_id(rest: &str) -> &str {
 /// Describes an interface with an unknown owner by its type, requester and description.
 fn describe_unknown(interface: &NetworkInterface) -> String {
     let kind = interface.interface_type().map_or("interface", NetworkInterfaceType::as_str);
-    let by = interface.requester_id().filter(|requester| !requester.is_empty());
+    let creator = interface.requester_id().filter(|requester| !requester.is_empty());
     let description = interface.description().filter(|description| !description.is_empty());
-    let by = by.map(|requester| format!("made by {requester}"));
-    let parts = [Some(kind.to_owned()), by, description.map(str::to_owned)];
+    let creator = creator.map(|requester| format!("made by {requester}"));
+    let parts = [Some(kind.to_owned()), creator, description.map(str::to_owned)];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 

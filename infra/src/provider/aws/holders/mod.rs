@@ -33,9 +33,13 @@ struct RawHolder {
 impl RawHolder {
     fn new(noun: &str, id: Option<&str>, state: &str) -> Self {
         let id = id.unwrap_or("unknown");
-        let owners = Vec::new();
-        let balancer = None;
-        Self { id: id.to_owned(), what: format!("{noun} {id}"), state: state.to_owned(), owners, balancer }
+        Self {
+            id: id.to_owned(),
+            what: format!("{noun} {id}"),
+            state: state.to_owned(),
+            owners: Vec::new(),
+            balancer: None,
+        }
     }
 }
 
@@ -45,53 +49,51 @@ pub(super) async fn find_holders(
     kind: Kind,
     id: &str,
 ) -> Result<Vec<ResourceHolder>, CloudFailure> {
-    let held = match kind {
+    let holders = match kind {
         Kind::SecurityGroup => security_group_holders(clients, id).await?,
         Kind::Subnet => find_interface_holders(clients, "subnet-id", id).await?,
         Kind::Vpc => vpc_holders(clients, id).await?,
-        Kind::InternetGateway => of_internet_gateway(clients, id).await?,
+        Kind::InternetGateway => internet_gateway_holders(clients, id).await?,
         Kind::ElasticIp => elastic_ip_holders(clients, id).await?,
         Kind::RouteTable => route_table_holders(clients, id).await?,
         Kind::NetworkAcl => acl_holders(clients, id).await?,
         Kind::Volume => volume_holders(clients, id).await?,
         _ => return service::find_holders(clients, kind, id).await,
     };
-    if held.is_empty() {
+    if holders.is_empty() {
         return Ok(Vec::new());
     }
-    let clusters = read_cluster_tags(clients, id, &held).await?;
-    Ok(mark_ownership(held, clusters.get(id).map(String::as_str), &clusters))
+    let clusters = read_cluster_tags(clients, id, &holders).await?;
+    Ok(mark_ownership(holders, clusters.get(id).map(String::as_str), &clusters))
 }
 
 /// Marks the holders that belong to `cluster`, the cluster of the blocked resource.
 fn mark_ownership(
-    held: Vec<RawHolder>,
+    holders: Vec<RawHolder>,
     cluster: Option<&str>,
     clusters: &BTreeMap<String, String>,
 ) -> Vec<ResourceHolder> {
-    let of_cluster = |held: &RawHolder| {
-        cluster.is_some_and(|cluster| {
-            let tagged =
-                held.owners.iter().chain([&held.id]).any(|id| clusters.get(id).is_some_and(|of| of == cluster));
-            let named = held.balancer.as_ref().and_then(|name| name.strip_prefix(cluster));
-            tagged || named.is_some_and(|rest| rest.starts_with('-'))
-        })
+    let is_owned = |holder: &RawHolder| {
+        let Some(cluster) = cluster else { return false };
+        let has_tag = |id: &String| clusters.get(id).is_some_and(|tag| tag == cluster);
+        let has_name = holder.balancer.as_ref().is_some_and(|name| name.starts_with(&format!("{cluster}-")));
+        has_tag(&holder.id) || holder.owners.iter().any(has_tag) || has_name
     };
-    let holder = |held: RawHolder| {
-        let ours = of_cluster(&held);
-        ResourceHolder { id: held.id, what: held.what, state: held.state, ours }
+    let mark = |holder: RawHolder| {
+        let ours = is_owned(&holder);
+        ResourceHolder { id: holder.id, what: holder.what, state: holder.state, ours }
     };
-    held.into_iter().map(holder).collect()
+    holders.into_iter().map(mark).collect()
 }
 
 /// Returns the cluster tag of each resource by id. If reading tags is denied, all holders count as foreign.
 async fn read_cluster_tags(
     clients: &AwsClients,
     id: &str,
-    held: &[RawHolder],
+    holders: &[RawHolder],
 ) -> Result<BTreeMap<String, String>, CloudFailure> {
     let mut ids: BTreeSet<&str> = BTreeSet::from([id]);
-    ids.extend(held.iter().flat_map(|held| held.owners.iter().chain([&held.id])).map(String::as_str));
+    ids.extend(holders.iter().flat_map(|holder| holder.owners.iter().chain([&holder.id])).map(String::as_str));
     let ids: Vec<String> = ids.into_iter().map(str::to_owned).collect();
     let mut clusters = BTreeMap::new();
     for chunk in ids.chunks(MAX_FILTER_VALUES) {
@@ -107,83 +109,101 @@ async fn read_cluster_tags(
     Ok(clusters)
 }
 
-async fn find_interface_holders(clients: &AwsClients, by: &str, value: &str) -> Result<Vec<RawHolder>, CloudFailure> {
-    Ok(interface::list(clients, by, value).await?.iter().map(interface::to_holder).collect())
+async fn find_interface_holders(
+    clients: &AwsClients,
+    filter_name: &str,
+    value: &str,
+) -> Result<Vec<RawHolder>, CloudFailure> {
+    Ok(interface::list(clients, filter_name, value).await?.iter().map(interface::to_holder).collect())
 }
 
 async fn list_security_groups(
     clients: &AwsClients,
-    by: &str,
+    filter_name: &str,
     value: &str,
 ) -> Result<Vec<types::SecurityGroup>, CloudFailure> {
-    let page = |token| clients.ec2.describe_security_groups().filters(filter(by, value)).set_next_token(token).send();
+    let page =
+        |token| clients.ec2.describe_security_groups().filters(filter(filter_name, value)).set_next_token(token).send();
     clients.pages("ec2:DescribeSecurityGroups", page, |response| (response.security_groups, response.next_token)).await
 }
 
-async fn list_acls(clients: &AwsClients, by: &str, value: &str) -> Result<Vec<types::NetworkAcl>, CloudFailure> {
-    let page = |token| clients.ec2.describe_network_acls().filters(filter(by, value)).set_next_token(token).send();
+async fn list_acls(
+    clients: &AwsClients,
+    filter_name: &str,
+    value: &str,
+) -> Result<Vec<types::NetworkAcl>, CloudFailure> {
+    let page =
+        |token| clients.ec2.describe_network_acls().filters(filter(filter_name, value)).set_next_token(token).send();
     clients.pages("ec2:DescribeNetworkAcls", page, |response| (response.network_acls, response.next_token)).await
 }
 
 /// Returns the interfaces that use a security group, and the other groups whose rules refer to it.
 async fn security_group_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
-    let mut held = find_interface_holders(clients, "group-id", id).await?;
-    for (by, noun) in [
+    let mut holders = find_interface_holders(clients, "group-id", id).await?;
+    for (filter_name, noun) in [
         ("ip-permission.group-id", "an incoming rule of security group"),
         ("egress.ip-permission.group-id", "an outgoing rule of security group"),
     ] {
-        let others = list_security_groups(clients, by, id).await?;
+        let others = list_security_groups(clients, filter_name, id).await?;
         let others = others.iter().filter(|group| group.group_id() != Some(id));
-        held.extend(others.map(|group| RawHolder::new(noun, group.group_id(), "refers to it")));
+        holders.extend(others.map(|group| RawHolder::new(noun, group.group_id(), "refers to it")));
     }
-    Ok(held)
+    Ok(holders)
 }
 
 /// Returns the resources in a VPC that are not deleted with it.
 async fn vpc_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
-    let inside = || [filter("vpc-id", id)];
-    let mut held = find_interface_holders(clients, "vpc-id", id).await?;
+    let in_vpc = || [filter("vpc-id", id)];
+    let mut holders = find_interface_holders(clients, "vpc-id", id).await?;
     let gateways = internet_gateway::list(clients, &[filter("attachment.vpc-id", id)]).await?;
-    held.extend(gateways.iter().map(|one| RawHolder::new("internet gateway", one.internet_gateway_id(), "attached")));
-    let endpoints = gateway_endpoint::list(clients, &inside()).await?;
-    held.extend(endpoints.iter().map(|one| {
-        RawHolder::new("endpoint", one.vpc_endpoint_id(), one.state().map_or("unknown", types::State::as_str))
+    holders.extend(
+        gateways.iter().map(|found| RawHolder::new("internet gateway", found.internet_gateway_id(), "attached")),
+    );
+
+    let endpoints = gateway_endpoint::list(clients, &in_vpc()).await?;
+    holders.extend(endpoints.iter().map(|found| {
+        RawHolder::new("endpoint", found.vpc_endpoint_id(), found.state().map_or("unknown", types::State::as_str))
     }));
-    let subnets = subnet::list(clients, &inside()).await?;
-    held.extend(subnets.iter().map(|one| RawHolder::new("subnet", one.subnet_id(), "exists")));
-    let is_main = |table: &types::RouteTable| table.associations().iter().any(|one| one.main() == Some(true));
-    let tables = route_table::list(clients, &inside()).await?;
+
+    let subnets = subnet::list(clients, &in_vpc()).await?;
+    holders.extend(subnets.iter().map(|found| RawHolder::new("subnet", found.subnet_id(), "exists")));
+
+    let is_main = |table: &types::RouteTable| table.associations().iter().any(|link| link.main() == Some(true));
+    let tables = route_table::list(clients, &in_vpc()).await?;
     let tables = tables.iter().filter(|table| !is_main(table));
-    held.extend(tables.map(|one| RawHolder::new("route table", one.route_table_id(), "exists")));
+    holders.extend(tables.map(|found| RawHolder::new("route table", found.route_table_id(), "exists")));
+
     let acls = list_acls(clients, "vpc-id", id).await?;
     let acls = acls.iter().filter(|acl| acl.is_default() != Some(true));
-    held.extend(acls.map(|one| RawHolder::new("network acl", one.network_acl_id(), "exists")));
+    holders.extend(acls.map(|found| RawHolder::new("network acl", found.network_acl_id(), "exists")));
+
     let groups = list_security_groups(clients, "vpc-id", id).await?;
     let groups = groups.iter().filter(|group| group.group_name() != Some("default"));
-    held.extend(groups.map(|one| RawHolder::new("security group", one.group_id(), "exists")));
-    Ok(held)
+    holders.extend(groups.map(|found| RawHolder::new("security group", found.group_id(), "exists")));
+    Ok(holders)
 }
 
 /// Returns the interfaces with a public address in the gateway's VPC.
-async fn of_internet_gateway(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
+async fn internet_gateway_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let gateways = internet_gateway::list(clients, &[filter("internet-gateway-id", id)]).await?;
-    let networks = gateways.iter().flat_map(types::InternetGateway::attachments).filter_map(|one| one.vpc_id());
-    let mut held = Vec::new();
-    for vpc in networks {
+    let vpcs = gateways.iter().flat_map(types::InternetGateway::attachments).filter_map(|link| link.vpc_id());
+    let mut holders = Vec::new();
+    for vpc in vpcs {
         let interfaces = interface::list(clients, "vpc-id", vpc).await?;
-        let public = interfaces.iter().filter(|one| one.association().and_then(|one| one.public_ip()).is_some());
-        held.extend(public.map(interface::to_holder));
+        let public =
+            interfaces.iter().filter(|interface| interface.association().and_then(|link| link.public_ip()).is_some());
+        holders.extend(public.map(interface::to_holder));
     }
-    Ok(held)
+    Ok(holders)
 }
 
 /// Returns the network interface that uses an Elastic IP.
 async fn elastic_ip_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let Some(address) = elastic_ip::find_by_id(clients, id).await? else { return Ok(Vec::new()) };
     if let Some(interface) = address.network_interface_id().filter(|interface| !interface.is_empty()) {
-        let held = find_interface_holders(clients, "network-interface-id", interface).await?;
-        if !held.is_empty() {
-            return Ok(held);
+        let holders = find_interface_holders(clients, "network-interface-id", interface).await?;
+        if !holders.is_empty() {
+            return Ok(holders);
         }
     }
     let association = address.association_id().filter(|association| !association.is_empty());
@@ -196,24 +216,24 @@ async fn elastic_ip_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHol
 async fn route_table_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let table = route_table::find_by_id(clients, id).await?;
     let associations = table.iter().flat_map(types::RouteTable::associations);
-    let used = |one: &types::RouteTableAssociation| {
-        let by = one.subnet_id().or(one.gateway_id())?;
-        let what = format!("association {} with {by}", one.route_table_association_id()?);
-        let held = RawHolder::new("association", one.route_table_association_id(), "associated");
-        Some(RawHolder { what, owners: vec![by.to_owned()], ..held })
+    let to_holder = |association: &types::RouteTableAssociation| {
+        let owner = association.subnet_id().or(association.gateway_id())?;
+        let what = format!("association {} with {owner}", association.route_table_association_id()?);
+        let holder = RawHolder::new("association", association.route_table_association_id(), "associated");
+        Some(RawHolder { what, owners: vec![owner.to_owned()], ..holder })
     };
-    Ok(associations.filter_map(used).collect())
+    Ok(associations.filter_map(to_holder).collect())
 }
 
 async fn acl_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let acls = list_acls(clients, "network-acl-id", id).await?;
-    let used = |one: &types::NetworkAclAssociation| {
-        let subnet = one.subnet_id()?;
-        let what = format!("association {} with {subnet}", one.network_acl_association_id()?);
-        let held = RawHolder::new("association", one.network_acl_association_id(), "associated");
-        Some(RawHolder { what, owners: vec![subnet.to_owned()], ..held })
+    let to_holder = |association: &types::NetworkAclAssociation| {
+        let subnet = association.subnet_id()?;
+        let what = format!("association {} with {subnet}", association.network_acl_association_id()?);
+        let holder = RawHolder::new("association", association.network_acl_association_id(), "associated");
+        Some(RawHolder { what, owners: vec![subnet.to_owned()], ..holder })
     };
-    Ok(acls.iter().flat_map(types::NetworkAcl::associations).filter_map(used).collect())
+    Ok(acls.iter().flat_map(types::NetworkAcl::associations).filter_map(to_holder).collect())
 }
 
 async fn volume_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
@@ -221,8 +241,9 @@ async fn volume_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>
     let volumes =
         clients.pages("ec2:DescribeVolumes", page, |response| (response.volumes, response.next_token)).await?;
     let attachments = volumes.iter().flat_map(types::Volume::attachments);
-    let state = |one: &types::VolumeAttachment| one.state().map_or("unknown", |state| state.as_str()).to_owned();
-    Ok(attachments.map(|one| RawHolder::new("instance", one.instance_id(), &state(one))).collect())
+    let state =
+        |attachment: &types::VolumeAttachment| attachment.state().map_or("unknown", |state| state.as_str()).to_owned();
+    Ok(attachments.map(|attachment| RawHolder::new("instance", attachment.instance_id(), &state(attachment))).collect())
 }
 
 #[cfg(test)]

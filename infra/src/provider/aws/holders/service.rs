@@ -15,21 +15,14 @@ pub(super) async fn find_holders(
     kind: Kind,
     id: &str,
 ) -> Result<Vec<ResourceHolder>, CloudFailure> {
-    let (cluster, noun, holders) = match kind {
-        Kind::Certificate => {
-            let (cluster, users) = certificate::read_owner_and_dependents(clients, id).await?;
-            (cluster, "", users)
-        }
-        Kind::TargetGroup => {
-            let (cluster, users) = target_group::read_owner_and_dependents(clients, id).await?;
-            (cluster, "", users)
-        }
-        Kind::Role => {
-            let (cluster, users) = role::read_owner_and_dependents(clients, id).await?;
-            (cluster, "instance profile ", users)
-        }
+    let (cluster, holders) = match kind {
+        Kind::Certificate => certificate::read_owner_and_dependents(clients, id).await?,
+        Kind::TargetGroup => target_group::read_owner_and_dependents(clients, id).await?,
+        Kind::Role => role::read_owner_and_dependents(clients, id).await?,
         _ => return Ok(Vec::new()),
     };
+    // The other holders are ARNs, which `holder_label` describes.
+    let noun = if kind == Kind::Role { "instance profile " } else { "" };
     Ok(holders.into_iter().map(|holder| to_holder(cluster.as_deref(), noun, holder)).collect())
 }
 

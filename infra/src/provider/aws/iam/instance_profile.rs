@@ -3,7 +3,7 @@
 //! A profile holds at most one role. Untagged profiles with a desired name are reported too, so that the planner can
 //! refuse them as foreign. `instance_launch` handles the delay until EC2 sees a new profile.
 
-use aws_sdk_iam::types::{InstanceProfile as Answer, Role as IamRole};
+use aws_sdk_iam::types::{InstanceProfile as SdkProfile, Role as IamRole};
 
 use super::role::{from_iam_tags, iam_tags};
 use crate::observed::{ObservedResource, ResourceStatus};
@@ -35,12 +35,12 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
-async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<Answer>, CloudFailure> {
+async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<SdkProfile>, CloudFailure> {
     let response = clients.read(GET, || clients.iam.get_instance_profile().instance_profile_name(name).send()).await;
     Ok(none_if_not_found(response)?.and_then(|response| response.instance_profile))
 }
 
-fn to_observed(name: &str, profile: &Answer) -> ObservedResource {
+fn to_observed(name: &str, profile: &SdkProfile) -> ObservedResource {
     let role = profile.roles().first().map(|role| Reference::Id(role.role_name().to_owned()));
     ObservedResource {
         id: name.to_owned(),
@@ -70,8 +70,8 @@ pub(crate) async fn create(
 /// Finds the profile by name, if it has the cluster's tags.
 pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &InstanceProfile) -> Result<Vec<String>, CloudFailure> {
     let profile = find_by_name(cx.clients, &cx.resource.name).await?;
-    let ours = profile.is_some_and(|profile| has_identity_tags(&from_iam_tags(profile.tags()), cx.resource));
-    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
+    let is_owned = profile.is_some_and(|profile| has_identity_tags(&from_iam_tags(profile.tags()), cx.resource));
+    Ok(if is_owned { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
 /// Sets the profile's role, replacing any other, and its tags.
@@ -84,10 +84,10 @@ pub(crate) async fn configure(
     if needs_setting(changes, "role") {
         let desired = spec.role.as_ref().map(|role| cx.resolve(ADD_ROLE, role)).transpose()?;
         let profile = find_by_name(cx.clients, id).await?.ok_or_else(|| not_found(ADD_ROLE, id))?;
-        let there: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
-        remove_roles(cx.clients, id, there.iter().copied().filter(|role| Some(*role) != desired)).await?;
+        let current: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
+        remove_roles(cx.clients, id, current.iter().copied().filter(|role| Some(*role) != desired)).await?;
         // Adding a role twice fails with a quota error, so add it only if it is missing.
-        if let Some(role) = desired.filter(|role| !there.contains(role)) {
+        if let Some(role) = desired.filter(|role| !current.contains(role)) {
             let call = cx.clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
             cx.clients.call(ADD_ROLE, CallEffect::Idempotent, call.send()).await?;
         }
@@ -139,7 +139,7 @@ mod tests {
             (vec![], None),
             (vec![role("kvstore-dev-role-nodes")], Some(Reference::Id("kvstore-dev-role-nodes".to_owned()))),
         ] {
-            let profile = Answer::builder()
+            let profile = SdkProfile::builder()
                 .path("/")
                 .instance_profile_name("kvstore-dev-profile-nodes")
                 .instance_profile_id("AIPA1")

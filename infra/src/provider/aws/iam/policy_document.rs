@@ -3,6 +3,7 @@
 //! IAM returns documents as they were written, but percent-encoded (RFC 3986). The canonical form is JSON with sorted
 //! keys and no whitespace. Equivalent policies with a different structure still compare as different.
 
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 /// Returns the canonical form of a plain or percent-encoded document. Invalid JSON is only decoded.
@@ -17,29 +18,7 @@ pub(crate) fn canonicalize(document: &str) -> String {
 
 /// Decodes percent-encoding. Invalid escapes are kept, and invalid UTF-8 becomes U+FFFD.
 fn decode(encoded: &str) -> String {
-    let mut bytes = Vec::with_capacity(encoded.len());
-    let mut rest = encoded.as_bytes();
-    while let [first, tail @ ..] = rest {
-        match (first, tail) {
-            (b'%', [high, low, after @ ..]) if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
-                bytes.push(hex_digit_value(*high) * 16 + hex_digit_value(*low));
-                rest = after;
-            }
-            _ => {
-                bytes.push(*first);
-                rest = tail;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-const fn hex_digit_value(hexadecimal: u8) -> u8 {
-    match hexadecimal {
-        b'0'..=b'9' => hexadecimal - b'0',
-        b'a'..=b'f' => hexadecimal - b'a' + 10,
-        _ => hexadecimal.wrapping_sub(b'A').wrapping_add(10),
-    }
+    percent_decode_str(encoded).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_iam::operation::list_instance_profiles_for_role::ListInstanceProfilesForRoleOutput;
 use aws_sdk_iam::operation::list_role_policies::ListRolePoliciesOutput;
-use aws_sdk_iam::types::{Role as Answer, Tag};
+use aws_sdk_iam::types::{Role as SdkRole, Tag};
 
 use super::policy_document::canonicalize;
 use crate::observed::{ObservedResource, ResourceStatus};
 use crate::plan::{FieldDifference, RoleUpgrade};
+use crate::provider::aws::changes::any_differs;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
 use crate::provider::aws::ec2::tags::incomplete_response;
@@ -56,7 +57,7 @@ async fn describe(clients: &AwsClients, name: &str) -> Result<Option<ObservedRes
 
 fn to_observed(
     name: &str,
-    role: &Answer,
+    role: &SdkRole,
     policies: BTreeMap<String, String>,
     managed_policies: BTreeSet<String>,
 ) -> ObservedResource {
@@ -83,7 +84,7 @@ pub(crate) fn iam_tags(tags: &Tags) -> Vec<Tag> {
     tags.iter().map(tag).collect()
 }
 
-async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<Answer>, CloudFailure> {
+async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<SdkRole>, CloudFailure> {
     let response = clients.read(GET, || clients.iam.get_role().role_name(name).send()).await;
     Ok(none_if_not_found(response)?.and_then(|response| response.role))
 }
@@ -138,8 +139,8 @@ pub(crate) async fn create(cx: ResourceContext<'_>, spec: &Role, _token: &str) -
 /// Finds the role by name, if it has the cluster's tags.
 pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Role) -> Result<Vec<String>, CloudFailure> {
     let role = find_by_name(cx.clients, &cx.resource.name).await?;
-    let ours = role.is_some_and(|role| has_identity_tags(&from_iam_tags(role.tags()), cx.resource));
-    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
+    let is_owned = role.is_some_and(|role| has_identity_tags(&from_iam_tags(role.tags()), cx.resource));
+    Ok(if is_owned { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
 /// Sets the boundary, policies and tags, and removes undesired policies.
@@ -151,13 +152,13 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     // `create` sets the boundary and the trust policy, so only a planned change writes them here. The boundary
     // comes first, because the operator's policy allows the grants below only on a role that has it.
-    if let Some(boundary) =
-        spec.boundary.as_ref().filter(|_| changes.is_some() && needs_setting(changes, "permissions boundary"))
+    if any_differs(changes, &["permissions boundary"])
+        && let Some(boundary) = &spec.boundary
     {
         let call = cx.clients.iam.put_role_permissions_boundary().role_name(id).permissions_boundary(boundary);
         cx.clients.call("iam:PutRolePermissionsBoundary", CallEffect::Idempotent, call.send()).await?;
     }
-    if changes.is_some() && needs_setting(changes, "trust") {
+    if any_differs(changes, &["trust"]) {
         let call = cx.clients.iam.update_assume_role_policy().role_name(id).policy_document(&spec.trust);
         cx.clients.call("iam:UpdateAssumeRolePolicy", CallEffect::Idempotent, call.send()).await?;
     }
@@ -172,12 +173,13 @@ pub(crate) async fn configure(
     }
 
     if needs_setting(changes, "managed policies") {
-        let there = list_managed_policies(cx.clients, id).await?;
-        for arn in spec.managed_policies.iter().filter(|arn| !there.contains(arn)) {
+        let attached = list_managed_policies(cx.clients, id).await?;
+        for arn in spec.managed_policies.iter().filter(|arn| !attached.contains(arn)) {
             let call = cx.clients.iam.attach_role_policy().role_name(id).policy_arn(arn);
             cx.clients.call("iam:AttachRolePolicy", CallEffect::Idempotent, call.send()).await?;
         }
-        detach_policies(cx.clients, id, there.into_iter().filter(|arn| !spec.managed_policies.contains(arn))).await?;
+        detach_policies(cx.clients, id, attached.into_iter().filter(|arn| !spec.managed_policies.contains(arn)))
+            .await?;
     }
 
     if tags_differ(changes) {
@@ -246,7 +248,7 @@ mod tests {
     #[test]
     fn converts_sdk_role() {
         let tags = Tags::from([("kvstore:cluster".to_owned(), "kvstore-dev".to_owned())]);
-        let role = Answer::builder()
+        let role = SdkRole::builder()
             .path("/")
             .role_name("kvstore-dev-role-nodes")
             .role_id("AROA1")

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aws_sdk_acm::types::CertificateStatus;
+use aws_sdk_acm::types::{CertificateDetail, CertificateStatus};
 use aws_sdk_ec2::types::{AvailabilityZone, Filter, Image, LocationType, Vpc};
 use ipnet::Ipv4Net;
 
@@ -130,20 +130,22 @@ async fn zones_offering_instance_type(
     Ok(offers.into_iter().filter_map(|offer| offer.location).collect())
 }
 
-fn evaluate_offerings(instance_type: &str, desired: &BTreeSet<String>, existing: &BTreeSet<String>) -> PreflightReport {
-    let missing: Vec<&str> = desired.difference(existing).map(String::as_str).collect();
-    match (existing.is_empty(), missing.is_empty()) {
-        (true, _) => PreflightReport::problem(
+fn evaluate_offerings(instance_type: &str, desired: &BTreeSet<String>, offered: &BTreeSet<String>) -> PreflightReport {
+    let missing: Vec<&str> = desired.difference(offered).map(String::as_str).collect();
+    if offered.is_empty() {
+        PreflightReport::problem(
             PreflightTopic::Missing,
             format!("instance type {instance_type} is not offered in this region"),
             "choose another instance type in cluster.yaml",
-        ),
-        (false, false) => PreflightReport::problem(
+        )
+    } else if !missing.is_empty() {
+        PreflightReport::problem(
             PreflightTopic::Missing,
             format!("instance type {instance_type} is not offered in {}", missing.join(", ")),
             "choose another instance type or other zones in cluster.yaml",
-        ),
-        (false, true) => PreflightReport::default(),
+        )
+    } else {
+        PreflightReport::default()
     }
 }
 
@@ -170,16 +172,13 @@ fn evaluate_image(desired: &str, image: Option<&Image>) -> PreflightReport {
     let id = image.image_id().unwrap_or(desired);
     let name = image.name().unwrap_or("nameless");
     match image.state().map_or("available", |state| state.as_str()) {
-        "available" => PreflightReport {
-            facts: vec![format!("image {desired} is {id} ({name})")],
-            warnings: IMAGES_WITHOUT_AGENT
-                .iter()
-                .any(|start| name.starts_with(start))
-                .then(|| missing_agent_warning(name))
-                .into_iter()
-                .collect(),
-            ..PreflightReport::default()
-        },
+        "available" => {
+            let mut report = PreflightReport::fact(format!("image {desired} is {id} ({name})"));
+            if IMAGES_WITHOUT_AGENT.iter().any(|prefix| name.starts_with(prefix)) {
+                report.warnings.push(missing_agent_warning(name));
+            }
+            report
+        }
         state => PreflightReport::problem(PreflightTopic::Missing, format!("image {desired} is {state}"), fix),
     }
 }
@@ -191,7 +190,7 @@ async fn check_certificates(clients: &AwsClients, desired: &BTreeSet<String>) ->
         report.add(match none_if_not_found(clients.read("acm:DescribeCertificate", call).await) {
             Ok(response) => {
                 let certificate = response.and_then(|response| response.certificate);
-                evaluate_certificate(arn, certificate.as_ref().map(|certificate| certificate.status()))
+                evaluate_certificate(arn, certificate.as_ref())
             }
             Err(failure) => PreflightReport::inconclusive(&format!("whether certificate {arn} exists"), &failure),
         });
@@ -199,9 +198,9 @@ async fn check_certificates(clients: &AwsClients, desired: &BTreeSet<String>) ->
     report
 }
 
-/// `status` is `None` if the certificate does not exist, and `Some(None)` if its status is not reported.
-fn evaluate_certificate(arn: &str, status: Option<Option<&CertificateStatus>>) -> PreflightReport {
-    match status.map(|status| status.map_or("ISSUED", CertificateStatus::as_str)) {
+/// A certificate that exists but reports no status counts as issued.
+fn evaluate_certificate(arn: &str, certificate: Option<&CertificateDetail>) -> PreflightReport {
+    match certificate.map(|certificate| certificate.status().map_or("ISSUED", CertificateStatus::as_str)) {
         Some("ISSUED") => PreflightReport::default(),
         Some(status) => PreflightReport::problem(
             PreflightTopic::Missing,
@@ -236,10 +235,10 @@ fn evaluate_overlaps(desired: &BTreeSet<Ipv4Net>, existing: &[Vpc], cluster: &st
         }
         let id = vpc.vpc_id().unwrap_or_default();
         let name = tags.get("Name").map_or("nameless", String::as_str);
-        for theirs in vpc_ipv4_blocks(vpc) {
-            for ours in desired.iter().filter(|ours| ours.contains(&theirs) || theirs.contains(*ours)) {
+        for foreign in vpc_ipv4_blocks(vpc) {
+            for planned in desired.iter().filter(|planned| planned.contains(&foreign) || foreign.contains(*planned)) {
                 report.warnings.push(format!(
-                    "{ours} overlaps {theirs} of {id} ({name}): the two networks can never be joined by peering"
+                    "{planned} overlaps {foreign} of {id} ({name}): the two networks can never be joined by peering"
                 ));
             }
         }
@@ -249,8 +248,8 @@ fn evaluate_overlaps(desired: &BTreeSet<Ipv4Net>, existing: &[Vpc], cluster: &st
 
 /// Returns a VPC's primary and secondary IPv4 blocks.
 fn vpc_ipv4_blocks(vpc: &Vpc) -> BTreeSet<Ipv4Net> {
-    let more = vpc.cidr_block_association_set().iter().filter_map(|association| association.cidr_block());
-    vpc.cidr_block().into_iter().chain(more).filter_map(|cidr| cidr.parse().ok()).collect()
+    let associated = vpc.cidr_block_association_set().iter().filter_map(|association| association.cidr_block());
+    vpc.cidr_block().into_iter().chain(associated).filter_map(|cidr| cidr.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -319,7 +318,8 @@ mod tests {
             (Some(Some(CertificateStatus::Expired)), Some("certificate arn:x is EXPIRED")),
             (None, Some("there is no certificate arn:x in this region")),
         ] {
-            let report = evaluate_certificate("arn:x", status.as_ref().map(Option::as_ref));
+            let certificate = status.map(|status| CertificateDetail::builder().set_status(status).build());
+            let report = evaluate_certificate("arn:x", certificate.as_ref());
             assert_eq!(problems(&report).first().copied(), problem);
         }
     }

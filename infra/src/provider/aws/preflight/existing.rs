@@ -67,9 +67,9 @@ async fn check_vpc(
     named: &ExistingReferences<'_>,
     id: &str,
 ) -> Result<PreflightReport, CloudFailure> {
-    let owners = crate::provider::aws::ec2::existing_vpc::observe_owner_resources(clients, id).await?;
+    let owner_resources = crate::provider::aws::ec2::existing_vpc::observe_owner_resources(clients, id).await?;
     let mut report = PreflightReport::default();
-    let obstacles = (named.obstacles)(&owners);
+    let obstacles = (named.obstacles)(&owner_resources);
     if obstacles.is_empty() {
         report.add(PreflightReport::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
     }
@@ -85,7 +85,7 @@ async fn check_vpc(
         });
     }
 
-    if named.has_flow_log && owners.iter().any(|one| one.tags.contains_key(SHARED_TAG)) {
+    if named.has_flow_log && owner_resources.iter().any(|found| found.tags.contains_key(SHARED_TAG)) {
         report.add(PreflightReport::problem(
             PreflightTopic::Missing,
             format!("only the owner of {id} can create its flow log"),
@@ -132,13 +132,13 @@ async fn check_architecture(
 ) -> Result<PreflightReport, CloudFailure> {
     let needed = if named.is_arm { ArchitectureValues::Arm64 } else { ArchitectureValues::X8664 };
     let image = look_up_image(clients, named.image).await?;
-    Ok(match image.and_then(|image| image.architecture).filter(|has| *has != needed) {
-        Some(has) => PreflightReport::problem(
+    Ok(match image.and_then(|image| image.architecture).filter(|actual| *actual != needed) {
+        Some(actual) => PreflightReport::problem(
             PreflightTopic::Missing,
             format!(
                 "image {} is for {}, but {} needs {}",
                 named.image,
-                has.as_str(),
+                actual.as_str(),
                 named.instance_type,
                 needed.as_str()
             ),

@@ -20,21 +20,23 @@ use crate::resource::{Kind, Reference, ResourceKey};
 
 pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let ids: ResourceIds = plan.ids.iter().cloned().collect();
-    let named = plan.steps.iter().filter_map(|step| match &step.action {
+    let references = plan.steps.iter().filter_map(|step| match &step.action {
         StepAction::Create { resource } => Some(resource.spec.references()),
         _ => None,
     });
-    let all_ids = ids_with_placeholders(&named.flatten().collect(), &planned_names(plan).chain(ids.clone()).collect());
+    let known_ids: ResourceIds = planned_names(plan).chain(ids.clone()).collect();
+    let all_ids = ids_with_placeholders(&references.flatten().collect(), &known_ids);
 
-    let mut probes = BTreeMap::new();
     // Prefer dry runs on existing resources, whose results are conclusive.
-    let (real, stand_ins): (Vec<&PlanStep>, Vec<&PlanStep>) =
+    let (on_existing, on_placeholders): (Vec<&PlanStep>, Vec<&PlanStep>) =
         plan.steps.iter().partition(|step| needs_no_placeholder(step, &ids));
-    for (steps, is_real) in [(real, true), (stand_ins, false)] {
-        for probe in steps.into_iter().flat_map(|step| step_dry_runs(clients, step, &all_ids)) {
-            let (action, verdict) = if is_real { probe } else { mark_uses_placeholder(probe) };
-            probes.entry(action).or_insert(verdict);
-        }
+    let mut probes = BTreeMap::new();
+    for (action, verdict) in on_existing.into_iter().flat_map(|step| step_dry_runs(clients, step, &all_ids)) {
+        probes.entry(action).or_insert(verdict);
+    }
+    for probe in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, &all_ids)) {
+        let (action, verdict) = mark_uses_placeholder(probe);
+        probes.entry(action).or_insert(verdict);
     }
 
     let mut probes = probes.into_iter().map(|(action, verdict)| async move { (action, verdict.await) });
@@ -67,9 +69,11 @@ fn step_dry_runs<'a>(clients: &'a AwsClients, step: &'a PlanStep, ids: &'a Resou
             if changes.iter().any(|change| change.field.starts_with("tag ")) =>
         {
             // EC2 ids look like `vpc-…`. ARNs and names belong to other services, which have their own tagging calls.
-            let of_ec2 = id.contains('-') && !id.contains([':', '/', '.']) && !id_is_name(step.kind());
-            let call = tag_request(clients, id, resource, Some(changes)).filter(|_| of_ec2);
-            call.map(|call| probe!(clients, "ec2:CreateTags", call)).into_iter().collect()
+            let is_ec2_id = id.contains('-') && !id.contains([':', '/', '.']) && !id_is_name(step.kind());
+            match tag_request(clients, id, resource, Some(changes)) {
+                Some(call) if is_ec2_id => vec![probe!(clients, "ec2:CreateTags", call)],
+                _ => Vec::new(),
+            }
         }
         StepAction::Delete { found } => by_kind::may_delete(clients, found),
         StepAction::Update { .. } | StepAction::Await { .. } => Vec::new(),
@@ -111,26 +115,25 @@ fn id_is_name(kind: Kind) -> bool {
 }
 
 fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
-    let of = |desired: &dyn Fn(&DryRunResult) -> Option<String>| -> Vec<String> {
-        let reported = verdicts.iter().filter_map(|(action, verdict)| Some((action, desired(verdict)?)));
-        reported.map(|(action, more)| format!("{action}{more}")).collect()
-    };
-    let plain = |desired: DryRunResult| of(&|verdict| (*verdict == desired).then(String::new));
-
-    let allowed = plain(DryRunResult::Allowed);
-    let missing = plain(DryRunResult::Denied);
-    let done = plain(DryRunResult::Executed);
-    let open = of(&|verdict| match verdict {
-        DryRunResult::Inconclusive(code) => Some(format!(" ({code})")),
-        DryRunResult::Allowed | DryRunResult::Denied | DryRunResult::DeniedForPlaceholder | DryRunResult::Executed => {
-            None
+    let mut allowed = Vec::new();
+    let mut denied = Vec::new();
+    let mut denied_for_placeholder = Vec::new();
+    let mut executed = Vec::new();
+    let mut inconclusive = Vec::new();
+    for (action, verdict) in verdicts {
+        match verdict {
+            DryRunResult::Allowed => allowed.push(*action),
+            DryRunResult::Denied => denied.push(*action),
+            DryRunResult::DeniedForPlaceholder => denied_for_placeholder.push(*action),
+            DryRunResult::Executed => executed.push(*action),
+            DryRunResult::Inconclusive(code) => inconclusive.push(format!("{action} ({code})")),
         }
-    });
+    }
 
-    let mut found = PreflightReport::default();
-    if !missing.is_empty() {
-        let what = format!("not allowed: {}", missing.join(", "));
-        found.add(PreflightReport::problem(
+    let mut report = PreflightReport::default();
+    if !denied.is_empty() {
+        let what = format!("not allowed: {}", denied.join(", "));
+        report.add(PreflightReport::problem(
             PreflightTopic::Permission,
             what,
             "allow these actions for this identity (kvctl aws policy), then plan again; a read-only identity plans with \
@@ -138,29 +141,28 @@ fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
         ));
     }
 
-    let unsure = plain(DryRunResult::DeniedForPlaceholder);
-    if !unsure.is_empty() {
-        found.add(PreflightReport::warning(format!(
+    if !denied_for_placeholder.is_empty() {
+        report.add(PreflightReport::warning(format!(
             "cannot be checked until the tagged resources exist: {}",
-            unsure.join(", ")
+            denied_for_placeholder.join(", ")
         )));
     }
-    if !done.is_empty() {
+    if !executed.is_empty() {
         let text =
-            format!("this endpoint does not support dry runs: {} was executed; undo it manually", done.join(", "));
-        found.add(PreflightReport::warning(text));
+            format!("this endpoint does not support dry runs: {} was executed; undo it manually", executed.join(", "));
+        report.add(PreflightReport::warning(text));
     }
-    if !open.is_empty() {
-        found.add(PreflightReport::warning(format!("could not be checked in advance: {}", open.join(", "))));
+    if !inconclusive.is_empty() {
+        report.add(PreflightReport::warning(format!("could not be checked in advance: {}", inconclusive.join(", "))));
     }
     if !allowed.is_empty() {
-        found.add(PreflightReport::fact(format!(
+        report.add(PreflightReport::fact(format!(
             "allowed EC2 actions: {} of {} checked",
             allowed.len(),
             verdicts.len()
         )));
     }
-    found
+    report
 }
 
 #[cfg(test)]

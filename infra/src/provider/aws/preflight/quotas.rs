@@ -30,15 +30,15 @@ const NAT_GATEWAY_QUOTA: ServiceQuota = ServiceQuota { service: "vpc", code: "L-
 pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> PreflightReport {
     let mut report = PreflightReport::default();
     let addresses = needs.count(Kind::ElasticIp);
-    let networks = needs.count(Kind::Vpc);
-    let (of_addresses, of_networks, of_gateways) = tokio::join!(
+    let vpcs = needs.count(Kind::Vpc);
+    let (address_report, vpc_report, gateway_report) = tokio::join!(
         async { if addresses == 0 { PreflightReport::default() } else { check_addresses(clients, addresses).await } },
-        async { if networks == 0 { PreflightReport::default() } else { check_networks(clients, networks).await } },
+        async { if vpcs == 0 { PreflightReport::default() } else { check_networks(clients, vpcs).await } },
         async {
             if needs.gateways.is_empty() { PreflightReport::default() } else { check_gateways(clients, needs).await }
         },
     );
-    for part in [of_addresses, of_networks, of_gateways] {
+    for part in [address_report, vpc_report, gateway_report] {
         report.add(part);
     }
     report
@@ -51,7 +51,7 @@ async fn check_addresses(clients: &AwsClients, needed: usize) -> PreflightReport
     };
     let limit = async {
         match read_quota(clients, &ELASTIC_IP_QUOTA).await {
-            Err(first) => read_elastic_ip_limit(clients).await.map_err(|_| first),
+            Err(quota_failure) => read_elastic_ip_limit(clients).await.map_err(|_| quota_failure),
             quota => quota,
         }
     };

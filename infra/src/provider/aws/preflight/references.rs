@@ -22,7 +22,9 @@ pub(super) enum ExternalReference<'a> {
 pub(super) fn external_reference(step: &PlanStep) -> Option<ExternalReference<'_>> {
     let resource = match &step.action {
         StepAction::Create { resource } => resource,
-        StepAction::Update { resource, changes, .. } if changes.iter().any(|one| one.field == "alias") => resource,
+        StepAction::Update { resource, changes, .. } if changes.iter().any(|change| change.field == "alias") => {
+            resource
+        }
         StepAction::Update { .. } | StepAction::Delete { .. } | StepAction::Await { .. } => return None,
     };
     match &resource.spec {
@@ -38,19 +40,16 @@ pub(super) fn external_reference(step: &PlanStep) -> Option<ExternalReference<'_
 
 pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let mut report = PreflightReport::default();
-    let network = plan.ids.iter().find(|(key, _)| key.kind == Kind::Vpc).map(|(_, id)| id.as_str());
+    let cluster_vpc = plan.ids.iter().find(|(key, _)| key.kind == Kind::Vpc).map(|(_, id)| id.as_str());
+    let is_in_existing_vpc = cluster_vpc.is_none() && plan.steps.iter().all(|step| step.kind() != Kind::Vpc);
     for step in &plan.steps {
         let (what, response) = match external_reference(step) {
             Some(ExternalReference::Alias { alias, balancer }) => {
                 (alias.name.as_str(), check_alias(clients, alias, balancer).await)
             }
             // In an existing VPC the group may belong to another account, and EC2 checks it.
-            Some(ExternalReference::Group(_))
-                if network.is_none() && plan.steps.iter().all(|step| step.kind() != Kind::Vpc) =>
-            {
-                continue;
-            }
-            Some(ExternalReference::Group(id)) => (id, check_peer_group(clients, id, network).await),
+            Some(ExternalReference::Group(_)) if is_in_existing_vpc => continue,
+            Some(ExternalReference::Group(id)) => (id, check_peer_group(clients, id, cluster_vpc).await),
             None => continue,
         };
 
@@ -102,11 +101,11 @@ fn is_in_dns_zone(name: &str, apex: &str) -> bool {
 async fn check_peer_group(
     clients: &AwsClients,
     id: &str,
-    network: Option<&str>,
+    cluster_vpc: Option<&str>,
 ) -> Result<PreflightReport, CloudFailure> {
     let groups = security_group::describe(clients, &[Filter::builder().name("group-id").values(id).build()]).await?;
     let (what, fix) = match groups.first().and_then(|group| group.vpc_id()) {
-        Some(vpc) if Some(vpc) == network => return Ok(PreflightReport::default()),
+        Some(vpc) if Some(vpc) == cluster_vpc => return Ok(PreflightReport::default()),
         Some(vpc) => (
             format!("security group {id} is in {vpc}, not in the cluster's network"),
             "use its members' addresses as the rule's peer in cluster.yaml",

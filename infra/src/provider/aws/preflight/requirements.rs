@@ -104,10 +104,11 @@ fn subnet_location(plan: &Plan, subnet: &Reference) -> Option<PlannedLocation> {
         Reference::Id(id) => return Some(PlannedLocation::Subnet(id.clone())),
         Reference::Key(key) => key,
     };
-    planned_subnet_zone(plan, key).map(PlannedLocation::Zone).or_else(|| {
-        let id = plan.ids.iter().find(|(known, _)| known == key)?;
-        Some(PlannedLocation::Subnet(id.1.clone()))
-    })
+    if let Some(zone) = planned_subnet_zone(plan, key) {
+        return Some(PlannedLocation::Zone(zone));
+    }
+    let (_, id) = plan.ids.iter().find(|(known, _)| known == key)?;
+    Some(PlannedLocation::Subnet(id.clone()))
 }
 
 fn planned_subnet_zone(plan: &Plan, key: &ResourceKey) -> Option<String> {

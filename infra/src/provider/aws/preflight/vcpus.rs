@@ -24,24 +24,26 @@ const MAX_TYPES_PER_CALL: usize = 100;
 type CountByType = BTreeMap<String, usize>;
 
 pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> PreflightReport {
-    let made = filter_standard_families(&needs.created_instances);
-    if made.is_empty() {
+    let created = filter_standard_families(&needs.created_instances);
+    if created.is_empty() {
         return PreflightReport::default();
     }
+
     let (running, limit) = tokio::join!(count_running(clients), read_quota(clients, &VCPU_QUOTA));
     let question = "how many vCPUs there are";
     let running = match running {
         Ok(running) => running,
         Err(failure) => return PreflightReport::inconclusive(question, &failure),
     };
-    let types: BTreeSet<&String> = running.keys().chain(made.keys()).collect();
+    let types: BTreeSet<&String> = running.keys().chain(created.keys()).collect();
     let sizes = match vcpus_by_type(clients, &types).await {
         Ok(sizes) => sizes,
         Err(failure) => return PreflightReport::inconclusive(question, &failure),
     };
-    let used = total_vcpus(&running, &sizes)
-        .saturating_sub(total_vcpus(&filter_standard_families(&needs.deleted_instances), &sizes));
-    evaluate_quota(&VCPU_QUOTA, "", total_vcpus(&made, &sizes), Ok(used), limit)
+
+    let freed = total_vcpus(&filter_standard_families(&needs.deleted_instances), &sizes);
+    let used = total_vcpus(&running, &sizes).saturating_sub(freed);
+    evaluate_quota(&VCPU_QUOTA, "", total_vcpus(&created, &sizes), Ok(used), limit)
 }
 
 fn filter_standard_families(instances: &CountByType) -> CountByType {
@@ -74,12 +76,12 @@ async fn count_running(clients: &AwsClients) -> Result<CountByType, CloudFailure
 async fn vcpus_by_type(clients: &AwsClients, types: &BTreeSet<&String>) -> Result<CountByType, CloudFailure> {
     let types: Vec<InstanceType> = types.iter().map(|kind| InstanceType::from(kind.as_str())).collect();
     let mut sizes = CountByType::new();
-    for some in types.chunks(MAX_TYPES_PER_CALL) {
-        let call = || clients.ec2.describe_instance_types().set_instance_types(Some(some.to_vec())).send();
+    for chunk in types.chunks(MAX_TYPES_PER_CALL) {
+        let call = || clients.ec2.describe_instance_types().set_instance_types(Some(chunk.to_vec())).send();
         let response = clients.read("ec2:DescribeInstanceTypes", call).await?;
-        for one in response.instance_types() {
-            let size = one.v_cpu_info().and_then(|info| usize::try_from(info.default_v_cpus()?).ok());
-            sizes.extend(one.instance_type().map(|kind| kind.as_str().to_owned()).zip(size));
+        for description in response.instance_types() {
+            let size = description.v_cpu_info().and_then(|info| usize::try_from(info.default_v_cpus()?).ok());
+            sizes.extend(description.instance_type().map(|kind| kind.as_str().to_owned()).zip(size));
         }
     }
     Ok(sizes)

@@ -23,12 +23,14 @@ pub(super) async fn read_days(clients: &AwsClients, bucket: &str) -> Result<u32,
     let response = none_if_not_found(clients.read("s3:GetLifecycleConfiguration", call).await)?;
     let mut rules = response.and_then(|response| response.rules).unwrap_or_default();
     rules.retain(|rule| rule.status == ExpirationStatus::Enabled);
-    let current: Vec<_> = rules.iter().filter_map(|rule| Some((rule_prefix(rule), rule.expiration()?.days?))).collect();
-    let old: Vec<_> = rules
+
+    let expirations: Vec<_> =
+        rules.iter().filter_map(|rule| Some((rule_prefix(rule), rule.expiration()?.days?))).collect();
+    let old_version_expirations: Vec<_> = rules
         .iter()
         .filter_map(|rule| Some((rule_prefix(rule), rule.noncurrent_version_expiration()?.noncurrent_days?)))
         .collect();
-    Ok(match (&current[..], &old[..]) {
+    Ok(match (&expirations[..], &old_version_expirations[..]) {
         ([(Bucket::DAILY_PREFIX, days)], [("", old_days)]) if days == old_days => days.unsigned_abs(),
         _ => 0,
     })

@@ -81,8 +81,8 @@ async fn adopt_if_empty(clients: &AwsClients, resource: &DesiredResource, tags: 
     if !tags.is_empty() || !is_empty(clients, &resource.name).await? {
         return Ok(tags);
     }
-    let ours = [CLUSTER_TAG, ROLE_TAG].into_iter().filter_map(|tag| resource.tags.get_key_value(tag));
-    Ok(ours.map(|(key, value)| (key.clone(), value.clone())).collect())
+    let identity = [CLUSTER_TAG, ROLE_TAG].into_iter().filter_map(|tag| resource.tags.get_key_value(tag));
+    Ok(identity.map(|(key, value)| (key.clone(), value.clone())).collect())
 }
 
 pub(crate) async fn observe(
@@ -117,11 +117,13 @@ pub(crate) async fn observe(
 pub(crate) async fn read_settings(clients: &AwsClients, name: &str) -> Result<Bucket, CloudFailure> {
     let call = || clients.s3.get_bucket_versioning().bucket(name).send();
     let versioned = clients.read("s3:GetBucketVersioning", call).await?.status == Some(BucketVersioningStatus::Enabled);
+
     let call = || clients.s3.get_bucket_encryption().bucket(name).send();
     let encryption = none_if_gone(clients.read("s3:GetEncryptionConfiguration", call).await)?;
     let encrypted = encryption
         .and_then(|response| response.server_side_encryption_configuration)
         .is_some_and(has_default_encryption);
+
     let call = || clients.s3.get_public_access_block().bucket(name).send();
     let block = none_if_gone(clients.read("s3:GetBucketPublicAccessBlock", call).await)?;
     let private =
@@ -151,8 +153,8 @@ fn blocks_all_public_access(block: PublicAccessBlockConfiguration) -> bool {
 }
 
 fn s3_tags(action: &str, tags: &Tags) -> Result<Vec<Tag>, CloudFailure> {
-    let one = |(key, value): (&String, &String)| Tag::builder().key(key).value(value).build();
-    tags.iter().map(one).collect::<Result<_, _>>().map_err(|error| build_failure(action, &error))
+    let to_tag = |(key, value): (&String, &String)| Tag::builder().key(key).value(value).build();
+    tags.iter().map(to_tag).collect::<Result<_, _>>().map_err(|error| build_failure(action, &error))
 }
 
 pub(crate) async fn create(cx: ResourceContext<'_>, _spec: &Bucket, _token: &str) -> Result<String, CloudFailure> {
@@ -160,8 +162,8 @@ pub(crate) async fn create(cx: ResourceContext<'_>, _spec: &Bucket, _token: &str
     let location =
         (cx.clients.region() != DEFAULT_S3_REGION).then(|| BucketLocationConstraint::from(cx.clients.region()));
     let tags = s3_tags(action, &cx.resource.tags)?;
-    let location = CreateBucketConfiguration::builder().set_location_constraint(location).set_tags(Some(tags)).build();
-    let call = cx.clients.s3.create_bucket().bucket(&cx.resource.name).create_bucket_configuration(location).send();
+    let settings = CreateBucketConfiguration::builder().set_location_constraint(location).set_tags(Some(tags)).build();
+    let call = cx.clients.s3.create_bucket().bucket(&cx.resource.name).create_bucket_configuration(settings).send();
     cx.clients.call(action, CallEffect::Create, call).await?;
     Ok(cx.resource.name.clone())
 }
@@ -171,7 +173,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Bucket) -> Result<Vec<
         return Ok(Vec::new());
     };
     let tags = adopt_if_empty(cx.clients, cx.resource, tags).await?;
-    Ok(has_identity_tags(&tags, cx.resource).then(|| cx.resource.name.clone()).into_iter().collect())
+    Ok(if has_identity_tags(&tags, cx.resource) { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
 pub(crate) async fn configure(
@@ -180,23 +182,25 @@ pub(crate) async fn configure(
     spec: &Bucket,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let fresh = changes.is_none();
+    let is_new = changes.is_none();
     // Tag the bucket first: once its owner is recorded, a later run can finish the rest.
-    if fresh || !tags_to_repair(cx.resource, changes).is_empty() {
+    if is_new || !tags_to_repair(cx.resource, changes).is_empty() {
         put_tags(cx.clients, id, &cx.resource.tags).await?;
     }
 
-    if (fresh && spec.private) || any_differs(changes, &["private"]) {
+    if (is_new && spec.private) || any_differs(changes, &["private"]) {
         put_public_access_block(cx.clients, id, spec.private).await?;
     }
-    if (fresh && spec.encrypted) || any_differs(changes, &["encrypted"]) {
+    if (is_new && spec.encrypted) || any_differs(changes, &["encrypted"]) {
         put_encryption(cx.clients, id, spec.encrypted).await?;
     }
-    if (fresh && spec.versioned) || any_differs(changes, &["versioned"]) {
+    if (is_new && spec.versioned) || any_differs(changes, &["versioned"]) {
         put_versioning(cx.clients, id, spec.versioned).await?;
     }
 
-    if let Some(days) = spec.backup_days.filter(|_| fresh || any_differs(changes, &["backup days"])) {
+    if let Some(days) = spec.backup_days
+        && (is_new || any_differs(changes, &["backup days"]))
+    {
         backup_retention::put_days(cx.clients, id, days).await?;
     }
     Ok(())

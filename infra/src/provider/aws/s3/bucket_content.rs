@@ -19,11 +19,10 @@ const MAX_DELETE_BATCH: usize = 1_000;
 const ARTIFACT_PREFIX: &str = "kvnode/";
 
 fn is_artifact_path(key: &str) -> bool {
-    let is_digest = |text: &str| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let Some(digest) = key.split('/').nth(1) else { return false };
+    let is_sha256 = digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
     let mut names = ["kvnode", "kvctl", "prometheus"].into_iter().chain(scripts::ALL.map(|script| script.name));
-    key.split('/')
-        .nth(1)
-        .is_some_and(|digest| is_digest(digest) && names.any(|name| key == Object::file_path(digest, name)))
+    is_sha256 && names.any(|name| key == Object::file_path(digest, name))
 }
 
 /// Whether there is no object, no old version and no delete marker.
@@ -48,9 +47,10 @@ async fn list_versions(
     };
     let split = |page: ListObjectVersionsOutput| {
         let found = identifiers(&page);
-        let continues = page.is_truncated == Some(true) && !found.iter().any(|one| is_enough(one.key()));
+        let continues = page.is_truncated == Some(true) && !found.iter().any(|object| is_enough(object.key()));
         let version = page.next_version_id_marker.unwrap_or_default();
-        (Some(found), page.next_key_marker.filter(|_| continues).map(|key| format!("{version} {key}")))
+        let next_token = if continues { page.next_key_marker.map(|key| format!("{version} {key}")) } else { None };
+        (Some(found), next_token)
     };
     clients.pages(LIST, page, split).await
 }
@@ -68,7 +68,7 @@ pub(crate) async fn find_newest_binary(clients: &AwsClients, bucket: &str) -> Re
     let all = clients.pages("s3:ListBucket", page, |page| (page.contents, page.next_continuation_token)).await?;
     let binaries = all.iter().filter_map(|object| {
         let digest = object.key()?.split('/').nth(1)?;
-        (object.key()? == Object::artifact_path(digest)).then_some((object.last_modified?, digest))
+        if object.key()? == Object::artifact_path(digest) { Some((object.last_modified?, digest)) } else { None }
     });
     Ok(binaries.max().map(|(_, digest)| digest.to_owned()))
 }
@@ -98,12 +98,12 @@ async fn delete(clients: &AwsClients, bucket: &str, versions: &[ObjectIdentifier
 }
 
 fn identifiers(page: &ListObjectVersionsOutput) -> Vec<ObjectIdentifier> {
-    let versions = page.versions().iter().map(|one| (one.key(), one.version_id()));
-    let marks = page.delete_markers().iter().map(|one| (one.key(), one.version_id()));
+    let versions = page.versions().iter().map(|entry| (entry.key(), entry.version_id()));
+    let markers = page.delete_markers().iter().map(|entry| (entry.key(), entry.version_id()));
     let identifier = |(key, version): (Option<&str>, Option<&str>)| {
         ObjectIdentifier::builder().key(key?).set_version_id(version.map(str::to_owned)).build().ok()
     };
-    versions.chain(marks).filter_map(identifier).collect()
+    versions.chain(markers).filter_map(identifier).collect()
 }
 
 /// Converts a per-object error in a successful `DeleteObjects` response to a failure.

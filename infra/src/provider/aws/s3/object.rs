@@ -158,8 +158,8 @@ pub(crate) async fn create(
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Object) -> Result<Vec<String>, CloudFailure> {
     let bucket = cx.resolve(HEAD, &spec.bucket)?;
-    let there = stored_digest(cx.clients, bucket, &spec.path).await?.is_some_and(|digest| digest == spec.sha256);
-    Ok(there.then(|| format_id(bucket, &spec.path)).into_iter().collect())
+    let exists = stored_digest(cx.clients, bucket, &spec.path).await?.is_some_and(|digest| digest == spec.sha256);
+    Ok(if exists { vec![format_id(bucket, &spec.path)] } else { Vec::new() })
 }
 
 /// Uploads the object again if its digest differs.

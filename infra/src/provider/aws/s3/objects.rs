@@ -78,8 +78,9 @@ impl BucketClient {
         let list = self.clients.s3.list_objects_v2().bucket(&self.bucket).prefix(prefix).delimiter("/");
         let page = |token| list.clone().set_continuation_token(token).send();
         let all = self.clients.pages("s3:ListBucket", page, |page| (page.contents, page.next_continuation_token));
-        let stored =
-            |one: aws_sdk_s3::types::Object| Some(StoredObject::new(one.key?, one.size, one.last_modified, one.e_tag));
+        let stored = |object: aws_sdk_s3::types::Object| {
+            Some(StoredObject::new(object.key?, object.size, object.last_modified, object.e_tag))
+        };
         Ok(all.await?.into_iter().filter_map(stored).collect())
     }
 
@@ -89,7 +90,9 @@ impl BucketClient {
     /// S3 refuses or does not respond.
     pub async fn find(&self, key: &str) -> Result<Option<StoredObject>, CloudFailure> {
         match self.clients.read(GET, || self.clients.s3.head_object().bucket(&self.bucket).key(key).send()).await {
-            Ok(one) => Ok(Some(StoredObject::new(key.to_owned(), one.content_length, one.last_modified, one.e_tag))),
+            Ok(object) => {
+                Ok(Some(StoredObject::new(key.to_owned(), object.content_length, object.last_modified, object.e_tag)))
+            }
             Err(failure) if failure.class == FailureClass::Gone => Ok(None),
             Err(failure) => Err(failure),
         }

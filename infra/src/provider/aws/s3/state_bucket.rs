@@ -78,8 +78,8 @@ impl StateBucket {
         };
 
         // Only conflicting tags make the bucket foreign. Missing tags mean that its setup was interrupted.
-        let other = |(key, value): (&String, &String)| tags.get(key).is_some_and(|found| found != value);
-        if self.tags.iter().filter(|(key, _)| *key == "Project" || *key == "Name").any(other) {
+        let conflicts = |(key, value): (&String, &String)| tags.get(key).is_some_and(|found| found != value);
+        if self.tags.iter().filter(|(key, _)| *key == "Project" || *key == "Name").any(conflicts) {
             return Err(StateBucketError::Foreign { name: self.name.clone() });
         }
 
@@ -88,12 +88,13 @@ impl StateBucket {
             lacks.push("tags");
         }
         let Bucket { versioned, encrypted, private, .. } = bucket::read_settings(clients, &self.name).await?;
-        lacks.extend(
+        for (is_set, setting) in
             [(versioned, "versions"), (encrypted, "encryption"), (private, "a block of public access")]
-                .iter()
-                .filter(|(there, _)| !there)
-                .map(|(_, what)| *what),
-        );
+        {
+            if !is_set {
+                lacks.push(setting);
+            }
+        }
         if self.policy.is_some() && !self.has_policy(clients).await? {
             lacks.push("a policy");
         }
@@ -135,8 +136,8 @@ impl StateBucket {
             StateBucketStatus::Lacks(lacks) => lacks,
         };
 
-        for what in lacks {
-            match what {
+        for setting in lacks {
+            match setting {
                 "tags" => bucket::put_tags(clients, &self.name, &self.tags).await?,
                 "versions" => bucket::put_versioning(clients, &self.name, true).await?,
                 "encryption" => bucket::put_encryption(clients, &self.name, true).await?,

@@ -124,7 +124,7 @@ impl Upload {
     /// The key exists ([`FailureClass::Exists`]), or S3 refuses or does not respond; call [`Upload::abort`] then.
     pub async fn finish(&mut self, objects: &BucketClient) -> Result<(), CloudFailure> {
         let BucketClient { clients, bucket } = objects;
-        let done = if self.id.is_some() {
+        let result = if self.id.is_some() {
             // `write` sends a full part only when more bytes follow, so this last part is never empty.
             self.send_part(objects).await?;
             let parts = CompletedMultipartUpload::builder().set_parts(Some(self.parts.clone())).build();
@@ -143,7 +143,7 @@ impl Upload {
             clients.call_idempotent(PUT, send).await.map(drop)
         };
 
-        match done {
+        match result {
             Err(failure) if ["PreconditionFailed", "NoSuchUpload"].contains(&failure.code.as_str()) => {
                 self.check_already_uploaded(objects, failure).await
             }
@@ -207,8 +207,10 @@ impl BucketClient {
             list.clone().set_upload_id_marker(id.map(str::to_owned)).set_key_marker(key.map(str::to_owned)).send()
         };
         let uploads = self.clients.pages("s3:ListBucketMultipartUploads", page, |page| {
+            if page.is_truncated != Some(true) {
+                return (page.uploads, None);
+            }
             let markers = page.next_upload_id_marker.zip(page.next_key_marker);
-            let markers = markers.filter(|_| page.is_truncated == Some(true));
             (page.uploads, markers.map(|(id, key)| format!("{id} {key}")))
         });
 

@@ -80,8 +80,8 @@ fn from_ssm_tags(tags: &[Tag]) -> Tags {
 }
 
 fn ssm_tags(action: &str, tags: &Tags) -> Result<Vec<Tag>, CloudFailure> {
-    let one = |(key, value): (&String, &String)| Tag::builder().key(key).value(value).build();
-    tags.iter().map(one).collect::<Result<_, _>>().map_err(|error| build_failure(action, &error))
+    let to_tag = |(key, value): (&String, &String)| Tag::builder().key(key).value(value).build();
+    tags.iter().map(to_tag).collect::<Result<_, _>>().map_err(|error| build_failure(action, &error))
 }
 
 /// Returns all parameters under the cluster's path, including foreign ones.
@@ -94,38 +94,55 @@ pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
-    let below = filter("Path", "Recursive", &format!("/{}", scope.cluster))?;
-    let mut all = list(clients, vec![below.clone()]).await?;
-    let first = format!("/{}{TOKEN_LIST_SUFFIX}", scope.cluster);
-    if all.iter().any(|one| one.name() == Some(first.as_str())) {
+    let under_path = filter("Path", "Recursive", &format!("/{}", scope.cluster))?;
+    let mut all = list(clients, vec![under_path.clone()]).await?;
+    let token_list = format!("/{}{TOKEN_LIST_SUFFIX}", scope.cluster);
+    if all.iter().any(|parameter| parameter.name() == Some(token_list.as_str())) {
         // Continuation parameters are part of the token list. They are reported separately only if it is missing.
-        all.retain(|one| !one.name().is_some_and(|name| is_further_part(&first, name)));
+        all.retain(|parameter| !parameter.name().is_some_and(|name| is_further_part(&token_list, name)));
     }
 
     let common = common_tags(scope.desired_of_kind(Kind::Parameter));
-    let well_tagged = match common.get(CLUSTER_TAG) {
-        Some(cluster) if cluster == scope.cluster && !all.is_empty() => {
-            let tagged = common.iter().map(|(key, value)| filter(&format!("tag:{key}"), "Equals", value));
-            list(clients, std::iter::once(Ok(below)).chain(tagged).collect::<Result<_, _>>()?).await?
-        }
-        _ => Vec::new(),
+    let inferable = if all.is_empty() {
+        BTreeSet::new()
+    } else {
+        list_with_inferable_tags(clients, scope, under_path, &common).await?
     };
-    let mut well_tagged: BTreeSet<String> = well_tagged.into_iter().filter_map(|parameter| parameter.name).collect();
-    for special in scope.desired_of_kind(Kind::Parameter).filter(|resource| has_more_tags(resource, &common)) {
-        well_tagged.remove(&special.name);
-    }
 
-    let well_tagged = &well_tagged;
+    let inferable = &inferable;
     let common = &common;
     let found = all.iter().map(|parameter| async move {
         let name = parameter.name().ok_or_else(|| incomplete_response(DESCRIBE, "name", FailureClass::Transient))?;
-        let tags = match well_tagged.contains(name) {
+        let tags = match inferable.contains(name) {
             true => Some(infer_tags(scope.cluster, name, common)),
             false => read_tags(clients, name).await?,
         };
         Ok::<_, CloudFailure>(tags.map(|tags| to_observed(name, parameter, tags)))
     });
     Ok(try_join_all(found).await?.into_iter().flatten().collect())
+}
+
+/// Returns the names of the parameters that have the `common` tags, and need no others but those of their path.
+async fn list_with_inferable_tags(
+    clients: &AwsClients,
+    scope: &ObservationScope<'_>,
+    under_path: ParameterStringFilter,
+    common: &Tags,
+) -> Result<BTreeSet<String>, CloudFailure> {
+    if common.get(CLUSTER_TAG).is_none_or(|cluster| cluster != scope.cluster) {
+        return Ok(BTreeSet::new());
+    }
+
+    let mut filters = vec![under_path];
+    for (key, value) in common {
+        filters.push(filter(&format!("tag:{key}"), "Equals", value)?);
+    }
+    let tagged = list(clients, filters).await?;
+    let mut names: BTreeSet<String> = tagged.into_iter().filter_map(|parameter| parameter.name).collect();
+    for resource in scope.desired_of_kind(Kind::Parameter).filter(|resource| has_more_tags(resource, common)) {
+        names.remove(&resource.name);
+    }
+    Ok(names)
 }
 
 /// Returns whether `resource` has desired tags that are neither common nor derived from its path.
@@ -170,7 +187,8 @@ pub(crate) async fn create(
     let secret = material.parameter(&cx.resource.key.role).map_err(|error| error.into_failure(PUT))?;
     let values = split_value(&cx.resource.name, secret.expose());
     put_continuations(cx.clients, &cx.resource.name, &values, &cx.resource.tags).await?;
-    put_new(cx.clients, &cx.resource.name, spec.secure, &values[0], &cx.resource.tags).await?;
+    let kind = if spec.secure { ParameterType::SecureString } else { ParameterType::String };
+    put_new(cx.clients, &cx.resource.name, kind, &values[0], &cx.resource.tags).await?;
     Ok(cx.resource.name.clone())
 }
 
@@ -182,12 +200,18 @@ fn split_value(name: &str, value: &str) -> Vec<String> {
     }
 }
 
-async fn put_new(clients: &AwsClients, name: &str, secure: bool, value: &str, tags: &Tags) -> Result<(), CloudFailure> {
+async fn put_new(
+    clients: &AwsClients,
+    name: &str,
+    kind: ParameterType,
+    value: &str,
+    tags: &Tags,
+) -> Result<(), CloudFailure> {
     let call = clients
         .ssm
         .put_parameter()
         .name(name)
-        .r#type(if secure { ParameterType::SecureString } else { ParameterType::String })
+        .r#type(kind)
         .value(value)
         .overwrite(false)
         .set_tags(Some(ssm_tags(PUT, tags)?));
@@ -214,7 +238,7 @@ async fn put_continuations(
         let role = name.rsplit('/').next().unwrap_or_default();
         tags.extend([("Name", name.as_str()), (ROLE_TAG, role)].map(|(tag, text)| (tag.to_owned(), text.to_owned())));
         // SSM accepts tags only when creating, so try that first and then fall back to overwriting.
-        match put_new(clients, &name, true, value, &tags).await {
+        match put_new(clients, &name, ParameterType::SecureString, value, &tags).await {
             Err(failure) if failure.class == FailureClass::Exists => overwrite(clients, &name, value).await?,
             other => other?,
         }
@@ -240,7 +264,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Parameter) -> Result<V
         return Ok(Vec::new());
     }
     let tags = read_tags(cx.clients, &cx.resource.name).await?.unwrap_or_default();
-    Ok(has_identity_tags(&tags, cx.resource).then(|| cx.resource.name.clone()).into_iter().collect())
+    Ok(if has_identity_tags(&tags, cx.resource) { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
 /// Overwrites a parameter's value, keeping its type and tags. A missing parameter is skipped: the next plan creates it

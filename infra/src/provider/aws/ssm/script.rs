@@ -114,11 +114,11 @@ impl AwsClients {
     }
 
     async fn run_on_one(&self, instance: &str, script: SsmScript<'_>) -> (String, Result<String, ScriptError>) {
-        let end = match self.send_script(&[instance.to_owned()], script).await {
+        let result = match self.send_script(&[instance.to_owned()], script).await {
             Ok(command) => self.await_command(&command, instance, script).await,
             Err(failure) => Err(to_script_error(&failure)),
         };
-        (instance.to_owned(), end)
+        (instance.to_owned(), result)
     }
 
     /// Sends the script and returns the command id.
@@ -145,10 +145,10 @@ impl AwsClients {
         instances: &[String],
         script: SsmScript<'_>,
     ) -> Vec<(String, Result<String, ScriptError>)> {
-        let ends = instances
+        let results = instances
             .iter()
             .map(|instance| async move { (instance.clone(), self.await_command(command, instance, script).await) });
-        join_all(ends).await
+        join_all(results).await
     }
 
     async fn await_command(&self, command: &str, instance: &str, script: SsmScript<'_>) -> Result<String, ScriptError> {
@@ -158,7 +158,7 @@ impl AwsClients {
             pause(wait).await;
             let spent = self.elapsed().saturating_sub(began);
             match self.poll_command(command, instance, script.limit).await? {
-                CommandStatus::Finished(end) => return end,
+                CommandStatus::Finished(result) => return result,
                 CommandStatus::Pending if !script.changes && spent > READ_ONLY_START_TIMEOUT => {
                     return Err(ScriptError::NoAgent { state: format!("silent for {} s", spent.as_secs()) });
                 }

@@ -64,10 +64,10 @@ impl AwsClients {
         }
         // Safe to retry, because an unused session expires.
         let response = self.call_retrying_throttled(START, CallEffect::Idempotent, || call.clone().send()).await?;
-        let (Some(id), Some(url), Some(token)) = (response.session_id, response.stream_url, response.token_value)
-        else {
-            return Err(incomplete_response(START, "session", FailureClass::Transient));
-        };
+        let incomplete = || incomplete_response(START, "session", FailureClass::Transient);
+        let id = response.session_id.ok_or_else(incomplete)?;
+        let url = response.stream_url.ok_or_else(incomplete)?;
+        let token = response.token_value.ok_or_else(incomplete)?;
         let secret = json!({ "SessionId": id, "StreamUrl": url, "TokenValue": token }).to_string();
         Ok(SsmSession { id, answer: Secret::new(secret), request: request(instance, options).to_string() })
     }

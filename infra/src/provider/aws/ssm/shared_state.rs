@@ -69,8 +69,8 @@ impl<'a> SharedStateStore<'a> {
             let Some(chunk) = self.get(&format!("{revision}-{index}")).await? else { break };
             bytes.extend(base64::decode(chunk).unwrap_or_default());
         }
-        let whole = String::from_utf8(bytes).ok().map(Secret::new).filter(|text| Self::revision(text) == revision);
-        whole.map(Some).ok_or_else(|| incomplete_response(GET, "complete shared state", FailureClass::Transient))
+        let document = String::from_utf8(bytes).ok().map(Secret::new).filter(|text| Self::revision(text) == revision);
+        document.map(Some).ok_or_else(|| incomplete_response(GET, "complete shared state", FailureClass::Transient))
     }
 
     /// Stores `document`, encrypted with `key` or the account's default key, and deletes earlier revisions.
@@ -101,7 +101,7 @@ impl<'a> SharedStateStore<'a> {
 
     async fn names(&self) -> Result<Vec<String>, CloudFailure> {
         let all = list(self.clients, vec![filter("Path", "OneLevel", &self.path)?]).await?;
-        Ok(all.iter().filter_map(|one| Some(one.name()?.rsplit('/').next()?.to_owned())).collect())
+        Ok(all.iter().filter_map(|parameter| Some(parameter.name()?.rsplit('/').next()?.to_owned())).collect())
     }
 
     async fn get(&self, name: &str) -> Result<Option<String>, CloudFailure> {

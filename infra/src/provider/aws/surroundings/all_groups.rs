@@ -31,10 +31,11 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
     let mut inventory = Inventory { groups, ..Inventory::default() };
 
     let rules = inventory.groups.iter().flat_map(|group| &group.rules);
-    let named: BTreeSet<&String> =
+    let list_ids: BTreeSet<&String> =
         rules.filter_map(|(_, rule)| if let Peer::PrefixList(id) = &rule.peer { Some(id) } else { None }).collect();
     // One at a time, because a list of another account may be refused while the others can be read.
-    for list in join_all(named.into_iter().map(|id| prefix_lists::read_entries(clients, [id.clone()].into()))).await {
+    for list in join_all(list_ids.into_iter().map(|id| prefix_lists::read_entries(clients, [id.clone()].into()))).await
+    {
         inventory
             .prefix_lists
             .extend(record_if_denied(SnapshotQuery::PrefixLists, list, &mut unseen)?.unwrap_or_default());
@@ -59,17 +60,18 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
 /// Returns the region's security groups with their inbound rules, and the ids of their VPCs.
 async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGroup>, Vec<String>), CloudFailure> {
     let all = security_group::describe(clients, &[]).await?;
-    let mut uses: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-    all.iter().for_each(|one| *uses.entry(one.group_name()).or_default() += 1);
-    let group = |one: &SecurityGroup| {
-        let id = one.group_id()?.to_owned();
-        let name = one.group_name().unwrap_or_default().to_owned();
+    let mut count_by_name: BTreeMap<Option<&str>, usize> = BTreeMap::new();
+    all.iter().for_each(|group| *count_by_name.entry(group.group_name()).or_default() += 1);
+    let to_entry = |group: &SecurityGroup| {
+        let id = group.group_id()?.to_owned();
+        let name = group.group_name().unwrap_or_default().to_owned();
         // A name is unique only within its VPC.
-        let is_shared = uses.get(&one.group_name()).is_some_and(|count| *count > 1);
-        let label = if is_shared { format!("{}/{name}", one.vpc_id().unwrap_or_default()) } else { name.clone() };
+        let is_ambiguous = count_by_name.get(&group.group_name()).is_some_and(|count| *count > 1);
+        let label = if is_ambiguous { format!("{}/{name}", group.vpc_id().unwrap_or_default()) } else { name.clone() };
         Some((id.clone(), InventoryGroup { id, name, label, ..InventoryGroup::default() }))
     };
-    let mut groups: BTreeMap<String, InventoryGroup> = all.iter().filter_map(group).collect();
+    let mut groups: BTreeMap<String, InventoryGroup> = all.iter().filter_map(to_entry).collect();
+
     for found in security_group_rule::observe(clients, &groups.keys().cloned().collect::<Vec<_>>()).await? {
         if let Spec::SecurityGroupRule(rule) = found.spec
             && rule.direction == Direction::In
@@ -78,20 +80,21 @@ async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGrou
             group.rules.push((found.id, rule));
         }
     }
+
     let vpcs: BTreeSet<&str> = all.iter().filter_map(SecurityGroup::vpc_id).collect();
     Ok((groups.into_values().collect(), vpcs.into_iter().map(str::to_owned).collect()))
 }
 
 async fn all_interfaces(clients: &AwsClients, vpcs: &[String]) -> Result<Vec<Interface>, CloudFailure> {
     let mut all = Vec::new();
-    for some in vpcs.chunks(MAX_FILTER_VALUES) {
-        all.extend(interfaces::list_in_vpcs(clients, some).await?);
+    for chunk in vpcs.chunks(MAX_FILTER_VALUES) {
+        all.extend(interfaces::list_in_vpcs(clients, chunk).await?);
     }
     Ok(all)
 }
 
 fn to_group_member(interface: Interface) -> GroupMember {
-    let is_global = |address: &std::net::IpAddr| matches!(address, std::net::IpAddr::V6(one) if !one.is_unique_local());
+    let is_global = |address: &std::net::IpAddr| matches!(address, std::net::IpAddr::V6(v6) if !v6.is_unique_local());
     GroupMember {
         place: interface.instance.unwrap_or(interface.id),
         groups: Some(interface.groups),
@@ -105,7 +108,7 @@ fn to_group_member(interface: Interface) -> GroupMember {
 /// Returns a subnet's routes and ACL. Every subnet has an ACL, which identifies its VPC and thus its main route table.
 fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> InventorySubnet {
     let acl = acls.iter().find(|acl| acl.associations().iter().any(|link| link.subnet_id() == Some(id)));
-    let own = tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(id)));
+    let explicit = tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(id)));
     let main = || {
         tables.iter().find(|table| neighbours::is_main(table) && Some(table.vpc_id()) == acl.map(NetworkAcl::vpc_id))
     };
@@ -115,5 +118,5 @@ fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> 
         let entries = acl.entries().iter().map(network_acl_entry::to_snapshot_entry).collect::<Option<_>>()?;
         Some((acl.network_acl_id()?.to_owned(), entries))
     };
-    InventorySubnet { block: None, routes: own.or_else(main).and_then(routes), acl: acl.and_then(entries) }
+    InventorySubnet { block: None, routes: explicit.or_else(main).and_then(routes), acl: acl.and_then(entries) }
 }

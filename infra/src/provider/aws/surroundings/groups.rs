@@ -23,27 +23,27 @@ pub(super) type ForeignGroups = BTreeMap<String, ForeignSecurityGroup>;
 /// Reads the security groups that the cluster does not own, with their rules.
 pub(super) async fn read_foreign_groups(
     clients: &AwsClients,
-    networks: &[String],
+    vpcs: &[String],
     observed: &ObservedCluster,
 ) -> Result<ForeignGroups, CloudFailure> {
-    let ours: BTreeSet<&str> = observed.of(Kind::SecurityGroup).map(|group| group.id.as_str()).collect();
+    let own_ids: BTreeSet<&str> = observed.of(Kind::SecurityGroup).map(|group| group.id.as_str()).collect();
     let mut reported = Vec::new();
-    if !networks.is_empty() {
-        reported = security_group::describe(clients, &[vpc_filter(networks)]).await?;
+    if !vpcs.is_empty() {
+        reported = security_group::describe(clients, &[vpc_filter(vpcs)]).await?;
     }
 
     let known: BTreeSet<&str> =
-        reported.iter().filter_map(SecurityGroup::group_id).chain(ours.iter().copied()).collect();
+        reported.iter().filter_map(SecurityGroup::group_id).chain(own_ids.iter().copied()).collect();
     let elsewhere: Vec<String> =
         referenced_groups(observed).into_iter().filter(|id| !known.contains(id.as_str())).collect();
-    for some in elsewhere.chunks(MAX_FILTER_VALUES) {
+    for chunk in elsewhere.chunks(MAX_FILTER_VALUES) {
         // Use a filter, because a lookup by ids fails if any of them does not exist.
-        let filter = Filter::builder().name("group-id").set_values(Some(some.to_vec())).build();
+        let filter = Filter::builder().name("group-id").set_values(Some(chunk.to_vec())).build();
         reported.extend(security_group::describe(clients, &[filter]).await?);
     }
 
     let mut groups = ForeignGroups::new();
-    for group in reported.iter().filter(|group| !group.group_id().is_some_and(|id| ours.contains(id))) {
+    for group in reported.iter().filter(|group| !group.group_id().is_some_and(|id| own_ids.contains(id))) {
         let unreadable = || incomplete_response(security_group::DESCRIBE, "group id", FailureClass::Transient);
         groups.insert(group.group_id().ok_or_else(unreadable)?.to_owned(), to_foreign_group(group));
     }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use aws_sdk_ec2::types::NetworkInterface;
 
-use super::vpc_filter as in_networks;
+use super::vpc_filter;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::{CloudFailure, FailureClass};
@@ -16,44 +16,45 @@ use crate::verify::snapshot::Interface;
 const DESCRIBE: &str = "ec2:DescribeNetworkInterfaces";
 
 /// Returns every interface in the given VPCs.
-pub(super) async fn list_in_vpcs(clients: &AwsClients, networks: &[String]) -> Result<Vec<Interface>, CloudFailure> {
-    if networks.is_empty() {
+pub(super) async fn list_in_vpcs(clients: &AwsClients, vpcs: &[String]) -> Result<Vec<Interface>, CloudFailure> {
+    if vpcs.is_empty() {
         return Ok(Vec::new());
     }
-    let filter = in_networks(networks);
+    let filter = vpc_filter(vpcs);
     let page = |token| clients.ec2.describe_network_interfaces().filters(filter.clone()).set_next_token(token).send();
     let all = clients.pages(DESCRIBE, page, |response| (response.network_interfaces, response.next_token)).await?;
-    let read = |one| {
-        to_interface(one).ok_or_else(|| incomplete_response(DESCRIBE, "readable interface", FailureClass::Transient))
+    let convert = |interface| {
+        to_interface(interface)
+            .ok_or_else(|| incomplete_response(DESCRIBE, "readable interface", FailureClass::Transient))
     };
-    all.iter().map(read).collect()
+    all.iter().map(convert).collect()
 }
 
-fn to_interface(one: &NetworkInterface) -> Option<Interface> {
-    let private = one.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
+fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
+    let private = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
     // An endpoint may omit the primary address from the address list.
-    let first = one.private_ip_address().into_iter();
-    let v6 = one.ipv6_addresses().iter().filter_map(|address| address.ipv6_address());
+    let primary = interface.private_ip_address().into_iter();
+    let v6 = interface.ipv6_addresses().iter().filter_map(|address| address.ipv6_address());
     let mut addresses: Vec<IpAddr> = Vec::new();
-    for text in first.chain(private).chain(v6) {
+    for text in primary.chain(private).chain(v6) {
         let address = text.parse().ok()?;
         if !addresses.contains(&address) {
             addresses.push(address);
         }
     }
 
-    let mut publics = one.private_ip_addresses().iter().filter_map(|address| address.association()?.public_ip());
-    let public = one.association().and_then(|association| association.public_ip()).or_else(|| publics.next());
+    let mut publics = interface.private_ip_addresses().iter().filter_map(|address| address.association()?.public_ip());
+    let public = interface.association().and_then(|association| association.public_ip()).or_else(|| publics.next());
 
     Some(Interface {
-        id: one.network_interface_id()?.to_owned(),
-        subnet: one.subnet_id()?.to_owned(),
+        id: interface.network_interface_id()?.to_owned(),
+        subnet: interface.subnet_id()?.to_owned(),
         addresses,
         public: public.and_then(|text| text.parse().ok()),
-        groups: one.groups().iter().filter_map(|group| group.group_id().map(str::to_owned)).collect(),
-        instance: one.attachment().and_then(|attachment| attachment.instance_id()).map(str::to_owned),
-        description: one.description().unwrap_or_default().to_owned(),
-        kind: one.interface_type().map_or("interface", |kind| kind.as_str()).to_owned(),
+        groups: interface.groups().iter().filter_map(|group| group.group_id().map(str::to_owned)).collect(),
+        instance: interface.attachment().and_then(|attachment| attachment.instance_id()).map(str::to_owned),
+        description: interface.description().unwrap_or_default().to_owned(),
+        kind: interface.interface_type().map_or("interface", |kind| kind.as_str()).to_owned(),
     })
 }
 

@@ -36,25 +36,25 @@ pub async fn take_snapshot(
     taken: String,
 ) -> Result<Snapshot, CloudFailure> {
     let clients = aws.clients();
-    let before = clients.log().count();
+    let calls_before = clients.log().count();
     let account = clients.caller().await?.account;
     let mut observed = aws.observe(cluster, desired).await?;
 
     let mut refused = Vec::new();
     if let Some(vpc) = super::ec2::existing_vpc::existing_vpc_id(desired) {
-        let owners = record_if_denied(
+        let owner_resources = record_if_denied(
             SnapshotQuery::Neighbours,
             super::ec2::existing_vpc::observe_owner_resources(clients, vpc).await,
             &mut refused,
         )?;
-        observed.found.extend(owners.into_iter().flatten());
+        observed.found.extend(owner_resources.into_iter().flatten());
     }
 
     let mut surroundings = read_surroundings(clients, &observed).await?;
     surroundings.unseen.extend(refused);
 
     let source = SnapshotSource::Live { account, region: clients.region().to_owned() };
-    let calls = clients.log().count() - before;
+    let calls = clients.log().count() - calls_before;
     Ok(Snapshot { format: FORMAT, source, taken, calls, observed, surroundings })
 }
 
@@ -74,6 +74,7 @@ pub async fn read_surroundings(clients: &AwsClients, observed: &ObservedCluster)
         read_target_health(clients, observed),
     )
     .await;
+
     let mut seen = Surroundings::default();
     seen.interfaces = record_if_denied(SnapshotQuery::Interfaces, interfaces, &mut seen.unseen)?;
     let (groups, lists) = groups;
@@ -81,7 +82,8 @@ pub async fn read_surroundings(clients: &AwsClients, observed: &ObservedCluster)
     seen.prefix_lists = record_if_denied(SnapshotQuery::PrefixLists, lists, &mut seen.unseen)?;
     seen.target_health = record_if_denied(SnapshotQuery::TargetHealth, health, &mut seen.unseen)?;
     if let Some((neighbours, blocks)) = record_if_denied(SnapshotQuery::Neighbours, neighbours, &mut seen.unseen)? {
-        (seen.neighbours, seen.vpc_ipv6) = (Some(neighbours), blocks);
+        seen.neighbours = Some(neighbours);
+        seen.vpc_ipv6 = blocks;
     }
     Ok(seen)
 }
@@ -131,8 +133,8 @@ async fn read_target_health(
     clients: &AwsClients,
     observed: &ObservedCluster,
 ) -> Result<BTreeMap<String, String>, CloudFailure> {
-    let ours = |found: &&ObservedResource| found.cluster() == Some(observed.cluster.as_str());
-    let groups = observed.of(Kind::TargetGroup).filter(ours);
+    let is_owned = |found: &&ObservedResource| found.cluster() == Some(observed.cluster.as_str());
+    let groups = observed.of(Kind::TargetGroup).filter(is_owned);
     let all = groups.map(|group| target_registration::read_health_states(clients, &group.id));
     Ok(try_join_all(all).await?.into_iter().flatten().collect())
 }

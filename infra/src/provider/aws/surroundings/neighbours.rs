@@ -9,7 +9,7 @@ use aws_sdk_ec2::types::{Filter, NetworkAcl, RouteTable, Subnet, Vpc};
 use futures_util::future::try_join4;
 use ipnet::IpNet;
 
-use super::vpc_filter as in_networks;
+use super::vpc_filter;
 use crate::observed::ObservedCluster;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::ec2::tags::incomplete_response;
@@ -23,15 +23,15 @@ type Routes = BTreeMap<String, RouteTarget>;
 /// Returns the foreign resources in the given VPCs, and the VPCs' IPv6 blocks.
 pub(super) async fn list_in_vpcs(
     clients: &AwsClients,
-    networks: &[String],
+    vpc_ids: &[String],
     observed: &ObservedCluster,
 ) -> Result<(ForeignNetworkResources, Vec<IpNet>), CloudFailure> {
-    if networks.is_empty() {
+    if vpc_ids.is_empty() {
         return Ok((ForeignNetworkResources::default(), Vec::new()));
     }
 
-    let filters: [Filter; 1] = [in_networks(networks)];
-    let (subnets, tables, lists, networks) = try_join4(
+    let filters: [Filter; 1] = [vpc_filter(vpc_ids)];
+    let (subnets, tables, acls, vpcs) = try_join4(
         subnet::list(clients, &filters),
         route_table::list(clients, &filters),
         network_acl::describe(clients, &filters),
@@ -39,28 +39,28 @@ pub(super) async fn list_in_vpcs(
     )
     .await?;
 
-    let ours = |kind| observed.of(kind).map(|found| found.id.as_str()).collect::<BTreeSet<&str>>();
+    let own_ids = |kind| observed.of(kind).map(|found| found.id.as_str()).collect::<BTreeSet<&str>>();
     let main = tables.iter().find(|table| is_main(table));
     let neighbours = ForeignNetworkResources {
-        subnets: foreign_subnets(&subnets, &ours(Kind::Subnet))?,
+        subnets: foreign_subnets(&subnets, &own_ids(Kind::Subnet))?,
         main_routes: main.map(routes_by_destination).unwrap_or_default(),
         main_table: main.and_then(|table| table.route_table_id().map(str::to_owned)),
-        tables: foreign_routes_by_subnet(&tables, &ours(Kind::RouteTable)),
-        lists: foreign_acls(&lists, &ours(Kind::NetworkAcl))?,
+        tables: foreign_routes_by_subnet(&tables, &own_ids(Kind::RouteTable)),
+        lists: foreign_acls(&acls, &own_ids(Kind::NetworkAcl))?,
     };
-    Ok((neighbours, networks.iter().flat_map(vpc_ipv6_blocks).collect()))
+    Ok((neighbours, vpcs.iter().flat_map(vpc_ipv6_blocks).collect()))
 }
 
-fn foreign_subnets(subnets: &[Subnet], ours: &BTreeSet<&str>) -> Result<BTreeMap<String, IpNet>, CloudFailure> {
+fn foreign_subnets(subnets: &[Subnet], own_ids: &BTreeSet<&str>) -> Result<BTreeMap<String, IpNet>, CloudFailure> {
     let unreadable = || incomplete_response("ec2:DescribeSubnets", "readable subnet", FailureClass::Transient);
     let mut others = BTreeMap::new();
     for subnet in subnets {
         let id = subnet.subnet_id().ok_or_else(unreadable)?;
-        if ours.contains(id) {
+        if own_ids.contains(id) {
             continue;
         }
         // A subnet may be IPv6-only.
-        let v6 = || subnet.ipv6_cidr_block_association_set().iter().find_map(|one| one.ipv6_cidr_block());
+        let v6 = || subnet.ipv6_cidr_block_association_set().iter().find_map(|link| link.ipv6_cidr_block());
         let block = subnet.cidr_block().or_else(v6).and_then(|block| block.parse().ok());
         others.insert(id.to_owned(), block.ok_or_else(unreadable)?);
     }
@@ -76,13 +76,13 @@ pub(super) fn routes_by_destination(table: &RouteTable) -> Routes {
     let reported = table
         .routes()
         .iter()
-        .filter_map(|one| Some((route::route_destination(one)?.to_owned(), route::route_target(one))));
+        .filter_map(|route| Some((route::route_destination(route)?.to_owned(), route::route_target(route))));
     reported.collect()
 }
 
 /// Returns the routes of each subnet that is explicitly associated with a foreign table.
-fn foreign_routes_by_subnet(tables: &[RouteTable], ours: &BTreeSet<&str>) -> BTreeMap<String, Routes> {
-    let foreign = tables.iter().filter(|table| !table.route_table_id().is_some_and(|id| ours.contains(id)));
+fn foreign_routes_by_subnet(tables: &[RouteTable], own_ids: &BTreeSet<&str>) -> BTreeMap<String, Routes> {
+    let foreign = tables.iter().filter(|table| !table.route_table_id().is_some_and(|id| own_ids.contains(id)));
     let subnets = foreign.flat_map(|table| {
         let subnets = table.associations().iter().filter_map(|association| association.subnet_id());
         subnets.filter(|id| !id.is_empty()).map(|id| (id.to_owned(), routes_by_destination(table)))
@@ -91,16 +91,16 @@ fn foreign_routes_by_subnet(tables: &[RouteTable], ours: &BTreeSet<&str>) -> BTr
 }
 
 fn foreign_acls(
-    lists: &[NetworkAcl],
-    ours: &BTreeSet<&str>,
+    acls: &[NetworkAcl],
+    own_ids: &BTreeSet<&str>,
 ) -> Result<BTreeMap<String, Vec<SnapshotAclEntry>>, CloudFailure> {
     let unreadable = || incomplete_response(network_acl::DESCRIBE, "readable network ACL", FailureClass::Transient);
     let mut foreign = BTreeMap::new();
-    for list in lists {
-        let id = list.network_acl_id().ok_or_else(unreadable)?;
-        if !ours.contains(id) {
+    for acl in acls {
+        let id = acl.network_acl_id().ok_or_else(unreadable)?;
+        if !own_ids.contains(id) {
             let entries: Option<Vec<SnapshotAclEntry>> =
-                list.entries().iter().map(network_acl_entry::to_snapshot_entry).collect();
+                acl.entries().iter().map(network_acl_entry::to_snapshot_entry).collect();
             foreign.insert(id.to_owned(), entries.ok_or_else(unreadable)?);
         }
     }
@@ -108,11 +108,11 @@ fn foreign_acls(
 }
 
 fn vpc_ipv6_blocks(vpc: &Vpc) -> Vec<IpNet> {
-    let blocks = vpc.ipv6_cidr_block_association_set().iter().filter(|one| {
-        let state = one.ipv6_cidr_block_state().and_then(|state| state.state());
+    let blocks = vpc.ipv6_cidr_block_association_set().iter().filter(|link| {
+        let state = link.ipv6_cidr_block_state().and_then(|state| state.state());
         state.is_none_or(|state| matches!(state.as_str(), "associated" | "associating"))
     });
-    blocks.filter_map(|one| one.ipv6_cidr_block()?.parse().ok()).collect()
+    blocks.filter_map(|link| link.ipv6_cidr_block()?.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use super::groups::ForeignGroups;
 use crate::observed::ObservedCluster;
 use crate::provider::aws::client::clients::AwsClients;
-use crate::provider::aws::client::pages::empty_if_not_found;
 use crate::provider::aws::ec2::tags::incomplete_response;
+use crate::provider::aws::operation::none_if_not_found;
 use crate::provider::{CloudFailure, FailureClass};
 use crate::resource::{Peer, Spec};
 
@@ -58,14 +58,13 @@ pub(super) async fn read_entries(
 async fn read_blocks(clients: &AwsClients, id: &str) -> Result<Option<Vec<IpNet>>, CloudFailure> {
     let page = |token| clients.ec2.get_managed_prefix_list_entries().prefix_list_id(id).set_next_token(token).send();
     let response = clients.pages(ENTRIES, page, |response| (response.entries, response.next_token)).await;
-    let gone = response.as_ref().is_err_and(|failure| failure.class == FailureClass::Gone);
+    let Some(entries) = none_if_not_found(response)? else { return Ok(None) };
     let unreadable = || incomplete_response(ENTRIES, "readable block", FailureClass::Transient);
-    let blocks = empty_if_not_found(response)?.into_iter().map(|entry| {
+    let blocks = entries.into_iter().map(|entry| {
         let block = entry.cidr().and_then(|block| block.parse().ok());
         block.ok_or_else(unreadable)
     });
-    let blocks = blocks.collect::<Result<Vec<IpNet>, CloudFailure>>()?;
-    Ok((!gone).then_some(blocks))
+    blocks.collect::<Result<Vec<IpNet>, CloudFailure>>().map(Some)
 }
 
 #[cfg(test)]
