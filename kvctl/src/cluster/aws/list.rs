@@ -19,10 +19,10 @@ use crate::ui::pluralize;
 /// Returns the known AWS clusters, sorted by name.
 pub(crate) fn clusters(session: &Session) -> Result<Vec<ListedCluster>, CommandError> {
     let homes = AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?;
-    let known = |home: &AwsClusterDir| {
+    let to_row = |home: &AwsClusterDir| {
         ListedCluster::new(&home.label, "aws", format!("aws {}", home.describe_location()), Some(&home.dir))
     };
-    Ok(homes.known().iter().map(known).collect())
+    Ok(homes.known().iter().map(to_row).collect())
 }
 
 /// Searches regions, by default the configured one, for clusters that this machine does not know.
@@ -51,11 +51,9 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
         session.ui.note(format!("found {} in {account}/{region}", pluralize(found.len(), "cluster")));
 
         for (name, resources) in found {
-            if homes
-                .known()
-                .iter()
-                .any(|home| home.dir.cluster().as_str() == name && home.is_in(region, Some(&account)))
-            {
+            let is_same =
+                |home: &AwsClusterDir| home.dir.cluster().as_str() == name && home.is_in(region, Some(&account));
+            if homes.known().iter().any(is_same) {
                 continue;
             }
             let instances = pluralize(resources.running_instances, "running instance");

@@ -41,8 +41,11 @@ impl<'a> PendingChange<'a> {
 
         let observed = &resources.observed;
         let nodes = Box::pin(NodeChange::detect(session, target, connected, observed, &options.replacements)).await?;
-        let with_replacements = Plan::replacing(&connected.managed_resources(), observed, nodes.outdated());
-        resources.plan = Plan { blockers: resources.plan.blockers, ..with_replacements };
+        if !nodes.outdated().is_empty() {
+            let with_replacements = Plan::replacing(&connected.managed_resources(), observed, nodes.outdated());
+            // `Plan::replacing` always plans as the SDK engine, so the blockers come from the first plan.
+            resources.plan = Plan { blockers: resources.plan.blockers, ..with_replacements };
+        }
 
         let state = StatePlan::detect(session, target, connected, observed)?;
         Ok(Self { resources, nodes, state, preflight: None, failed_boots: FailedBoots::default() })

@@ -43,9 +43,10 @@ fn rolled_nodes(target: &AwsTarget, options: &RollOptions, unfinished: Option<&R
     if let Some(journal) = unfinished {
         return [&journal.done[..], &journal.left].concat();
     }
-    let all = options.nodes.is_empty() && options.zones.is_empty();
+    let selects_all = options.nodes.is_empty() && options.zones.is_empty();
     let nodes = target.network.nodes().iter();
-    let selected = nodes.filter(|node| all || options.nodes.contains(&node.name) || options.zones.contains(&node.zone));
+    let selected =
+        nodes.filter(|node| selects_all || options.nodes.contains(&node.name) || options.zones.contains(&node.zone));
     selected.map(|node| node.name.clone()).collect()
 }
 

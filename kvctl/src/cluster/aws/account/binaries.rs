@@ -54,7 +54,7 @@ impl Program {
     }
 
     fn find_download(self, target: &AwsTarget, sha256: &str) -> Option<PathBuf> {
-        Some(self.download_path(target)).filter(|path| material::hash_file(path).is_ok_and(|own| own == sha256))
+        Some(self.download_path(target)).filter(|path| material::hash_file(path).is_ok_and(|digest| digest == sha256))
     }
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Re
 /// Returns the digest of the cluster's binary, unless there is none for the instances' architecture.
 fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     let DaemonRecord { sha256, is_arm, .. } = load(target)?;
-    Ok(sha256.filter(|_| is_arm == target.network.has_arm_processors()))
+    Ok(if is_arm == target.network.has_arm_processors() { sha256 } else { None })
 }
 
 pub(crate) fn record_binary(target: &AwsTarget, sha256: Option<&str>) -> Result<(), CommandError> {
@@ -126,14 +126,14 @@ pub(crate) fn record_binary(target: &AwsTarget, sha256: Option<&str>) -> Result<
 /// Returns the digest of the nodes' kvctl, unless there is none for the instances' architecture.
 fn recorded_kvctl_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     let DaemonRecord { kvctl_sha256, is_arm, .. } = load(target)?;
-    Ok(kvctl_sha256.filter(|_| is_arm == target.network.has_arm_processors()))
+    Ok(if is_arm == target.network.has_arm_processors() { kvctl_sha256 } else { None })
 }
 
 /// Records the digests of the jobs' programs. That of a job that is off is empty.
 pub(crate) fn record_job_programs(target: &AwsTarget, digests: JobDigests) -> Result<(), CommandError> {
     let record = load(target)?;
-    let [kvctl_sha256, prometheus_sha256] =
-        [digests.kvctl, digests.prometheus].map(|digest| (!digest.is_empty()).then_some(digest));
+    let kvctl_sha256 = Some(digests.kvctl).filter(|digest| !digest.is_empty());
+    let prometheus_sha256 = Some(digests.prometheus).filter(|digest| !digest.is_empty());
     if record.kvctl_sha256 == kvctl_sha256 && record.prometheus_sha256 == prometheus_sha256 {
         return Ok(());
     }
@@ -165,10 +165,15 @@ impl BinarySelector<'_> {
 
     /// Returns the kvctl for the nodes' backups: one from this machine, else the one that they already have.
     pub(crate) async fn select_kvctl(&self, kvnode: &Path) -> Result<Option<HashedBinary>, CommandError> {
-        let local =
-            self.target.network.has_backups().then(|| find_kvctl(self.session, self.target, kvnode)).transpose();
-        let (Err(_), Some(digest)) = (&local, recorded_kvctl_digest(self.target)?) else { return local };
-        self.download(Program::Kvctl, &digest).await?.map_or(local, |path| Ok(Some((path, digest))))
+        let Self { session, target, .. } = self;
+        let local = if target.network.has_backups() { find_kvctl(session, target, kvnode).map(Some) } else { Ok(None) };
+        if let Some(digest) = recorded_kvctl_digest(target)?
+            && local.is_err()
+            && let Some(path) = self.download(Program::Kvctl, &digest).await?
+        {
+            return Ok(Some((path, digest)));
+        }
+        local
     }
 
     /// Returns the Prometheus that the specification names, or the cluster's if this machine lacks that file.
@@ -241,12 +246,12 @@ impl BinarySelector<'_> {
 
 /// Finds the cluster's kvnode on this machine. The path is empty if only its digest is known.
 pub(crate) fn find_cluster_kvnode(session: &Session, target: &AwsTarget) -> Result<HashedBinary, CommandError> {
-    let own = find_local_kvnode(session, target, None);
+    let local = find_local_kvnode(session, target, None);
     match recorded_digest(target)? {
-        Some(digest) if !own.as_ref().is_ok_and(|(_, own)| *own == digest) => {
+        Some(digest) if !local.as_ref().is_ok_and(|(_, local_digest)| *local_digest == digest) => {
             Ok((Program::Kvnode.find_download(target, &digest).unwrap_or_default(), digest))
         }
-        _ => own,
+        _ => local,
     }
 }
 
@@ -257,8 +262,8 @@ fn find_local_kvnode(
 ) -> Result<HashedBinary, CommandError> {
     let search_path = &session.settings.search_path;
     let kvctl_dir = std::env::current_exe().ok().and_then(|kvctl| kvctl.parent().map(Path::to_owned));
-    let fitting = || find_cross_binary(&target.network, kvctl_dir.iter().chain(search_path));
-    let binary = launch::find_binary(named.map(Path::to_owned).or_else(fitting).as_deref(), search_path)?;
+    let cross_binary = || find_cross_binary(&target.network, kvctl_dir.iter().chain(search_path));
+    let binary = launch::find_binary(named.map(Path::to_owned).or_else(cross_binary).as_deref(), search_path)?;
     let digest = material::hash_file(&binary)?;
     Ok((binary, digest))
 }
@@ -276,22 +281,22 @@ fn find_cross_binary<'a>(network: &Network, directories: impl Iterator<Item = &'
 fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<HashedBinary, CommandError> {
     let network = &target.network;
     let name = if network.has_arm_processors() { "kvctl-aarch64" } else { "kvctl-x86_64" };
-    let own = std::env::current_exe().unwrap_or_default();
-    let nearby =
-        [own.with_file_name(name), own, kvnode.with_file_name(name), kvnode.with_file_name(Program::Kvctl.file_name())];
-    let candidates =
-        nearby.into_iter().chain(session.settings.search_path.iter().map(|directory| directory.join(name)));
+    let this_kvctl = std::env::current_exe().unwrap_or_default();
+    let beside_kvnode = [name, Program::Kvctl.file_name()].map(|name| kvnode.with_file_name(name));
+    let in_path = session.settings.search_path.iter().map(|directory| directory.join(name));
+    let candidates = [this_kvctl.with_file_name(name), this_kvctl].into_iter().chain(beside_kvnode).chain(in_path);
+
     let instances = format!("instances {}", network.draft().instance_type);
-    let mut lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
+    let mut error_lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
     // An earlier download may be older than the kvctl that the nodes have now.
     for path in candidates.filter(|path| path.is_file() && *path != Program::Kvctl.download_path(target)) {
         match binary_check::check(&path, [(instances.clone(), &instance_platform(network))]) {
             Ok(()) => return Ok((path.clone(), material::hash_file(&path)?)),
-            Err(error) => lines.push(error.to_string()),
+            Err(error) => error_lines.push(error.to_string()),
         }
     }
-    lines.dedup();
-    Err(CommandError::usage(lines.join("\n"))
+    error_lines.dedup();
+    Err(CommandError::usage(error_lines.join("\n"))
         .hint(format!("nothing was changed; put {name} from a release or from `make dist` next to kvctl or in PATH")))
 }
 
@@ -347,6 +352,7 @@ fn record_settings(session: &Session, target: &AwsTarget, file: &[u8]) -> Result
 
 fn fits_user_data(network: &Network, settings: &str) -> bool {
     let spec = NetworkSpec { node_settings: settings.to_owned(), ..network.draft().clone() };
+    // Only the lengths of the account id and the digest matter.
     let inputs = DesiredInputs { account: "0".repeat(12), artifact_sha256: "0".repeat(64) };
     Network::parse_with(spec, network.existing().clone()).is_ok_and(|network| {
         network.nodes().iter().all(|node| user_data::render(&network, node, &inputs).len() <= user_data::MAX_BYTES)

@@ -86,10 +86,8 @@ impl AwsConnection {
 
     /// Returns the desired resources of another network, for the same account and binary.
     pub(crate) fn resources(&self, network: &Network) -> Vec<DesiredResource> {
-        desired::resources(
-            network,
-            &DesiredInputs { account: self.caller.account.clone(), artifact_sha256: self.binary.1.clone() },
-        )
+        let inputs = DesiredInputs { account: self.caller.account.clone(), artifact_sha256: self.binary.1.clone() };
+        desired::resources(network, &inputs)
     }
 }
 
@@ -161,7 +159,7 @@ impl AwsTarget {
 
     fn refuse_other_account(&self, caller: &CallerIdentity) -> Result<(), CommandError> {
         let specified = self.network.draft().account.as_deref().map(|account| (account, "cluster.yaml"));
-        let recorded = self.pinned.as_ref().map(|place| (place.account.as_str(), "its context"));
+        let recorded = self.pinned.as_ref().map(|location| (location.account.as_str(), "its context"));
         for (account, source) in specified.into_iter().chain(recorded) {
             if account != caller.account {
                 let message = format!(
@@ -202,8 +200,8 @@ impl AwsTarget {
         endpoint: Option<String>,
     ) -> Result<(), CommandError> {
         ClusterDir::ensure_dir(self.dir.root())?;
-        let place = self.location(caller, engine);
-        state_dir::save_location(&self.state_entry, &place)?;
+        let location = self.location(caller, engine);
+        state_dir::save_location(&self.state_entry, &location)?;
 
         // Save every derived address, so that adding zones later changes none of them.
         let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
@@ -219,7 +217,7 @@ impl AwsTarget {
             endpoints: endpoint.into_iter().collect(),
             ca_file: self.trust_setting(),
             token_file: self.dir.admin_token_file(),
-            aws: Some(place),
+            aws: Some(location),
         };
         save_context::save(session, &self.state_entry.label, context)
     }
@@ -261,9 +259,9 @@ impl AwsTarget {
     /// # Errors
     /// One of these files cannot be read.
     pub(crate) fn lineage(&self) -> Result<String, CommandError> {
-        let retired = self.dir.root().join(RETIRED_FILE);
-        let retired = if retired.exists() { material::hash_file(&retired)? } else { String::new() };
-        Ok(material::hash_file(&secrets::ca_file(&self.dir))? + &retired)
+        let retired_file = self.dir.root().join(RETIRED_FILE);
+        let retired_hash = if retired_file.exists() { material::hash_file(&retired_file)? } else { String::new() };
+        Ok(material::hash_file(&secrets::ca_file(&self.dir))? + &retired_hash)
     }
 
     /// Deletes the secrets of nodes whose volumes are gone, and changes the lineage. A node that is added again gets a

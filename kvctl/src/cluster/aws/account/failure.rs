@@ -56,11 +56,12 @@ pub(crate) fn refuse_blocked(plan: &Plan, engine: AwsEngine, stage: CommandStage
 
     // All resources that another engine manages share a single line.
     let manager = describe_other_manager(&plan.blockers);
-    let others = plan.blockers.iter().filter(|one| !matches!(one, Blocker::OtherManager { .. }));
+    let others = plan.blockers.iter().filter(|blocker| !matches!(blocker, Blocker::OtherManager { .. }));
     let lines: Vec<String> = manager.iter().cloned().chain(others.map(ToString::to_string)).collect();
-    let is_unseen = plan.blockers.iter().any(|one| matches!(one, Blocker::Unseen(_)));
+    let has_denied_read = plan.blockers.iter().any(|blocker| matches!(blocker, Blocker::Unseen(_)));
 
-    let mut error = CommandError::new(if is_unseen { Exit::Undetermined } else { Exit::Refused }, lines.join("\n"));
+    let mut error =
+        CommandError::new(if has_denied_read { Exit::Undetermined } else { Exit::Refused }, lines.join("\n"));
     if manager.is_some() {
         error = switch_engine_hints(engine).into_iter().fold(error, CommandError::hint);
     }
@@ -69,16 +70,16 @@ pub(crate) fn refuse_blocked(plan: &Plan, engine: AwsEngine, stage: CommandStage
 
 /// Describes the resources that another engine manages, if there are any.
 pub(crate) fn describe_other_manager(blockers: &[Blocker]) -> Option<String> {
-    let mut others = blockers.iter().filter_map(|one| match one {
+    let mut others = blockers.iter().filter_map(|blocker| match blocker {
         Blocker::OtherManager { id, manager } => Some((id, manager)),
         _ => None,
     });
     let (id, manager) = others.next()?;
-    let more = match others.count() {
-        0 => "is".to_owned(),
-        more => format!("and {more} more are"),
+    let subject = match others.count() {
+        0 => format!("{id} is"),
+        more => format!("{id} and {more} more are"),
     };
-    Some(format!("{id} {more} managed by {manager}; only one engine can manage a cluster"))
+    Some(format!("{subject} managed by {manager}; only one engine can manage a cluster"))
 }
 
 /// Returns the hints for using `engine` on a cluster that the other engine manages.
@@ -97,29 +98,26 @@ pub(crate) const fn switch_engine_hints(engine: AwsEngine) -> [&'static str; 2] 
 
 /// Returns the error for a plan that stops too many nodes without `--accept-outage`.
 pub(crate) fn from_outage(outage: &Outage) -> CommandError {
-    let error = CommandError::new(Exit::Refused, format!("the cluster would stop serving: {outage}"));
-    let error = match outage.other_ports {
-        true => error.hint(
+    let mut error = CommandError::new(Exit::Refused, format!("the cluster would stop serving: {outage}"));
+    if outage.other_ports {
+        error = error.hint(
             "running nodes keep their current ports, so security groups and network ACLs for the new \
             ports would cut them off",
-        ),
-        false => error,
-    };
+        );
+    }
     error.hint("nothing was changed; to proceed anyway: kvctl cluster up --accept-outage")
 }
 
 /// Returns the error for instances that did not run a command or open a session.
-pub(crate) fn from_unresponsive(exit: Exit, silent: &[(NodeName, InstanceError)]) -> CommandError {
-    let lines: Vec<String> = silent.iter().map(|(node, silent)| format!("{node}: {}", silent.why)).collect();
+pub(crate) fn from_unresponsive(exit: Exit, failures: &[(NodeName, InstanceError)]) -> CommandError {
+    let lines: Vec<String> = failures.iter().map(|(node, failure)| format!("{node}: {}", failure.why)).collect();
     let error = CommandError::new(exit, lines.join("\n"));
-    match silent.iter().any(|(_, silent)| silent.agentless) {
-        true => error
-            .hint(
-                "an instance without amazon-ssm-agent cannot be reached: install the agent there, and choose an image",
-            )
-            .hint("that includes it for future instances (`image` in cluster.yaml)"),
-        false => error,
+    if !failures.iter().any(|(_, failure)| failure.agentless) {
+        return error;
     }
+    error
+        .hint("an instance without amazon-ssm-agent cannot be reached: install the agent there, and choose an image")
+        .hint("that includes it for future instances (`image` in cluster.yaml)")
 }
 
 /// Converts a failed AWS call into a command error.
@@ -155,42 +153,42 @@ fn credentials_error(why: &str, network: &Network) -> CommandError {
         || "tried: the environment (AWS_ACCESS_KEY_ID, AWS_PROFILE), the shared files, the machine's role".to_owned(),
         |profile| format!("tried: profile {profile} in the shared files, as set in cluster.yaml"),
     );
-    let error = CommandError::new(Exit::Credentials, format!("AWS does not accept these credentials: {why}"))
+    let mut error = CommandError::new(Exit::Credentials, format!("AWS does not accept these credentials: {why}"))
         .hint(format!("{tried}; region {}", network.region()));
     if let Some(hint) = mfa_hint(why) {
         return error.hint(hint);
     }
-    let error = match CLOCK_SKEW_CODES.iter().any(|code| why.contains(code)) {
-        true => error.hint("AWS also rejects requests if this machine's clock is off by minutes; check it: date -u"),
-        false => error,
-    };
-    let others = if profile.is_some() { "`profile` in cluster.yaml" } else { "AWS_PROFILE=NAME kvctl …" };
-    error.hint(format!("log in again (aws login, aws sso login), or choose other credentials: {others}"))
+    if CLOCK_SKEW_CODES.iter().any(|code| why.contains(code)) {
+        error = error.hint("AWS also rejects requests if this machine's clock is off by minutes; check it: date -u");
+    }
+    let how_to_choose = if profile.is_some() { "`profile` in cluster.yaml" } else { "AWS_PROFILE=NAME kvctl …" };
+    error.hint(format!("log in again (aws login, aws sso login), or choose other credentials: {how_to_choose}"))
 }
 
 /// Returns the error for a plan that was only partly applied, or `None` if it completed.
 pub(crate) fn from_outcome(outcome: &ApplyOutcome, command: &str, network: &Network) -> Option<CommandError> {
-    let left = outcome.not_started.len();
-    let done = format!("{} steps are complete and are kept; {left} were not started", outcome.done.len());
-    let Some(first) = outcome.failed.first() else {
-        let (exit, message) = match (outcome.interrupted, outcome.late && !outcome.is_complete()) {
-            (true, _) => (Exit::Interrupted, "interrupted; the steps in progress were finished"),
-            (_, true) => {
-                (Exit::TimedOut, "timed out; the steps in progress were finished, and the others were not started")
-            }
-            _ => return None,
+    let not_started = outcome.not_started.len();
+    let progress = format!("{} steps are complete and are kept; {not_started} were not started", outcome.done.len());
+    let Some(first_failure) = outcome.failed.first() else {
+        let (exit, message) = if outcome.interrupted {
+            (Exit::Interrupted, "interrupted; the steps in progress were finished")
+        } else if outcome.late && !outcome.is_complete() {
+            (Exit::TimedOut, "timed out; the steps in progress were finished, and the others were not started")
+        } else {
+            return None;
         };
-        return Some(CommandError::new(exit, message).hint(done).hint(format!("to continue: {command}")));
+        return Some(CommandError::new(exit, message).hint(progress).hint(format!("to continue: {command}")));
     };
+
     let mut lines: Vec<String> = outcome.failed.iter().take(MAX_LISTED_FAILURES).map(failure_line).collect();
     if outcome.failed.len() > MAX_LISTED_FAILURES {
         lines.push(format!("and {} more", outcome.failed.len() - MAX_LISTED_FAILURES));
     }
-    let error = match &first.reason {
+    let error = match &first_failure.reason {
         StepFailureReason::Credentials { .. } => credentials_error(&lines.join("\n"), network),
         _ => CommandError::new(outcome_exit_code(outcome), lines.join("\n")),
     };
-    Some(error.hint(first.reason.next(command)).hint(done))
+    Some(error.hint(first_failure.reason.next(command)).hint(progress))
 }
 
 fn failure_line(failure: &StepFailure) -> String {

@@ -49,11 +49,11 @@ async fn fetch_vpc_layout(connected: &AwsConnection, network: &Network, id: &str
 
 /// Nodes in two VPCs cannot form one cluster, so a move would replace them all at once.
 fn refuse_other_vpc(target: &AwsTarget) -> Result<(), CommandError> {
-    let Ok(known) = read_network(&saved_spec_file(&target.dir)) else { return Ok(()) };
-    if known.vpc_id() == target.network.vpc_id() {
+    let Ok(saved) = read_network(&saved_spec_file(&target.dir)) else { return Ok(()) };
+    if saved.vpc_id() == target.network.vpc_id() {
         return Ok(());
     }
-    let [from, to] = [&known, &target.network].map(|network| network.vpc_id().unwrap_or("a VPC of its own"));
+    let [from, to] = [&saved, &target.network].map(|network| network.vpc_id().unwrap_or("a VPC of its own"));
     Err(CommandError::new(Exit::Refused, format!("cluster {} cannot move from {from} to {to}", target.name))
         .hint("nothing was changed; undo the change of `vpc_id`, or restore a backup into a new cluster"))
 }
@@ -71,9 +71,10 @@ pub(crate) async fn place_in_vpc(
     if purpose != PlacementPurpose::Inspect {
         refuse_other_vpc(&target)?;
     }
-    let Some(id) = requested.vpc_id().filter(|_| purpose != PlacementPurpose::Inspect || !requested.is_placed()) else {
+    let Some(id) = requested.vpc_id() else { return Ok(target) };
+    if purpose == PlacementPurpose::Inspect && requested.is_placed() {
         return Ok(target);
-    };
+    }
 
     let connected = target.connect_without_binary(session).await?;
     let mut vpc = fetch_vpc_layout(&connected, requested, id).await?;
@@ -85,23 +86,20 @@ pub(crate) async fn place_in_vpc(
     let mut network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
 
     let is_fixed = |address: std::net::Ipv4Addr| {
-        vpc.nodes.values().any(|own| *own == address)
+        vpc.nodes.values().any(|assigned| *assigned == address)
             || requested.existing().zones.values().any(|zone| zone.addresses.contains(&address.to_string()))
     };
-    let new = network.nodes().iter().filter(|node| !is_fixed(node.address)).filter_map(|node| {
+    let new_nodes = network.nodes().iter().filter(|node| !is_fixed(node.address)).filter_map(|node| {
         let zone = network.zones().iter().find(|zone| zone.name == node.zone)?;
         Some((node.name.to_string(), network.subnet_ids(zone)?.0))
     });
-    let (names, subnets): (Vec<String>, Vec<&str>) = new.unzip();
+    let (names, subnets): (Vec<String>, Vec<&str>) = new_nodes.unzip();
 
     match purpose {
         _ if names.is_empty() => {}
         PlacementPurpose::ApplySaved => {
-            return Err(CommandError::new(
-                Exit::Refused,
-                format!("a saved plan needs fixed addresses for {}", names.join(", ")),
-            )
-            .hint(
+            let message = format!("a saved plan needs fixed addresses for {}", names.join(", "));
+            return Err(CommandError::new(Exit::Refused, message).hint(
                 "nothing was changed; set `addresses` in each zone of cluster.yaml and plan again, or leave --plan out",
             ));
         }
@@ -110,18 +108,15 @@ pub(crate) async fn place_in_vpc(
         )),
         PlacementPurpose::Apply if vpc.is_shared => {
             // The interfaces of other accounts are invisible in a shared VPC, so only EC2 can pick a free address.
-            session.ui.confirm(
-                &format!("To find free addresses, this creates and deletes network interfaces in {id}"),
-                target.name.as_str(),
-            )?;
-            let name = requested.name("sg-address-probe");
+            let question = format!("To find free addresses, this creates and deletes network interfaces in {id}");
+            session.ui.confirm(&question, target.name.as_str())?;
+            let group_name = requested.name("sg-address-probe");
             let tags = requested.draft().tags.clone();
-            let free =
-                Box::pin(probe_addresses(connected.cloud.clients(), requested.cluster(), id, &name, tags, &subnets))
-                    .await;
-            vpc.nodes.extend(names.into_iter().zip(free.map_err(|failure| {
-                failure::from_call(&failure, requested, CommandStage::Changed("kvctl cluster up"))
-            })?));
+            let probe =
+                probe_addresses(connected.cloud.clients(), requested.cluster(), id, &group_name, tags, &subnets);
+            let free = Box::pin(probe).await;
+            let free = free.map_err(|failure| failure::from_call(&failure, requested, failure::DURING_UP))?;
+            vpc.nodes.extend(names.into_iter().zip(free));
             network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
         }
         PlacementPurpose::Inspect | PlacementPurpose::Plan | PlacementPurpose::Apply => {}

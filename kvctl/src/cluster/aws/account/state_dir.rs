@@ -45,17 +45,22 @@ pub(crate) fn save_location(home: &AwsClusterDir, place: &AwsLocation) -> Result
 /// # Errors
 /// The state directory cannot be written. A second call resumes.
 pub(crate) fn copy_legacy_secrets(home: &AwsClusterDir) -> Result<(), CommandError> {
-    let own = home.dir.certificate_dir();
-    let Some(from) = home.legacy_dir.as_ref().filter(|_| !own.join(CA_KEY_FILE).exists()) else { return Ok(()) };
+    let certificate_dir = home.dir.certificate_dir();
+    let Some(legacy) = &home.legacy_dir else { return Ok(()) };
+    if certificate_dir.join(CA_KEY_FILE).exists() {
+        return Ok(());
+    }
+
     ClusterDir::ensure_dir(home.dir.root())?;
-    ClusterDir::ensure_dir(&own)?;
+    ClusterDir::ensure_dir(&certificate_dir)?;
     let shared = [
-        (from.keyring_file(), home.dir.keyring_file()),
-        (from.tokens_file(), home.dir.tokens_file()),
-        (from.admin_token_file(), home.dir.admin_token_file()),
+        (legacy.keyring_file(), home.dir.keyring_file()),
+        (legacy.tokens_file(), home.dir.tokens_file()),
+        (legacy.admin_token_file(), home.dir.admin_token_file()),
     ];
-    let files = fs::read_dir(from.certificate_dir()).into_iter().flatten().flatten();
-    let mut certificates: Vec<_> = files.map(|file| (file.path(), own.join(file.file_name()))).collect();
+    let files = fs::read_dir(legacy.certificate_dir()).into_iter().flatten().flatten();
+    let mut certificates: Vec<_> = files.map(|file| (file.path(), certificate_dir.join(file.file_name()))).collect();
+    // The CA key comes last, because it marks the copy as complete.
     certificates.sort_by_key(|(_, to)| to.ends_with(CA_KEY_FILE));
     for (from, to) in shared.into_iter().chain(certificates) {
         // Skip a missing file; a later check reports it by name.

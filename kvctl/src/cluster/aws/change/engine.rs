@@ -46,14 +46,11 @@ pub(crate) enum StagesOutcome {
 impl StageScope<'_> {
     /// Refuses a plan that stops nodes outside this stage's scope.
     pub(crate) fn check_stopped_nodes(&self, stopped: &[&str]) -> Result<(), CommandError> {
-        let own = [self.replaced, self.retired, self.absent].concat();
-        match stopped.iter().find(|node| own.iter().all(|one| one.as_str() != **node)) {
-            None => Ok(()),
-            Some(node) => {
-                Err(CommandError::new(Exit::Partial, format!("the next stage would stop {node} unexpectedly"))
-                    .hint("the stage was not started; to see what has changed: kvctl cluster plan"))
-            }
-        }
+        let in_scope = [self.replaced, self.retired, self.absent].concat();
+        let unexpected = stopped.iter().find(|node| in_scope.iter().all(|allowed| allowed.as_str() != **node));
+        let Some(node) = unexpected else { return Ok(()) };
+        Err(CommandError::new(Exit::Partial, format!("the next stage would stop {node} unexpectedly"))
+            .hint("the stage was not started; to see what has changed: kvctl cluster plan"))
     }
 }
 

@@ -25,11 +25,9 @@ use super::account::connection::{AwsConnection, AwsTarget};
 use super::account::failure;
 use super::nodes::maintenance::{MaintenanceReport, join_names};
 use super::nodes::replace;
-use super::nodes::roll_driver::find_instances;
 use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::rolling::driver::RollDriver;
 use crate::session::Session;
 use crate::state::{self, read_bounded};
 
@@ -100,7 +98,7 @@ impl<'a> NodeChange<'a> {
             session.ui.note(notice.to_string());
         }
 
-        let mut preview = NodeChangePreview::new((&origin, &existing), &transition, target, connected);
+        let mut preview = NodeChangePreview::new(&origin, &existing, &transition, target, connected);
         preview.abandon =
             transition.abandoned(&origin, |node| !observed.can_serve(node) || maintenance.is_broken(node));
         preview.discard = discarded;
@@ -108,26 +106,32 @@ impl<'a> NodeChange<'a> {
         let refreshed = transition.origin.images.keys().filter(|id| !unrefreshed.contains_key(*id)).cloned().collect();
         let mut change = Self { session, target, transition, existing, rolls, refreshed, preview };
 
-        let healthy =
-            observed.of(Kind::TargetRegistration).filter(|one| one.condition == ResourceStatus::Ready).count();
-        // A running but unhealthy node may be outside the ring: it was decommissioned, or never joined.
-        let may_be_outside_ring =
-            !rolls && change.transition.absent.is_empty() && healthy < target.network.nodes().len();
-        if change.changes_ring() || may_be_outside_ring {
-            match Box::pin(ring::preview(session, target, &change.transition)).await {
-                Ok(forecast) => change.preview.ring = forecast.filter(|forecast| !forecast.is_empty()),
-                Err(error) if change.changes_ring() => change.preview.obstacle = Some(error.message().to_owned()),
-                Err(_) => {}
-            }
-            change.transition.origin.ring_unsettled |= change.preview.ring.is_some();
-        }
-
+        change.preview_ring(observed).await;
         if change.is_pending() {
             change.preview.obstacle =
                 staging_obstacle(&change.transition, &change.existing, connected, observed).or(change.preview.obstacle);
         }
-
         Ok(change)
+    }
+
+    /// Asks the nodes how the ring would change, if it may have to.
+    async fn preview_ring(&mut self, observed: &ObservedCluster) {
+        let healthy =
+            observed.of(Kind::TargetRegistration).filter(|found| found.condition == ResourceStatus::Ready).count();
+        // A running but unhealthy node may be outside the ring: it was decommissioned, or never joined.
+        let may_be_outside_ring =
+            !self.rolls && self.transition.absent.is_empty() && healthy < self.target.network.nodes().len();
+        if !self.changes_ring() && !may_be_outside_ring {
+            return;
+        }
+
+        let forecast = Box::pin(ring::preview(self.session, self.target, &self.transition)).await;
+        match forecast {
+            Ok(forecast) => self.preview.ring = forecast.filter(|forecast| !forecast.is_empty()),
+            Err(error) if self.changes_ring() => self.preview.obstacle = Some(error.message().to_owned()),
+            Err(_) => {}
+        }
+        self.transition.origin.ring_unsettled |= self.preview.ring.is_some();
     }
 
     const fn changes_ring(&self) -> bool {
@@ -156,7 +160,7 @@ impl<'a> NodeChange<'a> {
 
     /// Returns the outage that `plan` would cause. A staged change causes none.
     pub(super) fn outage(&self, plan: &Plan) -> Option<Outage> {
-        plan.outage(self.target.network.replicas()).filter(|_| !self.is_staged())
+        if self.is_staged() { None } else { plan.outage(self.target.network.replicas()) }
     }
 
     /// Decides between a staged change and `plan`, which applies everything at once.
@@ -166,14 +170,14 @@ impl<'a> NodeChange<'a> {
     pub(super) async fn choose_strategy(
         &mut self,
         plan: &Plan,
-        saved: bool,
+        is_saved_plan: bool,
         accept_outage: bool,
     ) -> Result<(), CommandError> {
         if let Some(ring) = &self.preview.ring {
             ring.check_allowed(self.session)?;
         }
 
-        if saved && self.is_pending() {
+        if is_saved_plan && self.is_pending() {
             self.preview.obstacle = Some("a saved plan cannot be applied in stages; omit --plan".to_owned());
         }
         self.check_repairs(accept_outage)?;
@@ -187,12 +191,9 @@ impl<'a> NodeChange<'a> {
             return Ok(());
         }
 
-        if self.is_staged()
-            && !self.changes_ring()
-            && !self.preview.replace.is_empty()
-            && self.preview.discard.instances.is_empty()
-            && !self.any_node_responds().await?
-        {
+        let only_rolls =
+            !self.changes_ring() && !self.preview.replace.is_empty() && self.preview.discard.instances.is_empty();
+        if self.is_staged() && only_rolls && !self.any_node_responds().await? {
             self.preview.obstacle = Some("no node answers through AWS Systems Manager".to_owned());
         }
 
@@ -204,32 +205,28 @@ impl<'a> NodeChange<'a> {
             }
             (None, _) => return Ok(()),
         };
-        Err(self
-            .preview
-            .obstacle
-            .iter()
-            .fold(refusal, |error, why| error.hint(format!("it cannot be done in stages: {why}"))))
+        let Some(why) = &self.preview.obstacle else { return Err(refusal) };
+        Err(refusal.hint(format!("it cannot be done in stages: {why}")))
     }
 
     fn check_repairs(&self, accept_outage: bool) -> Result<(), CommandError> {
         let discarded = &self.preview.discard;
-        if let Some(why) = self.preview.obstacle.as_ref().filter(|_| !discarded.volumes.is_empty()) {
+        if !discarded.volumes.is_empty()
+            && let Some(why) = &self.preview.obstacle
+        {
             return Err(CommandError::new(Exit::Refused, format!("no volume can be replaced now: {why}"))
                 .hint("nothing was changed; make the other changes separately"));
         }
-        let Some(why) = discarded.outage.as_ref().filter(|_| !accept_outage) else { return Ok(()) };
-        Err(CommandError::new(
-            Exit::Refused,
-            format!("{} may still be serving, and {why}", join_names(&discarded.instances)),
-        )
-        .hint("nothing was changed; to proceed anyway, add --accept-outage"))
+        if !accept_outage && let Some(why) = &discarded.outage {
+            let message = format!("{} may still be serving, and {why}", join_names(&discarded.instances));
+            return Err(CommandError::new(Exit::Refused, message)
+                .hint("nothing was changed; to proceed anyway, add --accept-outage"));
+        }
+        Ok(())
     }
 
     async fn any_node_responds(&self) -> Result<bool, CommandError> {
-        let instances = find_instances(self.session, self.target, &Default::default()).await?;
-        let responds = instances.observe().await.answering().next().is_some();
-        instances.leave().await;
-        Ok(responds)
+        Ok(repair::observe_nodes(self.session, self.target).await?.answering().next().is_some())
     }
 
     /// Saves the cluster's [`TransitionState`]. Call this before the desired network overwrites the saved

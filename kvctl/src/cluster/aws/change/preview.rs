@@ -37,21 +37,24 @@ pub(crate) struct NodeChangePreview {
 impl NodeChangePreview {
     /// Builds the part of the preview that needs no request to a node.
     pub(super) fn new(
-        (origin, existing): (&TransitionState, &ExistingResources),
+        origin: &TransitionState,
+        existing: &ExistingResources,
         transition: &NodeTransition,
         target: &AwsTarget,
         connected: &AwsConnection,
     ) -> Self {
-        let monthly = |network: &Network| {
+        let monthly_cost = |network: &Network| {
             let estimate = pricing::estimate(network.region(), connected.resources(network).iter());
             estimate.unknown.is_empty().then_some(estimate.monthly)
         };
-        let before =
-            Network::parse_with(origin.network.clone(), existing.clone()).ok().and_then(|network| monthly(&network));
+        let before = Network::parse_with(origin.network.clone(), existing.clone())
+            .ok()
+            .and_then(|network| monthly_cost(&network));
+        let (serving, _) = transition.serving_and_idle();
         Self {
             retire: transition.leaving.clone(),
-            replace: transition.serving_and_idle().0,
-            monthly_difference: monthly(&target.network).zip(before).map(|(then, now)| then - now),
+            replace: serving,
+            monthly_difference: monthly_cost(&target.network).zip(before).map(|(after, before)| after - before),
             ..Self::default()
         }
     }
@@ -59,7 +62,7 @@ impl NodeChangePreview {
 
 impl fmt::Display for NodeChangePreview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut line = |word: &str, text: String| writeln!(f, "{word:<9}{}", text.replace('\n', "\n         "));
+        let mut line = |label: &str, text: String| writeln!(f, "{label:<9}{}", text.replace('\n', "\n         "));
         if let Some(why) = &self.obstacle {
             return line("at once", format!("the change is applied all at once, and the ring is not changed: {why}"));
         }
@@ -69,10 +72,8 @@ impl fmt::Display for NodeChangePreview {
             line("repairs", format!("{} with new instances; the old ones are terminated first", names(instances)))?;
         }
         if !volumes.is_empty() {
-            line(
-                "deletes",
-                format!("volumes of {}, without a snapshot; the other replicas rebuild the data", names(volumes)),
-            )?;
+            let volumes = names(volumes);
+            line("deletes", format!("volumes of {volumes}, without a snapshot; the other replicas rebuild the data"))?;
         }
         if let Some(why) = outage {
             line("outage", format!("{why}; requires --accept-outage"))?;
@@ -85,17 +86,13 @@ impl fmt::Display for NodeChangePreview {
             line("ring", ring.to_string())?;
         }
         if !self.retire.is_empty() {
-            line(
-                "deletes",
-                format!("volumes and keys of {}, once the other nodes hold their data", names(&self.retire)),
-            )?;
+            let nodes = names(&self.retire);
+            line("deletes", format!("volumes and keys of {nodes}, once the other nodes hold their data"))?;
         }
 
         if !self.replace.is_empty() {
-            line(
-                "replaces",
-                format!("instances of {}, one at a time, a few minutes each; no data moves", names(&self.replace)),
-            )?;
+            let nodes = names(&self.replace);
+            line("replaces", format!("instances of {nodes}, one at a time, a few minutes each; no data moves"))?;
             line(
                 "",
                 "meanwhile that node's keys have one replica fewer; with 3 replicas, one more failure makes them \

@@ -63,7 +63,7 @@ impl RepairPlanner<'_> {
     /// The request is invalid (exit 2), or may lose data (exit 13).
     pub(super) async fn plan(&self, origin: &mut TransitionState) -> Result<DiscardedResources, CommandError> {
         let Self { request, observed, .. } = *self;
-        let named = self.requested_nodes()?;
+        let requested = self.requested_nodes()?;
         let mut discarded = DiscardedResources::default();
         // An incomplete observation blocks the plan anyway.
         if !observed.unseen.is_empty() {
@@ -74,13 +74,13 @@ impl RepairPlanner<'_> {
             origin.refresh_image(&self.latest_image().await?, observed);
         }
         discarded.instances = self.find_instances_without_volume().await?;
-        if named.is_empty() {
+        if requested.is_empty() {
             return Ok(discarded);
         }
 
         let observation = observe_nodes(self.session, self.target).await?;
         let health = NodeHealthSets::of(&observation);
-        for node in named {
+        for node in requested {
             if request.volumes.contains(&node) {
                 discarded.volumes.push(node.clone());
             } else if !health.unwell.contains(&node) {
@@ -113,13 +113,13 @@ impl RepairPlanner<'_> {
 
     fn requested_nodes(&self) -> Result<Vec<NodeName>, CommandError> {
         let request = self.request;
-        let named = [&request.instances[..], &request.volumes].concat();
+        let requested = [&request.instances[..], &request.volumes].concat();
         let known: Vec<NodeName> = self.target.network.nodes().iter().map(|node| node.name.clone()).collect();
-        if let Some(node) = named.iter().find(|node| !known.contains(node)) {
+        if let Some(node) = requested.iter().find(|node| !known.contains(node)) {
             return Err(CommandError::usage(format!("there is no node {node} in cluster {}", self.target.name))
                 .hint(format!("its nodes are {}", join_names(&known))));
         }
-        Ok(known.into_iter().filter(|node| named.contains(node)).collect())
+        Ok(known.into_iter().filter(|node| requested.contains(node)).collect())
     }
 
     fn needs_quorum(&self, observation: &ClusterObservation, volumes: &[NodeName]) -> bool {
@@ -155,9 +155,10 @@ impl RepairPlanner<'_> {
     async fn find_instances_without_volume(&self) -> Result<Vec<NodeName>, CommandError> {
         let mut nodes = Vec::new();
         for node in self.target.network.nodes().iter().map(|node| &node.name) {
-            let [volume, instance] =
-                [Kind::Volume, Kind::Instance].map(|kind| self.observed.of_node(kind, node).next());
-            let (None, Some(instance)) = (volume, instance) else { continue };
+            if self.observed.of_node(Kind::Volume, node).next().is_some() {
+                continue;
+            }
+            let Some(instance) = self.observed.of_node(Kind::Instance, node).next() else { continue };
             // The volume may only have lost its tags.
             let is_gone = lacks_device(self.connected.cloud.clients(), &instance.id, DATA_DEVICE).await;
             if is_gone.map_err(|failure| failure::from_call(&failure, &self.target.network, CommandStage::Untouched))? {
@@ -168,7 +169,7 @@ impl RepairPlanner<'_> {
     }
 }
 
-async fn observe_nodes(session: &Session, target: &AwsTarget) -> Result<ClusterObservation, CommandError> {
+pub(super) async fn observe_nodes(session: &Session, target: &AwsTarget) -> Result<ClusterObservation, CommandError> {
     let instances = find_instances(session, target, &RollChange::default()).await?;
     let observation = instances.observe().await;
     instances.leave().await;
@@ -181,15 +182,13 @@ fn refuse_data_loss(
     volumes: &[NodeName],
 ) -> Result<(), CommandError> {
     let Some(why) = describe_missing_quorum(observation, volumes) else { return Ok(()) };
-    Err(CommandError::new(
-        Exit::Refused,
-        format!("deleting the volume of {} may lose data: {why}", join_names(volumes)),
-    )
-    .hint("nothing was changed; repair the other nodes first, and replace one volume at a time")
-    .hint(match target.network.is_protected() {
-        true => "to delete it anyway, set `deletion_protection: false` and add --accept-risk",
-        false => "to delete it anyway, add --accept-risk",
-    }))
+    let message = format!("deleting the volume of {} may lose data: {why}", join_names(volumes));
+    Err(CommandError::new(Exit::Refused, message)
+        .hint("nothing was changed; repair the other nodes first, and replace one volume at a time")
+        .hint(match target.network.is_protected() {
+            true => "to delete it anyway, set `deletion_protection: false` and add --accept-risk",
+            false => "to delete it anyway, add --accept-risk",
+        }))
 }
 
 /// Returns the reason that some partition may lack a quorum of complete replicas without `nodes`.
@@ -200,8 +199,9 @@ fn describe_missing_quorum(observation: &ClusterObservation, nodes: &[NodeName])
     }
     let impact =
         compute_quorum_impact(observation, nodes, &NodeHealthSets::of(observation), SafetyExceptions::default());
-    let left = impact.left.len();
-    let of = impact.of;
+    let remaining = impact.left.len();
+    let total = impact.of;
     let needed = impact.needed;
-    (left < needed).then(|| format!("some keys would have {left} of {of} replicas left, and need {needed}"))
+    (remaining < needed)
+        .then(|| format!("some keys would have {remaining} of {total} replicas left, and need {needed}"))
 }

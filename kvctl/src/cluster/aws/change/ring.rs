@@ -40,7 +40,8 @@ pub(super) async fn preview(
 ) -> Result<Option<ResizePlan>, CommandError> {
     let running = target.network.nodes().iter().filter(|node| !transition.absent.contains(&node.name));
     let running: Vec<AwsNode> = running.cloned().collect();
-    let (tunnels, silent) = sessions::tunnel_to_nodes(session, target, &sessions::spread_over_zones(&running)).await?;
+    let (tunnels, unreachable) =
+        sessions::tunnel_to_nodes(session, target, &sessions::spread_over_zones(&running)).await?;
     if running.is_empty() {
         return Ok(None);
     }
@@ -54,13 +55,12 @@ pub(super) async fn preview(
         return Err(CommandError::failed(message));
     }
 
-    let Some(reshape) = ResizePlan::try_observe(&desired_ring(target, &clients, &transition.leaving)).await else {
-        return Err(match silent.is_empty() {
-            true => CommandError::failed("no node reports the ring; see: kvctl logs"),
-            false => failure::from_unresponsive(Exit::Error, &silent),
-        });
-    };
-    Ok(Some(reshape))
+    let resize = ResizePlan::try_observe(&desired_ring(target, &clients, &transition.leaving)).await;
+    match resize {
+        Some(resize) => Ok(Some(resize)),
+        None if unreachable.is_empty() => Err(CommandError::failed("no node reports the ring; see: kvctl logs")),
+        None => Err(failure::from_unresponsive(Exit::Error, &unreachable)),
+    }
 }
 
 /// Changes the ring to the nodes of `target`, then waits until no node depends on those that only `interim` has.
@@ -75,28 +75,28 @@ pub(super) async fn converge(
     timeout: Duration,
 ) -> Result<(), CommandError> {
     let mut nodes = sessions::spread_over_zones(target.network.nodes());
-    nodes
-        .extend(interim.network.nodes().iter().filter(|node| leaving.contains(&node.name)).take(sessions::MAX_TUNNELS));
-    let (tunnels, mut silent) = sessions::tunnel_to_nodes(session, interim, &nodes).await?;
+    let leaving_nodes = interim.network.nodes().iter().filter(|node| leaving.contains(&node.name));
+    nodes.extend(leaving_nodes.take(sessions::MAX_TUNNELS));
+    let (tunnels, mut unreachable) = sessions::tunnel_to_nodes(session, interim, &nodes).await?;
 
     // A leaving node may be dead. The remaining nodes must confirm that it has left the ring.
-    silent.retain(|(node, _)| !leaving.contains(node));
-    if !silent.is_empty() {
-        return Err(failure::from_unresponsive(Exit::Partial, &silent).hint(DURING_UP.hint()));
+    unreachable.retain(|(node, _)| !leaving.contains(node));
+    if !unreachable.is_empty() {
+        return Err(failure::from_unresponsive(Exit::Partial, &unreachable).hint(DURING_UP.hint()));
     }
 
     let clients = tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?;
     let progress = session.ui.progress();
     let deadline = Some(clock::monotonic_now() + timeout);
-    let reshaping = RingResizer {
+    let resizer = RingResizer {
         desired_ring: desired_ring(target, &clients, leaving).with_accepted_risk(session),
         progress: &progress,
         deadline,
     };
-    reshaping.converge().await?;
+    resizer.converge().await?;
 
     for node in leaving {
-        reshaping.await_safe_to_stop(node).await?;
+        resizer.await_safe_to_stop(node).await?;
     }
     Ok(())
 }

@@ -47,12 +47,15 @@ impl NodeChange<'_> {
         if self.changes_ring() && !self.has_only_deletions_pending() {
             Box::pin(self.resize_ring(command, engine, boots)).await?;
         }
-        let now = self.observe().await?;
-        let replaced = if self.rolls { now.serving_and_idle().1 } else { now.outdated.clone() };
+
+        let current = self.observe().await?;
+        // A roll replaces the serving nodes later, one at a time.
+        let (_, idle) = current.serving_and_idle();
+        let replaced = if self.rolls { idle } else { current.outdated.clone() };
         let scope = StageScope {
             replaced: &replaced,
             retired: &transition.leaving,
-            absent: &now.absent,
+            absent: &current.absent,
             abandoned: &self.preview.abandon,
         };
         if Box::pin(self.apply_final_stage(command, engine, scope)).await? == StagesOutcome::DeletionsPending {
@@ -61,11 +64,12 @@ impl NodeChange<'_> {
         if !transition.leaving.is_empty() {
             target.retire_nodes(&transition.leaving)?;
         }
+
         let TransitionState { images, replaced, .. } = transition.origin.clone();
         let mut remaining = TransitionState { images, replaced, ..TransitionState::at_rest(&target.network) };
         save_transition(target, &remaining, target.network.existing())?;
         if self.rolls
-            && let Err(error) = Box::pin(self.roll(command, engine, boots, &now.absent)).await
+            && let Err(error) = Box::pin(self.roll(command, engine, boots, &current.absent)).await
         {
             // A later `up` must not carry out a request that was refused.
             if error.exit() == Exit::Refused {
@@ -81,11 +85,8 @@ impl NodeChange<'_> {
     /// Whether an earlier run finished the ring change. The leaving zones must not be built up again then.
     fn has_only_deletions_pending(&self) -> bool {
         let NodeTransition { leaving, origin, .. } = &self.transition;
-        let is_settled = self
-            .preview
-            .ring
-            .as_ref()
-            .is_some_and(|ring| ring.add.is_empty() && ring.remove.is_empty() && !ring.under_way);
+        let Some(ring) = &self.preview.ring else { return false };
+        let is_settled = ring.add.is_empty() && ring.remove.is_empty() && !ring.under_way;
         is_settled && !leaving.is_empty() && origin.retired.len() == leaving.len()
     }
 
@@ -118,8 +119,8 @@ impl NodeChange<'_> {
         let interim = AwsTarget { network, ..AwsTarget::clone(target) };
 
         // Also apply if an interrupted run created the instances but not yet their load balancer resources.
-        let joins = self.preview.ring.as_ref().is_some_and(|ring| !ring.add.is_empty());
-        if joins || !transition.absent.is_empty() {
+        let adds_nodes = self.preview.ring.as_ref().is_some_and(|ring| !ring.add.is_empty());
+        if adds_nodes || !transition.absent.is_empty() {
             let (_, idle) = transition.serving_and_idle();
             let scope = StageScope {
                 replaced: &idle,
@@ -161,18 +162,19 @@ impl NodeChange<'_> {
         let mut uninterruptible = Session::clone(session);
         uninterruptible.interruption = Interruption::default();
 
-        // The node whose new instance the roll is waiting for; none while an instance is being replaced.
         let in_progress = replace::nodes_in_progress(&target.dir)?;
         let outdated = self.observe().await?.outdated;
+        // The node whose new instance the roll is waiting for; none while an instance is being replaced.
         let awaited = RefCell::new(in_progress.iter().flatten().find(|node| !outdated.contains(node)).cloned());
-        let one = async |node: &NodeName| {
+        let replace_node = async |node: &NodeName| {
             awaited.take();
             let NodeTransition { mut outdated, absent, .. } = self.observe().await?;
-            outdated.retain(|one| one == node);
+            outdated.retain(|name| name == node);
             let scope = StageScope { replaced: &outdated, absent: &absent, ..StageScope::default() };
             Box::pin(engine.apply_stage(AwsCommand { session: &uninterruptible, ..command }, scope)).await?;
             awaited.replace(Some(node.clone()));
-            Ok(!outdated.is_empty() || absent.contains(node))
+            let has_new_instance = !outdated.is_empty() || absent.contains(node);
+            Ok(has_new_instance)
         };
 
         let timeout = engine.timeout().min(FIRST_BOOT_TIMEOUT);
@@ -180,9 +182,9 @@ impl NodeChange<'_> {
             // Finish the interrupted replacement separately. If the specification has changed since, that node is
             // outdated again afterwards.
             if in_progress.is_some() {
-                replace::run(session, target, &[], timeout, &one).await?;
+                replace::run(session, target, &[], timeout, &replace_node).await?;
             }
-            replace::run(session, target, &self.observe().await?.outdated, timeout, &one).await
+            replace::run(session, target, &self.observe().await?.outdated, timeout, &replace_node).await
         };
         let rolled = boots.monitor_during(rolling, |node| awaited.borrow().as_ref() == Some(node)).await;
 

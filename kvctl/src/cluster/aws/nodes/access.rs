@@ -48,7 +48,7 @@ pub(crate) async fn open(session: &Session, access: ApiAccess<'_>) -> Result<Opt
 
 /// Whether the load balancer can be reached from here.
 async fn is_balancer_reachable(session: &Session, context: &ClusterContext) -> bool {
-    let Some(host) = context.endpoints.first().and_then(|one| one.strip_prefix("https://")) else { return false };
+    let Some(host) = context.endpoints.first().and_then(|url| url.strip_prefix("https://")) else { return false };
     // Tests must connect only to loopback addresses.
     if session.settings.aws.loopback_only && !host.starts_with("127.") {
         return false;

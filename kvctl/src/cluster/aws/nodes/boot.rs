@@ -62,8 +62,8 @@ impl<'a> BootMonitor<'a> {
     ) -> Self {
         let healthy = balancer_targets(before).filter(|(_, found)| found.condition == ResourceStatus::Ready);
         let completed = Mutex::new(healthy.map(|(instance, _)| instance.to_owned()).collect());
-        let earlier = before.of(Kind::Instance).map(|found| found.id.clone()).collect();
-        Self { session, target, connected, completed, preexisting: earlier }
+        let preexisting = before.of(Kind::Instance).map(|found| found.id.clone()).collect();
+        Self { session, target, connected, completed, preexisting }
     }
 
     fn instances(&self, observed: &ObservedCluster) -> InstanceList<'a> {
@@ -80,15 +80,18 @@ impl<'a> BootMonitor<'a> {
     /// Returns the incomplete boots of running instances, omitting those whose log cannot be read.
     async fn unfinished_boots(&self, observed: &ObservedCluster) -> BTreeMap<NodeName, BootState> {
         let instances = &self.instances(observed);
-        let open = self.target.network.nodes().iter().filter_map(|node| {
-            let id = instances.id(&node.name)?;
-            let found = observed.of(Kind::Instance).find(|found| found.id == id)?;
-            let runs = matches!(&found.spec, Spec::Instance(spec) if spec.running);
-            (runs && !self.completed.lock().contains(id)).then_some((&node.name, id))
-        });
-        let read = join_all(open.map(|(node, id)| async move { (node, id, instances.boot(node).await) })).await;
+        let mut reads = Vec::new();
+        for node in self.target.network.nodes().iter().map(|node| &node.name) {
+            let Some(id) = instances.id(node) else { continue };
+            let Some(found) = observed.of(Kind::Instance).find(|found| found.id == id) else { continue };
+            let is_running = matches!(&found.spec, Spec::Instance(spec) if spec.running);
+            if is_running && !self.completed.lock().contains(id) {
+                reads.push(async move { (node, id, instances.boot(node).await) });
+            }
+        }
+
         let mut unfinished = BTreeMap::new();
-        for (node, id, boot) in read {
+        for (node, id, boot) in join_all(reads).await {
             match boot {
                 Some(BootState::Done) => drop(self.completed.lock().insert(id.to_owned())),
                 Some(BootState::NotStarted) if self.preexisting.contains(id) => {}
@@ -122,19 +125,20 @@ impl<'a> BootMonitor<'a> {
         failed: &FailedBoots,
     ) -> Result<(), CommandError> {
         let instances = &self.instances(before);
-        let scripts = self.connected.desired.iter().filter_map(|resource| match &resource.spec {
-            Spec::Instance(spec) => Some((failed.0.keys().find(|node| node.as_str() == resource.key.role)?, spec)),
-            _ => None,
-        });
-        let started = scripts.map(|(node, spec)| async move {
-            instances.boot_again(node, &spec.user_data).await.err().map(|silent| (node.clone(), silent))
-        });
-        let silent: Vec<_> = join_all(started).await.into_iter().flatten().collect();
-        if silent.is_empty() {
-            Ok(())
-        } else {
-            Err(failure::from_unresponsive(Exit::Partial, &silent).hint(DURING_UP.hint()))
+        let mut retries = Vec::new();
+        for resource in &self.connected.desired {
+            let Spec::Instance(spec) = &resource.spec else { continue };
+            let Some(node) = failed.0.keys().find(|node| node.as_str() == resource.key.role) else { continue };
+            retries.push(async move {
+                instances.boot_again(node, &spec.user_data).await.map_err(|error| (node.clone(), error))
+            });
         }
+
+        let errors: Vec<_> = join_all(retries).await.into_iter().filter_map(Result::err).collect();
+        if errors.is_empty() {
+            return Ok(());
+        }
+        Err(failure::from_unresponsive(Exit::Partial, &errors).hint(DURING_UP.hint()))
     }
 
     /// Runs `work` and reads the boot logs meanwhile.
@@ -177,9 +181,9 @@ impl<'a> BootMonitor<'a> {
     /// Waits until the load balancer finds all targets healthy or, without one, until all first boots have completed.
     ///
     /// # Errors
-    /// A boot failed, `patience` ran out, or the operator interrupted the wait.
-    pub(crate) async fn await_nodes(&self, patience: Duration) -> Result<(), CommandError> {
-        let timeout = patience.min(FIRST_BOOT_TIMEOUT.div_f64(self.session.settings.aws.haste));
+    /// A boot failed, `time_left` ran out, or the operator interrupted the wait.
+    pub(crate) async fn await_nodes(&self, time_left: Duration) -> Result<(), CommandError> {
+        let timeout = time_left.min(FIRST_BOOT_TIMEOUT.div_f64(self.session.settings.aws.haste));
         let wait = NodeWait {
             task: None,
             timeout,
@@ -192,16 +196,17 @@ impl<'a> BootMonitor<'a> {
 
     /// Describes the first reason that a node is not serving yet. Returns `None` if all nodes serve.
     async fn wait_reason(&self) -> Result<Option<String>, CommandError> {
-        let balanced = self.target.network.has_load_balancer();
-        let kinds = if balanced { &[Kind::Instance, Kind::TargetRegistration][..] } else { &[Kind::Instance] };
+        let has_balancer = self.target.network.has_load_balancer();
+        let kinds = if has_balancer { &[Kind::Instance, Kind::TargetRegistration][..] } else { &[Kind::Instance] };
         let observed = self.observe(kinds).await?;
         let unhealthy = balancer_targets(&observed).find_map(|(instance, found)| match &found.condition {
             ResourceStatus::Pending { state } => Some(format!("target {instance} is {state}")),
             _ => None,
         });
-        if balanced && unhealthy.is_none() {
+        if has_balancer && unhealthy.is_none() {
             return Ok(None);
         }
+
         let boots = self.unfinished_boots(&observed).await;
         let booting = boots.iter().next().map(|(node, boot)| match boot {
             BootState::Running { step } => format!("the first boot of {node} is in step {step}"),

@@ -72,7 +72,7 @@ impl PendingItems {
             AffectedCredentials::Tokens => self.0.extend([TOKENS_ENTRY.to_owned()]),
             AffectedCredentials::Trust => self.0.extend([TRUST_ENTRY.to_owned()]),
             AffectedCredentials::Balancer => self.0.extend([BALANCER_ENTRY.to_owned()]),
-            AffectedCredentials::Several(all) => all.iter().for_each(|one| self.add(one)),
+            AffectedCredentials::Several(all) => all.iter().for_each(|item| self.add(item)),
             AffectedCredentials::Certificates(nodes) => {
                 self.0.extend(nodes.iter().map(|node| format!("{NODE_ENTRY_PREFIX}{node}")));
             }
@@ -91,18 +91,17 @@ impl PendingItems {
 
     /// Returns the parameter paths, relative to the cluster's prefix.
     fn parameters(&self) -> Vec<String> {
-        let of_node = |node: &String| ["certificate.pem", "key.pem"].map(|file| format!("{node}/{file}")).to_vec();
-        let of = |one: &String| match one.as_str() {
-            TOKENS_ENTRY => vec![one.clone()],
+        let paths_of = |entry: &String| match entry.as_str() {
+            TOKENS_ENTRY => vec![entry.clone()],
             TRUST_ENTRY => vec!["ca.pem".to_owned(), "gossip-keyring".to_owned()],
             BALANCER_ENTRY => Vec::new(),
-            _ => of_node(one),
+            node => vec![format!("{node}/certificate.pem"), format!("{node}/key.pem")],
         };
-        self.0.iter().flat_map(of).collect()
+        self.0.iter().flat_map(paths_of).collect()
     }
 
     fn nodes(&self) -> Vec<NodeName> {
-        self.0.iter().filter_map(|one| one.strip_prefix(NODE_ENTRY_PREFIX)?.parse().ok()).collect()
+        self.0.iter().filter_map(|entry| entry.strip_prefix(NODE_ENTRY_PREFIX)?.parse().ok()).collect()
     }
 }
 
@@ -154,6 +153,7 @@ pub(crate) async fn renew_due(command: AwsCommand<'_>, connected: &AwsConnection
     let plan = CertificatePlan::of_network(&target.network);
     let Some(plan) = renewal::find_due(&target.dir, plan, secrets::now_seconds()) else { return Ok(()) };
     session.ui.confirm("This renews the cluster's certificates", target.name.as_str())?;
+
     transaction.lock_secrets().await?;
     let mut pending = PendingItems::load(&target.dir)?;
     pending.add(&AffectedCredentials::of_plan(&plan, &[]));
@@ -204,37 +204,38 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     let instances =
         InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await.map_err(failed)?;
     let nodes = pending.nodes();
-    let mut running = BTreeSet::new();
-    let mut missed = Vec::new();
-    let mut taken = Vec::new();
+    let mut reloads = Vec::new();
     // A reload of the trust files includes every node's certificate.
     if pending.0.contains(TRUST_ENTRY) {
-        taken.extend(instances.take_up_trust().await);
+        reloads.extend(instances.take_up_trust().await);
     } else if !nodes.is_empty() {
-        taken.extend(instances.take_up_certificates(&nodes).await);
+        reloads.extend(instances.take_up_certificates(&nodes).await);
     }
     if pending.0.contains(TOKENS_ENTRY) {
-        taken.extend(instances.take_up_tokens().await);
+        reloads.extend(instances.take_up_tokens().await);
     }
 
-    for (node, done) in taken {
-        match done {
+    let mut running = BTreeSet::new();
+    let mut missed = Vec::new();
+    for (node, outcome) in reloads {
+        match outcome {
             ReloadOutcome::Runs => running.extend([node.to_string()]),
             ReloadOutcome::Later => {}
-            ReloadOutcome::Missed(silent) => missed.push((node, silent)),
+            ReloadOutcome::Missed(error) => missed.push((node, error)),
         }
     }
 
-    if missed.is_empty() {
-        // A failed reimport stays pending, so that the next delivery repeats it.
-        pending.0.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
-        pending.save(&target.dir)?;
-        reimported.map_err(failed)?;
-        return Ok(running.into_iter().collect());
+    if !missed.is_empty() {
+        let hint =
+            "the change is saved here and in AWS, but has not reached these instances; to deliver it: kvctl cluster up";
+        return Err(failure::from_unresponsive(Exit::Partial, &missed).hint(hint));
     }
-    Err(failure::from_unresponsive(Exit::Partial, &missed).hint(
-        "the change is saved here and in AWS, but has not reached these instances; to deliver it: kvctl cluster up",
-    ))
+
+    // A failed reimport stays pending, so that the next delivery repeats it.
+    pending.0.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
+    pending.save(&target.dir)?;
+    reimported.map_err(failed)?;
+    Ok(running.into_iter().collect())
 }
 
 /// Runs an AWS call, retrying with exponential backoff on throttling and transient errors.

@@ -43,12 +43,9 @@ impl JobChange {
             return;
         }
         // A job that is being switched on has no permissions yet.
-        let script = scripts::stop_jobs_command(
-            &command.target.network,
-            &connected.caller.account,
-            &connected.job_digests(),
-            self.starts_a_job,
-        );
+        let network = &command.target.network;
+        let script =
+            scripts::stop_jobs_command(network, &connected.caller.account, &connected.job_digests(), self.starts_a_job);
         let _repeated_by_install = Box::pin(send_command(command, connected, &script)).await;
     }
 }
@@ -61,13 +58,18 @@ pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
     let jobs = |network: &Network| [network.has_backups(), network.has_alerts(), network.has_prometheus()];
     let before = read_network(&saved_spec_file(&target.dir)).as_ref().map(jobs).unwrap_or_default();
     let after = jobs(&target.network);
-    let is_changed = before != after && observed.of(Kind::Instance).next().is_some();
-    if is_changed {
-        write_private(&marker_file(target), b"").map_err(crate::state::Error::from)?;
+    if before == after || observed.of(Kind::Instance).next().is_none() {
+        return Ok(JobChange { stops_a_job: false, starts_a_job: false });
     }
+    write_private(&marker_file(target), b"").map_err(crate::state::Error::from)?;
+
     // Prometheus needs no permissions, so only the other two must stop early.
-    let has_switch = |switch| is_changed && before.into_iter().zip(after).take(2).any(|job| job == switch);
-    Ok(JobChange { stops_a_job: has_switch((true, false)), starts_a_job: has_switch((false, true)) })
+    let [had_backups, had_alerts, _] = before;
+    let [has_backups, has_alerts, _] = after;
+    Ok(JobChange {
+        stops_a_job: (had_backups && !has_backups) || (had_alerts && !has_alerts),
+        starts_a_job: (!had_backups && has_backups) || (!had_alerts && has_alerts),
+    })
 }
 
 /// Brings the jobs of all instances up to date.
@@ -81,10 +83,13 @@ pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) 
     if !network.has_jobs() && !is_pending {
         return Ok(());
     }
+
     transaction.lock().await?;
     Box::pin(prometheus::update_token(command)).await?;
     let script = scripts::jobs_command(network, &connected.caller.account, &connected.job_digests());
     let missed = send_command(command, connected, &script).await?;
+
+    // An instance without an agent is only a warning, unless a job was switched on or off.
     if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
             .hint("the settings of the jobs have not reached these instances; to retry: kvctl cluster up"));

@@ -28,10 +28,10 @@ pub(crate) async fn logs(
     }
     let target = resolve(session, request)?;
     let nodes = selected_nodes(logs, target.network.nodes().iter().map(|node| &node.name), &target.name)?;
-    let (reported, silent) = fetch_journals(session, &target, &nodes, logs).await?;
-    let lines = reported.iter().flat_map(|(node, text)| parse_journal(node.as_str(), text)).collect();
+    let (journals, error) = fetch_journals(session, &target, &nodes, logs).await?;
+    let lines = journals.iter().flat_map(|(node, text)| parse_journal(node.as_str(), text)).collect();
     send_tail(lines, logs, sink)?;
-    silent.map_or(Ok(()), Err)
+    error.map_or(Ok(()), Err)
 }
 
 /// Returns the log tail of each node, and an error that lists the unreachable nodes.
@@ -50,20 +50,21 @@ async fn fetch_journals(
     let instances =
         instances.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
 
-    let mut reported = Vec::new();
-    let mut silent = Vec::new();
+    let mut journals = Vec::new();
+    let mut failures = Vec::new();
     let containing = if logs.audit { audit::TARGET } else { "" };
     for (node, text) in instances.search_journals(nodes, logs.tail, containing).await {
         match text {
-            Ok(text) => reported.push((node, text)),
+            Ok(text) => journals.push((node, text)),
             Err(why) => {
                 // Without a response from the agent, the console still has the boot log.
-                reported.push((node.clone(), instances.console_log(&node).await));
-                silent.push((node, why));
+                journals.push((node.clone(), instances.console_log(&node).await));
+                failures.push((node, why));
             }
         }
     }
 
-    let error = (!silent.is_empty()).then(|| failure::from_unresponsive(Exit::Undetermined, &silent));
-    Ok((reported, error))
+    let error =
+        if failures.is_empty() { None } else { Some(failure::from_unresponsive(Exit::Undetermined, &failures)) };
+    Ok((journals, error))
 }

@@ -89,8 +89,8 @@ impl MaintenanceReport {
 
         // `add_health` relies on the volume notices above: it omits the status checks of a node whose volume failed.
         match read_instance_health(clients, &nodes.keys().cloned().collect::<Vec<_>>()).await {
-            Ok(all) => {
-                for (node, health) in nodes.iter().filter_map(|(id, node)| Some((node, all.get(id)?))) {
+            Ok(health_by_id) => {
+                for (node, health) in nodes.iter().filter_map(|(id, node)| Some((node, health_by_id.get(id)?))) {
                     report.add_health(node, health);
                 }
             }
@@ -126,12 +126,8 @@ impl MaintenanceReport {
         }
         for event in &health.events {
             let message = format!("{node} is scheduled for {event}");
-            self.add(
-                NoticeKind::EventScheduled,
-                vec![node.clone()],
-                message,
-                format!("to move it before that: {command}"),
-            );
+            let advice = format!("to move it before that: {command}");
+            self.add(NoticeKind::EventScheduled, vec![node.clone()], message, advice);
         }
     }
 

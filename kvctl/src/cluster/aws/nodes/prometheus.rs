@@ -1,6 +1,6 @@
 //! Prometheus on the nodes: its token, its Terraform variable, and `kvctl dashboard --prometheus`.
 //!
-//! `daemon` selects the binary, and `terraform/nodes/jobs.sh` installs and limits the servers.
+//! `binaries` selects the binary, and `terraform/nodes/jobs.sh` installs and limits the servers.
 
 use std::path::Path;
 

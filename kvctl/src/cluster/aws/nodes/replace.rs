@@ -88,30 +88,30 @@ pub(crate) async fn run(
 
     // The specification may have changed since the journal was written.
     journal.batch.take_if(|batch| batch.names().iter().any(|node| !observation.nodes.contains_key(node)));
-    let held = journal.batch.iter().flat_map(RestartBatch::names).filter(|node| !outdated.contains(node));
-    journal.left = order::sort_by_zone(&observation, held.chain(outdated.iter().cloned()).collect());
+    let interrupted = journal.batch.iter().flat_map(RestartBatch::names).filter(|node| !outdated.contains(node));
+    journal.left = order::sort_by_zone(&observation, interrupted.chain(outdated.iter().cloned()).collect());
 
     let defaults = RollLimits::default();
     let limits = RollLimits { back: timeout, soak: defaults.soak.div_f64(session.settings.aws.haste), ..defaults };
     let mut run =
         drive::RollRunner::new(session, &target.dir, &driver, RollMachine::new(journal, limits), &observation);
-    let end = run.finish(RESUME_HINT).await;
+    let outcome = run.finish(RESUME_HINT).await;
     driver.instances().leave().await;
 
-    match end? {
+    match outcome? {
         RollOutcome::Done => discard_journal(&target.dir),
-        end => Err(stopped_error(&end, run.journal())),
+        outcome => Err(stopped_error(&outcome, run.journal())),
     }
 }
 
-fn stopped_error(end: &RollOutcome, journal: &RollJournal) -> CommandError {
-    if let RollOutcome::Refused { reasons } = end {
+fn stopped_error(outcome: &RollOutcome, journal: &RollJournal) -> CommandError {
+    if let RollOutcome::Refused { reasons } = outcome {
         let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
         return CommandError::new(Exit::Refused, format!("no instance was replaced: {}", lines.join("\n")))
             .hint("for details: kvctl rolling-restart --dry-run")
             .hint("then repeat the command; to replace all at once, add --accept-outage");
     }
-    CommandError::new(output::roll_exit_code(end, journal.is_untouched()), end.to_string())
+    CommandError::new(output::roll_exit_code(outcome, journal.is_untouched()), outcome.to_string())
         .hint(format!("see: kvctl logs; {RESUME_HINT}"))
         .hint("to roll back, run it with the previous `instance_type` and `image` (after --refresh-image, the old AMI id)")
 }
@@ -150,8 +150,8 @@ impl<F: AsyncFn(&NodeName) -> Result<bool, CommandError>> RollDriver for Replace
     async fn perform(&self, action: &RollAction) -> Result<(), ActionError> {
         let RollAction::Restart { node, .. } = action else { return self.instances().perform(action).await };
         let name = node.parse::<NodeName>().map_err(|error| ActionError::because(node, &error))?;
-        let renewed = Box::pin(self.replace_instance(&name, action)).await;
-        renewed.map_err(|error| ActionError {
+        let replaced = Box::pin(self.replace_instance(&name, action)).await;
+        replaced.map_err(|error| ActionError {
             reason: format!("the instance of {node} was not replaced: {}", error.message()),
         })
     }

@@ -27,14 +27,14 @@ pub(crate) async fn find_instances(
         Some(binary) => target.connect(session, Some(binary)).await?,
         None => target.connect_without_binary(session).await?,
     };
-    let place = AwsRollTarget {
+    let roll_target = AwsRollTarget {
         cloud: connected.cloud,
         folder: target.dir.clone(),
         network: target.network.clone(),
         desired: connected.desired,
         haste: session.settings.aws.haste,
     };
-    let found = AwsRollDriver::find(place, change, settings).await;
+    let found = AwsRollDriver::find(roll_target, change, settings).await;
     found.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))
 }
 

@@ -86,25 +86,26 @@ impl SessionStarter {
     }
 
     async fn open(&self, instances: &InstanceList<'_>, node: &AwsNode, port: u16) -> Result<SsmTunnel, InstanceError> {
-        let begun = instances.begin_session(&node.name, SessionOptions::Port { host: node.address, port }).await?;
-        self.plugin.open(&begun).await.map_err(|why| InstanceError { why, agentless: false })
+        let ssm_session =
+            instances.begin_session(&node.name, SessionOptions::Port { host: node.address, port }).await?;
+        self.plugin.open(&ssm_session).await.map_err(|why| InstanceError { why, agentless: false })
     }
 
     /// Opens a tunnel to the first of `nodes` that responds. It looks up the instances, which may have been replaced.
     async fn open_any(&self, nodes: &[AwsNode], port: u16) -> Result<SsmTunnel, CommandError> {
         let instances = self.find_instances().await?.without_agent_wait();
-        let mut silent = Vec::new();
+        let mut failures = Vec::new();
         for node in nodes {
             match self.open(&instances, node, port).await {
                 Ok(tunnel) if port != PROMETHEUS_PORT || is_prometheus_ready(&tunnel).await => return Ok(tunnel),
                 Ok(_) => {
                     let why = "its Prometheus is not ready; see there: journalctl -u kvstore-prometheus".to_owned();
-                    silent.push((node.name.clone(), InstanceError { why, agentless: false }));
+                    failures.push((node.name.clone(), InstanceError { why, agentless: false }));
                 }
-                Err(why) => silent.push((node.name.clone(), why)),
+                Err(why) => failures.push((node.name.clone(), why)),
             }
         }
-        Err(failure::from_unresponsive(Exit::Error, &silent))
+        Err(failure::from_unresponsive(Exit::Error, &failures))
     }
 
     fn into_opener(self: Arc<Self>, nodes: Vec<AwsNode>, port: u16) -> TunnelOpener {
@@ -122,16 +123,17 @@ impl SessionStarter {
 /// There is no such node, the plugin is missing, or the SSM agent does not respond.
 pub(crate) async fn shell(session: &Session, request: &ClusterRequest, node: &str) -> Result<Exit, CommandError> {
     let target = resolve(session, request)?;
-    let named = target.network.nodes().iter().find(|one| one.name.as_str() == node);
+    let named = target.network.nodes().iter().find(|member| member.name.as_str() == node);
     let node =
         named.ok_or_else(|| CommandError::usage(format!("there is no node {node} in cluster {}", target.name)))?;
     let starter = SessionStarter::connect(session, &target).await?;
     let instances = starter.find_instances().await?;
-    let begun = instances.begin_session(&node.name, SessionOptions::Shell).await;
-    let begun = begun.map_err(|silent| failure::from_unresponsive(Exit::Error, &[(node.name.clone(), silent)]))?;
-    let error = starter.plugin.exec(&begun);
+    let ssm_session = instances.begin_session(&node.name, SessionOptions::Shell).await;
+    let ssm_session =
+        ssm_session.map_err(|error| failure::from_unresponsive(Exit::Error, &[(node.name.clone(), error)]))?;
+    let error = starter.plugin.exec(&ssm_session);
     // Best effort: the session also expires by itself.
-    drop(starter.connected.cloud.clients().end_session(&begun.id).await);
+    drop(starter.connected.cloud.clients().end_session(&ssm_session.id).await);
     Err(CommandError::failed("session-manager-plugin cannot be started").because(&error))
 }
 
@@ -153,14 +155,14 @@ pub(crate) async fn tunnel_to_prometheus(
 
 /// A session opens even if nothing listens behind it.
 async fn is_prometheus_ready(tunnel: &SsmTunnel) -> bool {
-    let mut start = [0; "HTTP/1.0 200".len()];
-    let ask = async {
+    let mut status_line = [0; "HTTP/1.0 200".len()];
+    let request = async {
         let mut stream = TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, tunnel.port)).await?;
         stream.write_all(b"GET /-/ready HTTP/1.0\r\n\r\n").await?;
-        stream.read_exact(&mut start).await
+        stream.read_exact(&mut status_line).await
     };
-    matches!(clock::until(clock::monotonic_now() + PROMETHEUS_TIMEOUT, ask).await, Some(Ok(_)))
-        && start.ends_with(b" 200")
+    matches!(clock::until(clock::monotonic_now() + PROMETHEUS_TIMEOUT, request).await, Some(Ok(_)))
+        && status_line.ends_with(b" 200")
 }
 
 /// Opens tunnels to up to `count` nodes, spread over the zones.
@@ -186,13 +188,13 @@ pub(crate) async fn tunnel_to_each_node(session: &Session, cluster: &str) -> Res
     let starter = SessionStarter::connect(session, &target).await?;
     let instances = starter.find_instances().await?;
     let mut all = Vec::new();
-    let mut silent = Vec::new();
+    let mut failures = Vec::new();
     for nodes in target.network.nodes().iter().collect::<Vec<_>>().chunks(MAX_TUNNELS) {
         let (tunnels, failed) = open(&starter, &instances, nodes, target.network.ports().api).await;
         all.extend(tunnels.open);
-        silent.extend(failed);
+        failures.extend(failed);
     }
-    if all.is_empty() { Err(failure::from_unresponsive(Exit::Error, &silent)) } else { Ok(SsmTunnels { open: all }) }
+    if all.is_empty() { Err(failure::from_unresponsive(Exit::Error, &failures)) } else { Ok(SsmTunnels { open: all }) }
 }
 
 async fn open_first_responding_group(
@@ -201,16 +203,16 @@ async fn open_first_responding_group(
     target: &AwsTarget,
     count: usize,
 ) -> Result<SsmTunnels, CommandError> {
-    let mut silent = Vec::new();
+    let mut failures = Vec::new();
     // Try the next group only if no node of this one responds.
     for nodes in spread_over_zones(target.network.nodes()).chunks(count) {
         let (tunnels, failed) = open(starter, instances, nodes, target.network.ports().api).await;
         if !tunnels.open.is_empty() {
             return Ok(tunnels);
         }
-        silent.extend(failed);
+        failures.extend(failed);
     }
-    Err(failure::from_unresponsive(Exit::Error, &silent))
+    Err(failure::from_unresponsive(Exit::Error, &failures))
 }
 
 /// Opens tunnels to `nodes`. Also returns the nodes that could not be reached.
@@ -249,36 +251,34 @@ async fn open(
     nodes: &[&AwsNode],
     port: u16,
 ) -> (SsmTunnels, Vec<(NodeName, InstanceError)>) {
-    let opened = nodes.iter().map(|node| async move {
+    let attempts = nodes.iter().map(|node| async move {
         let tunnel = starter.open(instances, node, port).await?;
         let opener = Arc::clone(starter).into_opener(vec![AwsNode::clone(node)], port);
         let relay = TunnelRelay::start(0, tunnel, opener).await;
         relay.map_err(|error| InstanceError { why: format!("cannot open a local port: {error}"), agentless: false })
     });
     let mut open = Vec::new();
-    let mut silent = Vec::new();
-    for (node, opened) in nodes.iter().zip(join_all(opened).await) {
+    let mut failures = Vec::new();
+    for (node, opened) in nodes.iter().zip(join_all(attempts).await) {
         match opened {
             Ok(tunnel) => open.push((node.name.clone(), tunnel)),
-            Err(why) => silent.push((node.name.clone(), why)),
+            Err(why) => failures.push((node.name.clone(), why)),
         }
     }
-    (SsmTunnels { open }, silent)
+    (SsmTunnels { open }, failures)
 }
 
 /// Selects up to [`MAX_TUNNELS`] nodes, round-robin over the zones.
 pub(crate) fn spread_over_zones(nodes: &[AwsNode]) -> Vec<&AwsNode> {
-    let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut placed: Vec<(usize, &AwsNode)> = nodes
-        .iter()
-        .map(|node| {
-            let place = zones.entry(node.zone.as_str()).or_default();
-            *place += 1;
-            (*place, node)
-        })
-        .collect();
-    placed.sort_by_key(|(place, _)| *place);
-    placed.into_iter().map(|(_, node)| node).take(MAX_TUNNELS).collect()
+    let mut count_by_zone: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut ranked = Vec::new();
+    for node in nodes {
+        let rank_in_zone = count_by_zone.entry(node.zone.as_str()).or_default();
+        *rank_in_zone += 1;
+        ranked.push((*rank_in_zone, node));
+    }
+    ranked.sort_by_key(|(rank_in_zone, _)| *rank_in_zone);
+    ranked.into_iter().map(|(_, node)| node).take(MAX_TUNNELS).collect()
 }
 
 #[cfg(test)]

@@ -35,14 +35,14 @@ struct ApplyDisplay<'a> {
     tasks: BTreeMap<Kind, ProgressTask>,
     /// In the short output, the line for the whole plan. A kind that is done then leaves no line of its own.
     total: Option<ProgressTask>,
-    failed: Option<CommandError>,
+    write_error: Option<CommandError>,
 }
 
 impl ApplyDisplay<'_> {
     fn handle_event(&mut self, event: &ApplyEvent) {
         if self.session.settings.output == OutputMode::Jsonl {
             let written = self.session.ui.json_line(event);
-            self.failed = self.failed.take().or(written.err());
+            self.write_error = self.write_error.take().or(written.err());
         }
         if let Some(kind) = self.board.record_event(event) {
             self.draw(kind, event.at_ms);
@@ -82,7 +82,7 @@ impl ApplyDisplay<'_> {
             Some(total) => total.failed(&self.board.total()),
             None => {}
         }
-        self.failed
+        self.write_error
     }
 }
 
@@ -112,7 +112,7 @@ pub(crate) async fn apply_plan_with_wait_flag(
     let AwsCommand { session, target, transaction } = command;
     transaction.checkpoint().await?;
 
-    let time = RunClock::start(session.settings.aws.haste);
+    let run_clock = RunClock::start(session.settings.aws.haste);
     session.interruption.end_orderly();
     let random = SysRng
         .try_next_u64()
@@ -126,25 +126,25 @@ pub(crate) async fn apply_plan_with_wait_flag(
         ..apply::ApplyOptions::default()
     };
 
-    let screen = Mutex::new(ApplyDisplay {
+    let shows_total = session.ui.is_short(Stream::Stderr) && !plan.is_empty();
+    let display = Mutex::new(ApplyDisplay {
         session,
         progress: session.ui.progress(),
         board: PlanProgress::new(plan),
         tasks: BTreeMap::new(),
-        total: (session.ui.is_short(Stream::Stderr) && !plan.is_empty())
-            .then(|| session.ui.progress().task("resources")),
-        failed: None,
+        total: shows_total.then(|| session.ui.progress().task("resources")),
+        write_error: None,
     });
-    let mut sink = |event: ApplyEvent| screen.lock().handle_event(&event);
-    let work =
-        Box::pin(apply::apply_plan(&connected.cloud, plan, &time, &options, session.interruption.wait(), &mut sink));
+    let mut sink = |event: ApplyEvent| display.lock().handle_event(&event);
+    let interrupted = session.interruption.wait();
+    let work = Box::pin(apply::apply_plan(&connected.cloud, plan, &run_clock, &options, interrupted, &mut sink));
     let ticking = Box::pin(async {
         loop {
             clock::sleep(REDRAW_INTERVAL).await;
-            let now = u64::try_from(time.now().as_millis()).unwrap_or(u64::MAX);
-            let mut screen = screen.lock();
-            screen.tick(now);
-            awaits_targets.store(screen.board.active_kinds() == [Kind::TargetRegistration], Ordering::Relaxed);
+            let now_ms = u64::try_from(run_clock.now().as_millis()).unwrap_or(u64::MAX);
+            let mut display = display.lock();
+            display.tick(now_ms);
+            awaits_targets.store(display.board.active_kinds() == [Kind::TargetRegistration], Ordering::Relaxed);
         }
     });
     let outcome = match select(work, ticking).await {
@@ -152,7 +152,7 @@ pub(crate) async fn apply_plan_with_wait_flag(
         Either::Right((never, _)) => never,
     };
 
-    if let Some(error) = screen.into_inner().end() {
+    if let Some(error) = display.into_inner().end() {
         return Err(error);
     }
     let outcome = outcome.map_err(|error| CommandError::failed(error.to_string()).hint("this plan was not started"))?;

@@ -76,7 +76,7 @@ pub(crate) async fn until_settled(
 
 /// Plans as the engine that manages the cluster, if the tags name exactly one.
 pub(crate) fn plan_as_current_manager(desired: &[DesiredResource], observed: &ObservedCluster) -> Plan {
-    let managers: BTreeSet<&String> = observed.found.iter().filter_map(|one| one.tags.get(MANAGED_BY)).collect();
+    let managers: BTreeSet<&String> = observed.found.iter().filter_map(|found| found.tags.get(MANAGED_BY)).collect();
     match managers.first() {
         Some(manager) if managers.len() == 1 => {
             Plan::between_as(manager, &with_manager_tag(manager, desired), observed)

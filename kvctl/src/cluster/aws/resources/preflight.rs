@@ -36,20 +36,20 @@ pub(crate) async fn check(target: &AwsTarget, connected: &AwsConnection, plan: &
 /// A change of the instance profile creates nothing, but can cut the nodes off from their secrets.
 fn plan_requires_preflight(plan: &Plan) -> bool {
     let changes_profile = |step: &PlanStep| match &step.action {
-        StepAction::Update { changes, .. } => changes.iter().any(|one| one.field == "profile"),
+        StepAction::Update { changes, .. } => changes.iter().any(|change| change.field == "profile"),
         _ => false,
     };
     needs_preflight(plan) || plan.steps.iter().any(changes_profile)
 }
 
 async fn check_referenced_resources(clients: &AwsClients, network: &Network, plan: &Plan) -> PreflightReport {
-    let obstacles = |owners: &[ObservedResource]| {
-        owner::find_traffic_obstacles(network, owners)
+    let obstacles = |owner_resources: &[ObservedResource]| {
+        owner::find_traffic_obstacles(network, owner_resources)
             .iter()
             .map(|obstacle| (obstacle.is_blocked, obstacle.to_string()))
             .collect()
     };
-    let named = ExistingReferences {
+    let references = ExistingReferences {
         instance_profile: network.existing().instance_profile.as_deref(),
         flow_log_role: network.existing().flow_log_role.as_deref(),
         vpc: network.vpc_id(),
@@ -59,7 +59,7 @@ async fn check_referenced_resources(clients: &AwsClients, network: &Network, pla
         is_arm: network.has_arm_processors(),
         obstacles: &obstacles,
     };
-    let mut report = preflight_existing(clients, &named).await;
+    let mut report = preflight_existing(clients, &references).await;
     let zones: Vec<&str> = network.zones().iter().map(|zone| zone.name.as_str()).collect();
     report.add(preflight_services(clients, plan, &zones).await);
     report

@@ -74,9 +74,10 @@ impl PlanProgress {
                     .insert(step, (format!("{name} ({}, {}", failure.code, first_sentence(&failure.message)), since));
             }
             ApplyEventKind::Blocked { holders, since_ms, .. } => {
-                let who = holders.first().map_or("an unidentified resource".to_owned(), |one| one.what.clone());
+                let first_holder =
+                    holders.first().map_or("an unidentified resource".to_owned(), |holder| holder.what.clone());
                 let more = if holders.len() > 1 { format!(" and {} more", holders.len() - 1) } else { String::new() };
-                row.waits.insert(step, (format!("{}, in use by {who}{more} (", subject.name), *since_ms));
+                row.waits.insert(step, (format!("{}, in use by {first_holder}{more} (", subject.name), *since_ms));
             }
             ApplyEventKind::Replacing { why, .. } => {
                 row.waits

@@ -91,8 +91,8 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
             format!("running  {}\ncost     {}", counts.collect::<Vec<_>>().join(", "), running.cost.sentence())
         }
         None => {
-            let whole = pricing::estimate(region, connected.desired.iter()).sentence();
-            format!("running  unknown, because AWS could not be read\ncost     for the whole cluster, {whole}")
+            let full_cost = pricing::estimate(region, connected.desired.iter()).sentence();
+            format!("running  unknown, because AWS could not be read\ncost     for the whole cluster, {full_cost}")
         }
     };
 

@@ -39,10 +39,8 @@ pub(crate) fn render_removal(plan: &Plan) -> String {
 
     let volumes = plan.steps.iter().filter(|step| step.kind() == Kind::Volume).count();
     if volumes > 0 {
-        text.push_str(&format!(
-            "DATA     all data on {} is deleted, without a snapshot\n",
-            pluralize(volumes, "volume")
-        ));
+        let volumes = pluralize(volumes, "volume");
+        text.push_str(&format!("DATA     all data on {volumes} is deleted, without a snapshot\n"));
     }
     text
 }

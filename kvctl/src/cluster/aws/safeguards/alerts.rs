@@ -45,8 +45,8 @@ pub(crate) async fn add_notices(report: &mut MaintenanceReport, network: &Networ
         Err(failure) => report.unread.push(format!("the topic {topic} was not checked: {failure}")),
     }
     match read_alarm_states(clients, network.cluster()).await {
-        Ok(all) => {
-            for alarm in all.into_iter().filter(|alarm| alarm.is_firing) {
+        Ok(alarms) => {
+            for alarm in alarms.into_iter().filter(|alarm| alarm.is_firing) {
                 report.add(NoticeKind::AlarmFiring, Vec::new(), format!("{} is firing", alarm.name), alarm.description);
             }
         }
@@ -74,12 +74,8 @@ pub(crate) fn add_unconfirmed_notice(report: &mut MaintenanceReport, observed: &
     for found in &observed.found {
         if let Spec::Topic(Topic { email: Some(email), unconfirmed: true }) = &found.spec {
             let message = format!("{email} is unconfirmed, and gets no alerts");
-            report.add(
-                NoticeKind::AddressUnconfirmed,
-                Vec::new(),
-                message,
-                "follow the link in the email from AWS".to_owned(),
-            );
+            let advice = "follow the link in the email from AWS".to_owned();
+            report.add(NoticeKind::AddressUnconfirmed, Vec::new(), message, advice);
         }
     }
 }

@@ -52,10 +52,11 @@ impl BackupBucket {
     }
 
     pub(crate) async fn connect(session: &Session, name: &str) -> Result<Self, CommandError> {
-        let (region, profile) = session.aws_access.clone().or_else(|| access_of_context(session)).unzip();
-        let region = aws::configured_region().await.or(region);
+        let access = session.aws_access.clone().or_else(|| access_of_context(session));
+        let cluster_region = access.as_ref().map(|(region, _)| region.clone());
+        let region = aws::configured_region().await.or(cluster_region);
         let mut options = AwsOptions::new(region.as_deref().unwrap_or(FALLBACK_REGION));
-        options.profile = profile.flatten();
+        options.profile = access.and_then(|(_, profile)| profile);
         crate::cluster::aws::account::connection::apply_settings(session, &mut options);
         let objects = BucketClient::connect(options, name).await;
         let objects = objects.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;

@@ -39,13 +39,25 @@ pub(crate) async fn find_newest(
     Ok(None)
 }
 
-/// Grades the daily backups. `has_keys` is `None` if the nodes did not say; a cluster without keys takes no backup.
-pub(crate) fn check(newest: Result<Option<BackupNote>, CommandError>, has_keys: Option<bool>, now: u64) -> DoctorCheck {
-    let (grade, found) = match (newest, has_keys) {
+/// Whether the cluster holds keys, as far as its nodes report it.
+#[derive(Clone, Copy)]
+pub(crate) enum KeyPresence {
+    Present,
+    Absent,
+    Unknown,
+}
+
+/// Grades the daily backups. A cluster without keys takes none.
+pub(crate) fn check(newest: Result<Option<BackupNote>, CommandError>, keys: KeyPresence, now: u64) -> DoctorCheck {
+    let (grade, found) = match (newest, keys) {
         (Err(error), _) => (CheckGrade::Unknown, error.message().to_owned()),
-        (Ok(_), Some(false)) => (CheckGrade::Ok, "there are no keys to back up".to_owned()),
-        (Ok(None), Some(true)) => (CheckGrade::Warning, "daily backups are on, but none has been taken".to_owned()),
-        (Ok(None), None) => (CheckGrade::Unknown, "there is none, which is right only without keys".to_owned()),
+        (Ok(_), KeyPresence::Absent) => (CheckGrade::Ok, "there are no keys to back up".to_owned()),
+        (Ok(None), KeyPresence::Present) => {
+            (CheckGrade::Warning, "daily backups are on, but none has been taken".to_owned())
+        }
+        (Ok(None), KeyPresence::Unknown) => {
+            (CheckGrade::Unknown, "there is none, which is right only without keys".to_owned())
+        }
         (Ok(Some(backup)), _) => {
             let age = now.saturating_sub(backup.taken);
             let found = format!("last backup {} ago ({})", format_age(age), backup.location);
@@ -69,9 +81,9 @@ mod tests {
             (None, [Warning, Unknown, Good]),
         ] {
             let backup = age.map(|_| BackupNote { location: String::new(), taken: 0 });
-            let grade = |has_keys| check(Ok(backup.clone()), has_keys, age.unwrap_or(0)).grade;
-            assert_eq!([Some(true), None, Some(false)].map(grade), grades, "{age:?}");
+            let grade = |keys| check(Ok(backup.clone()), keys, age.unwrap_or(0)).grade;
+            assert_eq!([KeyPresence::Present, KeyPresence::Unknown, KeyPresence::Absent].map(grade), grades, "{age:?}");
         }
-        assert_eq!(check(Err(CommandError::failed("denied")), Some(true), 0).grade, Unknown);
+        assert_eq!(check(Err(CommandError::failed("denied")), KeyPresence::Present, 0).grade, Unknown);
     }
 }

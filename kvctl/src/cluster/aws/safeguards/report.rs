@@ -50,18 +50,22 @@ impl SafeguardReport {
 
     /// Returns the lines for people, each preceded by a line break.
     pub(crate) fn render(&self) -> String {
-        let backups = self.backups.as_ref().map(|url| format!("\n  backups   kvctl backup --list {url}"));
-        let confirm = self.unconfirmed_email.as_ref().map(|email| {
-            format!("\n  confirm   {email} gets no alerts until somebody follows the link in the email from AWS")
-        });
-        let off = (!self.switched_off.is_empty()).then(|| {
+        let mut text = String::new();
+        if let Some(url) = &self.backups {
+            text += &format!("\n  backups   kvctl backup --list {url}");
+        }
+        if let Some(email) = &self.unconfirmed_email {
+            text +=
+                &format!("\n  confirm   {email} gets no alerts until somebody follows the link in the email from AWS");
+        }
+        if !self.switched_off.is_empty() {
             let keys = self.switched_off.join(", ");
             let lines = self.suggestions.join(", ");
-            format!("\n  off       {keys}      (to switch on, set {lines} in cluster.yaml)")
-        });
-        let notices = self.alerts.notices.iter().map(|notice| format!("\n{notice}"));
-        let unread = self.alerts.unread.iter().map(|why| format!("\nnote     {why}"));
-        [backups, confirm, off].into_iter().flatten().chain(notices).chain(unread).collect()
+            text += &format!("\n  off       {keys}      (to switch on, set {lines} in cluster.yaml)");
+        }
+        text.extend(self.alerts.notices.iter().map(|notice| format!("\n{notice}")));
+        text.extend(self.alerts.unread.iter().map(|why| format!("\nnote     {why}")));
+        text
     }
 }
 

@@ -40,10 +40,12 @@ pub(super) enum FileSet {
 
 impl FileSet {
     fn contains(self, name: &str) -> bool {
-        let plain = |file: &str| !file.contains('/') && [".pem", ".domain"].iter().any(|end| file.ends_with(end));
+        let is_allowed = |file: &str| !file.contains('/') && [".pem", ".domain"].iter().any(|end| file.ends_with(end));
         match self {
             Self::Public => PUBLIC_FILES.contains(&name),
-            Self::Secret => SHARED_FILES.contains(&name) || name.strip_prefix(CERTIFICATE_PREFIX).is_some_and(plain),
+            Self::Secret => {
+                SHARED_FILES.contains(&name) || name.strip_prefix(CERTIFICATE_PREFIX).is_some_and(is_allowed)
+            }
         }
     }
 
@@ -81,7 +83,7 @@ impl FileSet {
 /// Returns the token list if its delivery is unfinished.
 pub(super) fn undelivered_tokens(files: &StateFiles) -> Option<&str> {
     let is_pending = files.get(UNDELIVERED_FILE)?.lines().any(|item| item == TOKENS);
-    files.get(TOKENS).filter(|_| is_pending).map(|list| list.trim())
+    if is_pending { files.get(TOKENS).map(|list| list.trim()) } else { None }
 }
 
 /// Whether `files` include every secret that cannot be issued again.
@@ -91,8 +93,8 @@ pub(super) fn is_complete(files: &StateFiles) -> bool {
 
 /// Splits the files of a [`StateBundle`] into public and secret ones. Those that no bundle has come from `dir`.
 pub(super) fn split(files: StateFiles, dir: &ClusterDir) -> Result<(StateFiles, StateFiles), CommandError> {
-    let own = FileSet::Public.read(dir)?.into_iter().filter(|(name, _)| !is_bundled(name));
-    Ok(own.chain(files).partition(|(name, _)| FileSet::Public.contains(name)))
+    let unbundled = FileSet::Public.read(dir)?.into_iter().filter(|(name, _)| !is_bundled(name));
+    Ok(unbundled.chain(files).partition(|(name, _)| FileSet::Public.contains(name)))
 }
 
 fn is_bundled(name: &str) -> bool {

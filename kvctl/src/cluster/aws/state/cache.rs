@@ -81,8 +81,10 @@ pub(super) fn lock_cache(dir: &ClusterDir) -> Result<File, state::Error> {
 
 /// Returns the cluster as the directory has it now, which may differ from the specification given to the command.
 pub(super) fn saved_target(session: &Session, target: &AwsTarget) -> Result<Option<AwsTarget>, CommandError> {
-    let saved = || resolve(session, &ClusterRequest::recorded(&target.state_entry.label));
-    read_network(&saved_spec_file(&target.dir)).is_ok().then(saved).transpose()
+    if read_network(&saved_spec_file(&target.dir)).is_err() {
+        return Ok(None);
+    }
+    resolve(session, &ClusterRequest::recorded(&target.state_entry.label)).map(Some)
 }
 
 pub(super) fn read_config(session: &Session, target: &AwsTarget) -> Result<Option<ClusterConfig>, CommandError> {
@@ -105,9 +107,10 @@ pub(super) fn write_config(
     config: &ClusterConfig,
 ) -> Result<(), CommandError> {
     save_context::check_writable(session, &target.state_entry.label)?;
-    let own = read_network(&saved_spec_file(&target.dir)).unwrap_or_else(|_| target.network.clone());
-    let spec = NetworkSpec { profile: own.draft().profile.clone(), ..config.network.clone() };
-    let network = Network::parse_with(spec, config.existing.clone()).map_err(|all| invalid_spec_error(&all))?;
+    let local = read_network(&saved_spec_file(&target.dir)).unwrap_or_else(|_| target.network.clone());
+    let spec = NetworkSpec { profile: local.draft().profile.clone(), ..config.network.clone() };
+    let network =
+        Network::parse_with(spec, config.existing.clone()).map_err(|problems| invalid_spec_error(&problems))?;
     if (network.cluster(), network.region()) != (target.network.cluster(), target.network.region()) {
         let name = &target.name;
         let other = network.cluster();
@@ -115,6 +118,7 @@ pub(super) fn write_config(
         return Err(CommandError::failed(format!("the state of {name} in AWS describes {other} in {region}"))
             .hint("nothing was changed; restore the previous version of the state in S3"));
     }
+
     FileSet::Public.write(&target.dir, &config.files)?;
     let mut session = session.clone();
     session.settings.keep_context = true;

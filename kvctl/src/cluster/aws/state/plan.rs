@@ -32,7 +32,8 @@ impl StatePlan {
         let wanted = target.network.draft().share_secrets;
         let has_data = [Kind::Parameter, Kind::Volume].into_iter().any(|kind| observed.of(kind).next().is_some());
         // Without `share_secrets`, only a new cluster starts to share. An existing one gets the advice below.
-        let shares_secrets = !cached.is_shared && wanted.unwrap_or(!has_data && cached.config.is_none());
+        let is_new = !has_data && cached.config.is_none();
+        let shares_secrets = !cached.is_shared && wanted.unwrap_or(is_new);
 
         let is_in_parameters = cache::is_in_parameter_store(&target.dir);
         match wanted {
@@ -60,7 +61,8 @@ impl StatePlan {
         }
 
         let was_protected = cache::saved_target(session, target)?.is_some_and(|saved| saved.network.is_protected());
-        let deletion_protection = Some(target.network.is_protected()).filter(|now| *now != was_protected);
+        let is_protected = target.network.is_protected();
+        let deletion_protection = if is_protected == was_protected { None } else { Some(is_protected) };
         Ok(Self { shares_secrets, deletion_protection })
     }
 

@@ -21,28 +21,30 @@ impl RemoteState {
     pub(super) async fn publish(&mut self) -> Result<(), CommandError> {
         let Some(config) = self.local_config()? else { return Ok(()) };
         Box::pin(self.publish_shared_parameters(&config)).await?;
-        let files = self.changed_secrets()?;
-        if files.is_none() && self.record.config.as_ref().map(digest) == Some(digest(&config)) {
+        let changed_secrets = self.changed_secrets()?;
+        if changed_secrets.is_none() && self.record.config.as_ref().map(digest) == Some(digest(&config)) {
             return Ok(());
         }
+
         self.lock().await?;
         if self.status == LockStatus::Unavailable {
             return Ok(());
         }
-        let mut shared = self.record.secrets.clone();
-        if let Some((shared, files)) = shared.as_mut().zip(files.as_ref()) {
+        let mut encrypted = self.record.secrets.clone();
+        if let Some((encrypted, changed_secrets)) = encrypted.as_mut().zip(changed_secrets.as_ref()) {
             self.require_all_secrets()?;
-            shared.data = encrypt(files, self.read_data_key(&shared.key_name).await?, rand::random());
+            encrypted.data = encrypt(changed_secrets, self.read_data_key(&encrypted.key_name).await?, rand::random());
         }
-        self.write_state(Some(config), files.as_ref(), shared).await
+        self.write_state(Some(config), changed_secrets.as_ref(), encrypted).await
     }
 
     fn local_config(&self) -> Result<Option<ClusterConfig>, CommandError> {
-        let Some(config) = cache::read_config(&self.session, &self.target)? else { return Ok(None) };
+        let Some(mut config) = cache::read_config(&self.session, &self.target)? else { return Ok(None) };
         // The endpoint comes from the context, which the operator may have deleted.
-        let recorded = self.record.config.as_ref().and_then(|recorded| recorded.endpoint.clone());
-        let endpoint = config.endpoint.or(recorded.filter(|_| self.target.network.has_load_balancer()));
-        Ok(Some(ClusterConfig { endpoint, ..config }))
+        if config.endpoint.is_none() && self.target.network.has_load_balancer() {
+            config.endpoint = self.record.config.as_ref().and_then(|recorded| recorded.endpoint.clone());
+        }
+        Ok(Some(config))
     }
 
     fn changed_secrets(&self) -> Result<Option<StateFiles>, CommandError> {
@@ -52,7 +54,7 @@ impl RemoteState {
         let files = FileSet::Secret.read(&self.target.dir)?;
         let cached = CachedVersions::load(&self.target.dir)?;
         let is_published = self.record.secrets_digest.is_some() && cached.local_secrets == Some(digest(&files));
-        Ok((!is_published && !files.is_empty()).then_some(files))
+        Ok(if is_published || files.is_empty() { None } else { Some(files) })
     }
 
     /// A directory that has lost a secret must not be shared, or the other operators would lose it too.
@@ -66,8 +68,10 @@ impl RemoteState {
         files: Option<&StateFiles>,
         shared: Option<EncryptedSecrets>,
     ) -> Result<(), CommandError> {
+        debug_assert!(self.status == LockStatus::Held, "the state is published only under the cluster's lock");
         self.write(|record| {
-            (record.config, record.secrets) = (config, shared);
+            record.config = config;
+            record.secrets = shared;
             if let Some(files) = files {
                 record.secrets_digest = Some(digest(files));
                 record.undelivered_tokens = undelivered_tokens(files).as_ref().map(digest);
@@ -88,11 +92,12 @@ impl RemoteState {
         if next.revision == before {
             return Ok(());
         }
+
         self.require_all_secrets()?;
         self.lock().await?;
         let store = self.parameter_store();
         let failed = |failure| self.call_error(&failure);
-        if store.current().await.map_err(failed)?.is_some_and(|now| now != before && now != next.revision) {
+        if store.current().await.map_err(failed)?.is_some_and(|current| current != before && current != next.revision) {
             let message = format!("an operator with kvctl 0.3.0 has changed {} at the same time", self.target.name);
             return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
         }
@@ -134,7 +139,8 @@ impl RemoteState {
         let files = FileSet::Secret.read(&self.target.dir)?;
         let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, key, rand::random()) };
         self.write_state(self.local_config()?, Some(&files), Some(shared)).await?;
-        (self.data_key, self.parameters) = (Some(key), None);
+        self.data_key = Some(key);
+        self.parameters = None;
 
         self.delete_unused_keys().await?;
         // Without the notice, 0.3.0 would conclude that sharing has stopped, and continue with its old tokens.

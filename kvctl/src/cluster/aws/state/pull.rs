@@ -112,9 +112,8 @@ impl RemoteState {
                     if self.read_tokens_parameter().await?.is_none() {
                         return Err(error);
                     }
-                    self.session
-                        .ui
-                        .warn(format!("warning: only the nodes' secrets are available: {}", error.message()));
+                    let reason = error.message();
+                    self.session.ui.warn(format!("warning: only the nodes' secrets are available: {reason}"));
                     return Box::pin(self.pull_node_parameters(&cached)).await;
                 }
                 other => other?,
@@ -187,7 +186,8 @@ impl RemoteState {
             return Ok(());
         }
         let loses_files = local.iter().any(|(name, text)| files.get(name) != Some(text));
-        if loses_files && cached.local_secrets != Some(digest(&local)) {
+        let has_unpublished_changes = cached.local_secrets != Some(digest(&local));
+        if loses_files && has_unpublished_changes {
             let name = format!("replaced-{}.json", clock::wall_micros());
             save_json(dir, &name, &local)?;
             let path = dir.root().join(name);
@@ -277,12 +277,15 @@ impl RemoteState {
 
     /// Fetches a token list that was changed without the record, as 0.3.0 does.
     async fn pull_tokens(&self, mut files: StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
-        let differs = |list: &String| files.get(TOKENS).is_none_or(|own| own.trim() != list.trim());
-        if bundle::undelivered_tokens(&files).is_some()
-            || !self.read_tokens_parameter().await?.as_ref().is_some_and(differs)
-        {
+        if bundle::undelivered_tokens(&files).is_some() {
             return Ok(());
         }
+        let Some(remote) = self.read_tokens_parameter().await? else { return Ok(()) };
+        if files.get(TOKENS).is_some_and(|local| local.trim() == remote.trim()) {
+            return Ok(());
+        }
+
+        // The first read may have missed a recent write.
         clock::sleep(REREAD_DELAY.div_f64(self.session.settings.aws.haste)).await;
         files.extend(self.read_tokens_parameter().await?.map(|list| (TOKENS.to_owned(), list)));
         self.replace_secrets(&files, cached)
@@ -291,7 +294,11 @@ impl RemoteState {
     /// Takes over another machine's unfinished change of tokens. If the parameter does not have it yet, only that
     /// machine does. Then only a new directory continues, because that machine may be lost.
     fn take_over_delivery(&self, files: &mut StateFiles, is_new_directory: bool) -> Result<(), CommandError> {
-        let (Some(pending), None) = (&self.record.undelivered_tokens, &self.record.secrets) else { return Ok(()) };
+        let Some(pending) = &self.record.undelivered_tokens else { return Ok(()) };
+        if self.record.secrets.is_some() {
+            return Ok(());
+        }
+
         if files.get(TOKENS).is_none_or(|list| digest(&list.trim()) != *pending) {
             let message = format!("another machine has an unfinished change of tokens for {}", self.target.name);
             if !is_new_directory {

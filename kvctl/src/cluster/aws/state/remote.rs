@@ -67,7 +67,7 @@ pub(super) fn now_seconds() -> u64 {
 fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
     let draft = target.network.draft();
     let name = target.network.record_bucket(account);
-    let own = [
+    let standard_tags = [
         ("Environment", draft.environment.as_str()),
         ("Project", &draft.project),
         ("Region", &draft.region),
@@ -75,12 +75,15 @@ fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordS
         (CLUSTER_TAG, target.name.as_str()),
         (ROLE_TAG, "state"),
     ];
-    let tags = draft.tags.clone().into_iter().chain(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let tags =
+        draft.tags.clone().into_iter().chain(standard_tags.map(|(key, value)| (key.to_owned(), value.to_owned())));
+
     let mut backend = StateBackend::of(&target.network, account);
     backend.bucket.clone_from(&name);
     // The policy requires TLS, so it would lock out a plain HTTP endpoint.
-    let is_plain = session.settings.aws.endpoint.as_deref().is_some_and(|url| url.starts_with("http://"));
-    let bucket = StateBucket { tags: tags.collect(), name, policy: (!is_plain).then(|| backend.policy()) };
+    let is_plain_http = session.settings.aws.endpoint.as_deref().is_some_and(|url| url.starts_with("http://"));
+    let policy = if is_plain_http { None } else { Some(backend.policy()) };
+    let bucket = StateBucket { tags: tags.collect(), name, policy };
     RecordStore { bucket, account: account.to_owned() }
 }
 
@@ -164,7 +167,9 @@ impl RemoteState {
     pub(super) fn refuse_locked(&self, record: &StateRecord) -> Result<(), CommandError> {
         let now = now_seconds();
         let Some(lock) = record.blocking_lock(&self.owner()?, now) else { return Ok(()) };
-        let (name, holder, since) = (&self.target.name, lock.holder.escape_debug(), lock.since.escape_debug());
+        let name = &self.target.name;
+        let holder = lock.holder.escape_debug();
+        let since = lock.since.escape_debug();
         Err(CommandError::new(Exit::Refused, format!("{name} is locked by {holder} since {since}"))
             .hint("nothing was changed; try again when that command has finished")
             .hint(format!("if it was killed, its lock expires in {} s", lock.expires_at - now))
@@ -214,6 +219,7 @@ impl RemoteState {
             self.session.ui.warn(format!("warning: the lock of {holder} has expired; that change may be unfinished"));
         }
 
+        // `write` sets the expiry.
         let lock = StateLock { owner, holder, since: journal_file::now_rfc3339(), expires_at: 0 };
         self.write(|record| record.lock = Some(lock)).await?;
         self.status = LockStatus::Held;
@@ -264,7 +270,8 @@ impl RemoteState {
         for _ in 0..WRITE_ATTEMPTS {
             let written = Box::pin(self.store.replace(self.clients(), self.etag.as_deref(), &bytes)).await;
             if let Some(etag) = written.map_err(|failure| self.call_error(&failure))? {
-                (self.record, self.etag) = (next, Some(etag));
+                self.record = next;
+                self.etag = Some(etag);
                 self.has_bucket = true;
                 return Ok(());
             }

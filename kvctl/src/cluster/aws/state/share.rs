@@ -98,13 +98,18 @@ async fn fetch(remote: &mut RemoteState) -> Result<String, CommandError> {
         CachedVersions::update(&remote.target.dir, |cached| (cached.config, cached.secrets) = (None, None))?;
     }
     remote.pull(SecretUse::All).await?;
+
     let RemoteState { session, target, connected, record, parameters, .. } = &*remote;
-    let saved = cache::saved_target(session, target)?.filter(|_| record.secrets.is_some() || parameters.is_some());
-    let saved = saved.ok_or_else(|| {
-        CommandError::failed(format!("nothing is shared for {} in {}", target.name, target.network.region()))
-            .hint("on the machine that created the cluster, run: kvctl cluster share")
-            .hint("repairs work without that machine: kvctl cluster up")
-    })?;
+    let is_shared = record.secrets.is_some() || parameters.is_some();
+    let saved = match cache::saved_target(session, target)? {
+        Some(saved) if is_shared => saved,
+        _ => {
+            let message = format!("nothing is shared for {} in {}", target.name, target.network.region());
+            return Err(CommandError::failed(message)
+                .hint("on the machine that created the cluster, run: kvctl cluster share")
+                .hint("repairs work without that machine: kvctl cluster up"));
+        }
+    };
     let engine = saved.pinned.as_ref().map(|place| place.engine).unwrap_or_default();
     saved.save_state_before_change(session, &connected.caller, engine)?;
     Ok(format!("This machine can operate {} now.\n  see it    kvctl cluster status", target.name))
@@ -113,7 +118,7 @@ async fn fetch(remote: &mut RemoteState) -> Result<String, CommandError> {
 async fn stop(remote: &mut RemoteState) -> Result<String, CommandError> {
     remote.refuse_locked(&remote.record)?;
     let name = remote.target.name.to_string();
-    // AWS may have the only current copy, so fetch it first. Only a key that no longer exists is no reason to stop.
+    // AWS may have the only current copy, so fetch it first. If that fails, continue only if the key is gone.
     if let Err(error) = remote.pull(SecretUse::All).await {
         let Some(shared) = &remote.record.secrets else { return Err(error) };
         let key = Box::pin(remote.clients().read_secret(&shared.key_name)).await;

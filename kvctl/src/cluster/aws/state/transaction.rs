@@ -58,10 +58,10 @@ pub(crate) async fn in_transaction<T>(
     let _cleanup = session.interruption.postpone_abort();
     let transaction = &Transaction { remote: Mutex::new(remote) };
     let mut command = Box::pin(command(AwsCommand { session, target, transaction }));
-    let done = tokio::select! {
+    let result = tokio::select! {
         biased;
         () = await_abort(session, &transaction.remote) => Err(session.interruption.abort_error()),
-        done = &mut command => done,
+        result = &mut command => result,
         lost = Box::pin(renew_until_lost(session, &transaction.remote)) => {
             // Stop as after Ctrl-C, so that Terraform saves its state and no node stays drained.
             if session.interruption.accept() {
@@ -81,7 +81,7 @@ pub(crate) async fn in_transaction<T>(
     if remote.status == LockStatus::Held {
         remote.unlock().await;
     }
-    done.and_then(|value| published.map(|()| value))
+    result.and_then(|value| published.map(|()| value))
 }
 
 /// Waits for an abort, and then for a write of the record that is in flight: it may be the one that takes the lock.
@@ -119,6 +119,7 @@ async fn renew_until_lost(session: &Session, shared: &Mutex<RemoteState>) -> Com
     loop {
         clock::sleep(RENEWAL_INTERVAL.div_f64(session.settings.aws.haste)).await;
         let mut remote = shared.lock().await;
+        // An empty write renews the lock. A failed renewal matters only once the lock has expired.
         if remote.status == LockStatus::Held
             && remote.write(|_| ()).await.is_err()
             && remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= now_seconds())
@@ -171,15 +172,18 @@ impl Transaction {
         binaries::record_job_programs(&remote.target, connected.job_digests())?;
         let is_required = remote.target.network.draft().share_secrets == Some(true);
         if shares && (is_required || remote.status != LockStatus::Unavailable) {
-            match Box::pin(remote.share(None)).await? {
-            Err(failure) if failure.class == FailureClass::Denied && !is_required => remote.session.ui.warn(format!(
-                "warning: the CA key and the admin token stay on this machine, because {} is not allowed\n         \
-                     keep a copy of {}, or update the IAM policy and run: kvctl cluster share",
-                failure.action,
-                remote.target.dir.root().display()
-            )),
-            other => other.map_err(|failure| remote.call_error(&failure))?,
-        }
+            let shared = Box::pin(remote.share(None)).await?;
+            match shared {
+                Err(failure) if failure.class == FailureClass::Denied && !is_required => {
+                    let action = &failure.action;
+                    let dir = remote.target.dir.root().display();
+                    remote.session.ui.warn(format!(
+                        "warning: the CA key and the admin token stay on this machine, because {action} is not \
+                         allowed\n         keep a copy of {dir}, or update the IAM policy and run: kvctl cluster share"
+                    ));
+                }
+                other => other.map_err(|failure| remote.call_error(&failure))?,
+            }
         }
         Box::pin(remote.publish()).await
     }
@@ -193,7 +197,8 @@ impl Transaction {
             let name = remote.target.name.as_str();
             remote.session.ui.confirm(&format!("This deletes the CA and the tokens of {name}"), name)?;
         }
-        if remote.record.serial > 0 {
+        let has_record = remote.record.serial > 0;
+        if has_record {
             Box::pin(remote.lock()).await?;
         }
         Ok(())

@@ -34,7 +34,8 @@ async fn turn_off(AwsCommand { session, target, transaction }: AwsCommand<'_>) -
     })?;
 
     let mut remote = transaction.remote.lock().await;
-    if remote.record.config.iter().chain([&config]).all(|one| one.network.deletion_protection != Some(true)) {
+    let recorded = remote.record.config.as_ref().and_then(|recorded| recorded.network.deletion_protection);
+    if recorded != Some(true) && config.network.deletion_protection != Some(true) {
         return Ok(false);
     }
     session.ui.confirm(&format!("This allows deleting cluster {name}"), name)?;

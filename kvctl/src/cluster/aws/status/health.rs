@@ -14,7 +14,8 @@ use crate::cluster::aws::account::connection::{AwsTarget, resolve};
 use crate::cluster::aws::account::failure::CommandStage;
 use crate::cluster::aws::nodes::sessions;
 use crate::cluster::aws::resources::observe;
-use crate::cluster::aws::safeguards::{backups, lost_data};
+use crate::cluster::aws::safeguards::backups::{self, KeyPresence};
+use crate::cluster::aws::safeguards::lost_data;
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::health::{self, health_checks, token_expiry};
@@ -54,7 +55,8 @@ async fn assess_with_clients(clients: &NodeClients, target: &AwsTarget) -> Resul
 fn advise_restarts(health: &mut HealthDocument) {
     for condition in &mut health.conditions {
         let kinds = [ConditionKind::NodeDown, ConditionKind::NodeUnreachable, ConditionKind::StoreFailing];
-        if let Some(node) = condition.node.as_ref().filter(|_| kinds.contains(&condition.kind))
+        if kinds.contains(&condition.kind)
+            && let Some(node) = &condition.node
             && !condition.advice.commands.is_empty()
         {
             condition.advice.action.push_str("; if its instance is stopped or gone: kvctl cluster up; otherwise");
@@ -71,7 +73,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
     };
 
     let (mut checks, health) = match Box::pin(check_nodes(session, &target, check_data)).await {
-        Ok(Some(asked)) => asked,
+        Ok(Some(from_nodes)) => from_nodes,
         not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
             Ok(Some(check)) => (vec![check], None),
             Ok(None) => return Vec::new(),
@@ -83,11 +85,12 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
     // Without a record, the nodes cannot know that a backup is due.
     if target.network.has_backups()
         && health.as_ref().and_then(HealthDocument::last_backup).is_none()
-        && let Some(place) = &target.pinned
+        && let Some(location) = &target.pinned
     {
-        let newest = Box::pin(backups::find_newest(session, &target, &place.account)).await;
+        let newest = Box::pin(backups::find_newest(session, &target, &location.account)).await;
         checks.retain(|check| check.check != "backup");
-        checks.push(backups::check(newest, health.as_ref().and_then(has_keys), clock::wall_micros() / 1_000_000));
+        let keys = health.as_ref().map_or(KeyPresence::Unknown, key_presence);
+        checks.push(backups::check(newest, keys, clock::wall_micros() / 1_000_000));
     }
 
     checks
@@ -109,7 +112,7 @@ async fn check_nodes(
 async fn check_resources(
     session: &Session,
     target: &AwsTarget,
-    not_asked: Option<CommandError>,
+    nodes_error: Option<CommandError>,
 ) -> Result<Option<DoctorCheck>, CommandError> {
     let connected = target.connect_without_binary(session).await?;
     let observed = observe::read_resources(target, &connected, CommandStage::Untouched).await?;
@@ -119,7 +122,7 @@ async fn check_resources(
         _ if is_absent(&observed) => return Ok(None),
         ServiceLevel::Down if observed.unseen.is_empty() => format!("UNAVAILABLE: {}", estimate.evidence),
         ServiceLevel::Reduced if observed.unseen.is_empty() => format!("DEGRADED: {}", estimate.evidence),
-        _ => return Ok(Some(unknown_health(&not_asked.unwrap_or_else(|| CommandError::failed("none was found"))))),
+        _ => return Ok(Some(unknown_health(&nodes_error.unwrap_or_else(|| CommandError::failed("none was found"))))),
     };
     Ok(Some(DoctorCheck::new("health", CheckGrade::Fail, found).with_fix("see what is missing: kvctl cluster status")))
 }
@@ -129,7 +132,10 @@ fn unknown_health(error: &CommandError) -> DoctorCheck {
         .with_fix("see what AWS shows: kvctl cluster status")
 }
 
-/// Returns `None` if no node reports its number of keys.
-fn has_keys(health: &HealthDocument) -> Option<bool> {
-    health.nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.keys > 0).max()
+fn key_presence(health: &HealthDocument) -> KeyPresence {
+    match health.nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.keys).max() {
+        None => KeyPresence::Unknown,
+        Some(0) => KeyPresence::Absent,
+        Some(_) => KeyPresence::Present,
+    }
 }

@@ -65,7 +65,8 @@ struct ResourceKindRow {
     kind: String,
     #[serde(rename = "wanted")]
     desired: usize,
-    there: usize,
+    #[serde(rename = "there")]
+    existing: usize,
     changed: usize,
     not_ready: Vec<String>,
 }
@@ -128,11 +129,13 @@ impl AwsStatus {
             Ok(nodes) => self.nodes = nodes,
             Err(error) => self.nodes_not_asked = Some(error.message().to_owned()),
         }
+
         let expiries = unreported_expiries(target, self.nodes.as_ref());
         if self.verdict.exit == Exit::Ok && !expiries.is_empty() {
             self.verdict = AwsVerdict::DEGRADED;
         }
         self.reasons.extend(expiries);
+
         if let Some(nodes) = &self.nodes {
             self.verdict = self.verdict.with_nodes(nodes);
             self.reasons.splice(..0, nodes.evaluation.reasons.clone());
@@ -148,7 +151,8 @@ impl AwsStatus {
 
     fn headline(&self, session: &Session, target: &AwsTarget) -> String {
         let summary = self.nodes.as_ref().and_then(ClusterAssessment::health).map(|health| &health.summary);
-        let why = match summary.or(self.estimate.as_ref().map(|estimate| &estimate.evidence)) {
+        let evidence = self.estimate.as_ref().map(|estimate| &estimate.evidence);
+        let why = match summary.or(evidence) {
             Some(summary) if self.reasons.is_empty() => format!("{summary}; everything is as desired"),
             _ => self.reasons.join("; "),
         };
@@ -162,24 +166,21 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
     let mut observation = observe::plan(target, &connected, CommandStage::Untouched).await?;
-    infra::desired::accept_earlier_alarms(
-        &mut connected.desired,
-        observation.observed.found.iter().map(|found| &found.spec),
-    );
+    let observed_specs = observation.observed.found.iter().map(|found| &found.spec);
+    infra::desired::accept_earlier_alarms(&mut connected.desired, observed_specs);
     observation.plan = observe::plan_as_current_manager(&connected.desired, &observation.observed);
     let observed = &observation.observed;
-    let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();
-    for resource in &connected.desired {
-        *desired.entry(resource.key.kind).or_default() += 1;
-    }
-    let rows = resource_kind_rows(&desired, &observation);
+
+    let rows = resource_kind_rows(&connected, &observation);
     let mut maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
     if !is_absent(observed) {
         Box::pin(alerts::add_notices(&mut maintenance, &target.network, &connected)).await;
         alerts::add_unconfirmed_notice(&mut maintenance, observed);
     }
+
     let mut reasons = describe_resource_problems(&rows, &observation, lost_data::is_lost(target, observed)?);
-    reasons.extend(maintenance.notices.iter().filter(|one| one.is_failure()).map(|one| one.message.clone()));
+    reasons
+        .extend(maintenance.notices.iter().filter(|notice| notice.is_failure()).map(|notice| notice.message.clone()));
     let verdict = evaluate_resources(&rows, &observation, &maintenance);
     let mut status = AwsStatus { verdict, reasons, nodes: None, nodes_not_asked: None, estimate: None };
     if !is_absent(observed) {
@@ -277,8 +278,8 @@ fn print_details(
 
 fn print_kinds(session: &Session, rows: &[ResourceKindRow]) -> Result<(), CommandError> {
     let cells = |row: &ResourceKindRow| {
-        let odd = if row.changed == 0 { String::new() } else { row.changed.to_string() };
-        [row.kind.clone(), format!("{} of {}", row.there, row.desired), odd, row.not_ready.join(", ")]
+        let changed = if row.changed == 0 { String::new() } else { row.changed.to_string() };
+        [row.kind.clone(), format!("{} of {}", row.existing, row.desired), changed, row.not_ready.join(", ")]
     };
     let cells: Vec<[String; 4]> = rows.iter().map(cells).collect();
     session.ui.advise(draw_table(["kind", "there", "differs", "not ready"], &cells))
@@ -307,7 +308,12 @@ fn describe_blockers(plan: &Plan) -> Vec<String> {
     plan.blockers.iter().filter(|blocker| !matches!(blocker, Blocker::Unseen(_))).map(ToString::to_string).collect()
 }
 
-fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPlan) -> Vec<ResourceKindRow> {
+fn resource_kind_rows(connected: &AwsConnection, observation: &ObservedPlan) -> Vec<ResourceKindRow> {
+    let mut desired_counts: BTreeMap<Kind, usize> = BTreeMap::new();
+    for resource in &connected.desired {
+        *desired_counts.entry(resource.key.kind).or_default() += 1;
+    }
+
     let row = |(kind, desired): (&Kind, &usize)| {
         let steps = || observation.plan.steps.iter().filter(|step| step.kind() == *kind);
         let missing = steps().filter(|step| matches!(step.action, StepAction::Create { .. })).count();
@@ -322,12 +328,12 @@ fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPla
         ResourceKindRow {
             kind: pluralize_kind(*kind, *desired),
             desired: *desired,
-            there: desired.saturating_sub(missing),
+            existing: desired.saturating_sub(missing),
             changed,
             not_ready: not_ready.collect(),
         }
     };
-    desired.iter().map(row).collect()
+    desired_counts.iter().map(row).collect()
 }
 
 fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPlan, is_lost: bool) -> Vec<String> {
@@ -342,19 +348,13 @@ fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPl
         reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
 
-    let missing: usize = rows.iter().map(|row| row.desired - row.there).sum();
+    let missing: usize = rows.iter().map(|row| row.desired - row.existing).sum();
     // An extra resource may be of a kind that has no row.
     let changed = plan.steps.iter().filter(|step| changes_existing(&step.action)).count();
     let blocked = describe_blockers(plan).len();
     let waiting: usize = rows.iter().map(|row| row.not_ready.len()).sum();
-    for (count, what) in
-        [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready"), (blocked, "blocked")]
-    {
-        if count > 0 {
-            reasons.push(format!("{count} {what}"));
-        }
-    }
-
+    let counts = [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready"), (blocked, "blocked")];
+    reasons.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")));
     reasons
 }
 

@@ -60,15 +60,16 @@ impl ClusterIds {
             }
         }
 
-        ids.security_groups.sort_by(|one, other| one.role.cmp(&other.role));
-        ids.instances.sort_by(|one, other| one.node.cmp(&other.node));
+        ids.security_groups.sort_by(|a, b| a.role.cmp(&b.role));
+        ids.instances.sort_by(|a, b| a.node.cmp(&b.node));
         ids
     }
 
     /// Returns a line for each kind that exists. They are indented, because scripts find the table's rows by kind.
     pub(super) fn lines(&self) -> Vec<String> {
         let groups: Vec<_> = self.security_groups.iter().map(|group| format!("{} {}", group.role, group.id)).collect();
-        let instances: Vec<_> = self.instances.iter().map(|one| format!("{} {}", one.node, one.id)).collect();
+        let instances: Vec<_> =
+            self.instances.iter().map(|instance| format!("{} {}", instance.node, instance.id)).collect();
         let rows = [
             ("endpoint", self.endpoint.clone().unwrap_or_default()),
             ("vpc", self.vpc_id.clone().unwrap_or_default()),

@@ -40,12 +40,13 @@ impl ServiceEstimate {
             let evidence = format!("{running}, but there is no load balancer to say whether they serve");
             return Self { level: ServiceLevel::Unknown, evidence };
         }
+
         let healthy = balancer_targets(observed).filter(|(_, target)| target.condition == ResourceStatus::Ready);
         let healthy: BTreeSet<&str> = healthy.map(|(instance, _)| instance).collect();
         // The load balancer notices a stopped instance only after its next checks.
         let is_ready = |node: &AwsNode| {
             observed.can_serve(&node.name)
-                && observed.of_node(Kind::Instance, &node.name).any(|it| healthy.contains(it.id.as_str()))
+                && observed.of_node(Kind::Instance, &node.name).any(|instance| healthy.contains(instance.id.as_str()))
         };
         let unready: Vec<&AwsNode> = network.nodes().iter().filter(|node| !is_ready(node)).collect();
         let evidence = format!("the load balancer finds {} of {total} nodes ready", total - unready.len());
@@ -66,16 +67,17 @@ pub(crate) fn is_absent(observed: &ObservedCluster) -> bool {
             .all(|kind| matches!(kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic))
 }
 
-/// Returns the level that the layout guarantees while the nodes `out` are out of service.
-fn level_without(network: &Network, out: &[&AwsNode]) -> ServiceLevel {
+/// Returns the level that the layout guarantees while the nodes `down` are out of service.
+fn level_without(network: &Network, down: &[&AwsNode]) -> ServiceLevel {
     let replicas = usize::from(network.draft().replicas);
     let quorum = replicas / 2 + 1;
-    let zones: BTreeSet<&str> = out.iter().map(|node| node.zone.as_str()).collect();
-    if out.is_empty() {
+    let zones: BTreeSet<&str> = down.iter().map(|node| node.zone.as_str()).collect();
+    let is_tolerated_zone_loss = zones.len() == 1 && !network.draft().accept_zone_outage;
+    if down.is_empty() {
         ServiceLevel::Full
-    } else if network.nodes().len() - out.len() < quorum {
+    } else if network.nodes().len() - down.len() < quorum {
         ServiceLevel::Down
-    } else if out.len() <= replicas - quorum || (zones.len() == 1 && !network.draft().accept_zone_outage) {
+    } else if down.len() <= replicas - quorum || is_tolerated_zone_loss {
         ServiceLevel::Reduced
     } else {
         ServiceLevel::Unknown

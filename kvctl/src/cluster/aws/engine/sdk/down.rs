@@ -73,23 +73,11 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     let lock = target.dir.lock()?;
     let (observed, mut plan) =
         plan_remaining_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
-    let mut deleted = 0;
     if !plan.is_empty() {
-        failure::refuse_blocked(&plan, AwsEngine::Sdk, CommandStage::Untouched)?;
-        let steps =
-            if session.ui.is_short(Stream::Stderr) { short_plan::render_removal(&plan) } else { plan.listing() };
-        session.ui.note(steps.trim_end());
-        let what = format!("This deletes {} of cluster {}", format_resource_count(plan.steps.len()), target.name,);
-        session.ui.confirm(&what, target.name.as_str())?;
-        if !session.settings.yes {
-            // The resources may have changed while the prompt was open.
-            let (observed, _) = plan_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
-            plan.check(&observed).map_err(|stale| {
-                CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
-            })?;
-        }
+        confirm_removal(command, &connected, &plan, options).await?;
     }
 
+    let mut deleted = 0;
     let mut rounds = 0;
     while !plan.is_empty() {
         rounds += 1;
@@ -99,9 +87,9 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         }
         let stage = if rounds == 1 { CommandStage::Untouched } else { AFTER_CHANGES };
         failure::refuse_blocked(&plan, AwsEngine::Sdk, stage)?;
-        let left =
+        let time_left =
             options.timeout.unwrap_or(DEFAULT_TIMEOUT).saturating_sub(clock::monotonic_now().duration_since(began));
-        deleted += apply_plan(command, &connected, &plan, left, "kvctl cluster down").await?;
+        deleted += apply_plan(command, &connected, &plan, time_left, "kvctl cluster down").await?;
         plan = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?.1;
     }
 
@@ -127,6 +115,30 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     };
     print_result(session, &document, |ui| ui.outcome(render_report(&document)))?;
     Ok(Exit::Ok)
+}
+
+/// Shows the plan and asks the operator. Fails if the plan is blocked or has become stale.
+async fn confirm_removal(
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
+    plan: &Plan,
+    options: &DownOptions,
+) -> Result<(), CommandError> {
+    let AwsCommand { session, target, .. } = command;
+    failure::refuse_blocked(plan, AwsEngine::Sdk, CommandStage::Untouched)?;
+    let steps = if session.ui.is_short(Stream::Stderr) { short_plan::render_removal(plan) } else { plan.listing() };
+    session.ui.note(steps.trim_end());
+    let question = format!("This deletes {} of cluster {}", format_resource_count(plan.steps.len()), target.name);
+    session.ui.confirm(&question, target.name.as_str())?;
+    if session.settings.yes {
+        return Ok(());
+    }
+
+    // The resources may have changed while the prompt was open.
+    let (observed, _) = plan_removal(target, connected, options.delete_data, CommandStage::Untouched).await?;
+    plan.check(&observed).map_err(|stale| {
+        CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
+    })
 }
 
 /// Observes the cluster's resources and plans their removal.
@@ -166,12 +178,10 @@ async fn plan_remaining_removal(
 /// Returns the sorted names of the resources that are kept because they hold data, by kind.
 fn kept_resources(plan: &Plan) -> BTreeMap<Kind, Vec<String>> {
     let mut kinds: BTreeMap<Kind, Vec<String>> = BTreeMap::new();
-    for note in plan
-        .notes
-        .iter()
-        .filter(|note| matches!(note.key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic))
-    {
-        kinds.entry(note.key.kind).or_default().push(note.name.clone());
+    for note in &plan.notes {
+        if matches!(note.key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic) {
+            kinds.entry(note.key.kind).or_default().push(note.name.clone());
+        }
     }
     kinds.values_mut().for_each(|names| names.sort_unstable());
     kinds
@@ -207,13 +217,13 @@ fn render_report(document: &AwsDownReport<'_>) -> String {
             format_resource_count(*deleted)
         ),
     };
-    let data: Vec<_> = kept.iter().filter(|(kind, _)| **kind != Kind::Bucket).collect();
-    if !data.is_empty() {
-        for (kind, names) in data {
-            let (reported, more) = names.split_at(names.len().min(MAX_LISTED_NAMES));
-            let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+    let kept_data: Vec<_> = kept.iter().filter(|(kind, _)| **kind != Kind::Bucket).collect();
+    if !kept_data.is_empty() {
+        for (kind, names) in kept_data {
+            let (listed, omitted) = names.split_at(names.len().min(MAX_LISTED_NAMES));
+            let more = if omitted.is_empty() { String::new() } else { format!(" and {} more", omitted.len()) };
             let kind = pluralize_kind(*kind, names.len());
-            text.push_str(&format!("\n  kept      {} {kind}: {}{more}", names.len(), reported.join(", ")));
+            text.push_str(&format!("\n  kept      {} {kind}: {}{more}", names.len(), listed.join(", ")));
         }
         text.push_str(&format!("\n  remove    kvctl cluster down {label} --provider aws --delete-data"));
     }

@@ -123,9 +123,10 @@ fn render_headline(session: &Session, pending: &PendingChange<'_>, is_short: boo
         PlanVerdict::Blocked => session.ui.paint(Tone::Bad, "BLOCKED"),
     };
 
-    let counts = plan.verdict();
+    let plan_verdict = plan.verdict();
     let summary = if !plan.is_empty() || pending.is_settled() {
-        counts.split_once("  ").map_or(counts.as_str(), |(_, rest)| rest)
+        // The plan's verdict starts with a word of its own, which `word` replaces.
+        plan_verdict.split_once("  ").map_or(plan_verdict.as_str(), |(_, rest)| rest)
     } else if pending.nodes.is_pending() {
         &format!("{}: its nodes do not match the specification yet", plan.cluster)
     } else {

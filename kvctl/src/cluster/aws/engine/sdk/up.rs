@@ -96,7 +96,9 @@ impl<'a> SdkEngine<'a> {
         let only_waits = &AtomicBool::default();
         let work =
             apply_plan_with_wait_flag(self.command, &self.connected, plan, self.time_left(), UP_COMMAND, only_waits);
-        match boots.monitor_during(async { Ok(work.await) }, |_| only_waits.load(Ordering::Relaxed)).await? {
+        // `?` returns only a failed boot. The result of the plan is handled below.
+        let applied = boots.monitor_during(async { Ok(work.await) }, |_| only_waits.load(Ordering::Relaxed)).await?;
+        match applied {
             Err(error) if only_waits.load(Ordering::Relaxed) => {
                 // The nodes may begin to serve without another `up`.
                 binaries::record_first_start(self.command.target, false)?;
@@ -165,8 +167,8 @@ impl Engine for SdkEngine<'_> {
         if !session.settings.yes {
             target.confirm_change(session)?;
             // The resources may have changed while the prompt was open.
-            let now = observe::read_resources(target, &self.connected, CommandStage::Untouched).await?;
-            plan.check(&now).map_err(|stale| stale_plan_error(&stale))?;
+            let observed = observe::read_resources(target, &self.connected, CommandStage::Untouched).await?;
+            plan.check(&observed).map_err(|stale| stale_plan_error(&stale))?;
         }
 
         target.ensure_secrets(pending.has_parameters())?;
@@ -181,13 +183,13 @@ impl Engine for SdkEngine<'_> {
         // The remaining wait for healthy targets counts as a stage, so it gets a full timeout.
         self.began.set(clock::monotonic_now());
         self.steps_done.set(plan.steps.len());
-        let rest = observe::plan(self.command.target, &self.connected, DURING_UP).await?.plan;
+        let remaining = observe::plan(self.command.target, &self.connected, DURING_UP).await?.plan;
         if stages == StagesOutcome::DeletionsPending {
-            self.apply_once(&rest.without_deletions(), boots).await?;
-            return Ok(Plan { steps: Vec::new(), ..rest });
+            self.apply_once(&remaining.without_deletions(), boots).await?;
+            return Ok(Plan { steps: Vec::new(), ..remaining });
         }
-        StageScope::default().check_stopped_nodes(&rest.stopped_nodes())?;
-        self.converge(rest, boots).await
+        StageScope::default().check_stopped_nodes(&remaining.stopped_nodes())?;
+        self.converge(remaining, boots).await
     }
 
     fn node_timeout(&self) -> Option<Duration> {

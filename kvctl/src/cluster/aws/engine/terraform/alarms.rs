@@ -2,23 +2,21 @@
 //!
 //! The next plan imports them, as it does any resource that the state lacks.
 
-use std::collections::BTreeSet;
-
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Spec;
 use infra::terraform::{ChangeAction, TerraformChanges};
 
 /// Returns the steps of `plan` that create an alarm with a warm-up, as far as Terraform would create it too.
-pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Option<Plan> {
+pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Vec<PlanStep> {
     let mut steps = Vec::new();
     for step in &plan.steps {
         if let StepAction::Create { resource } = &step.action
             && matches!(&resource.spec, Spec::Alarm(alarm) if alarm.needs_warm_up())
             && terraform.changes.iter().any(|change| change.deed == ChangeAction::Create && change.name == step.name)
         {
-            // These alarms refer to no resource, and CloudWatch accepts a topic that does not exist yet.
-            steps.push(PlanStep { after: BTreeSet::new(), ..step.clone() });
+            // They can run first: they refer to no resource, and CloudWatch accepts a topic that does not exist yet.
+            steps.push(step.clone());
         }
     }
-    if steps.is_empty() { None } else { Some(Plan { steps, notes: Vec::new(), ..plan.clone() }) }
+    steps
 }

@@ -2,17 +2,16 @@
 //!
 //! Terraform cannot continue a plan, so a workaround plans again. The new plan may change only confirmed resources.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use infra::plan::{Plan, PlanStep, ResourceComparison, StepAction};
+use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Kind;
-use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange, find_replaced_by_hand};
+use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
 use super::alarms;
-use super::driver::TerraformDriver;
+use super::driver::{StateSource, TerraformDriver};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
@@ -35,7 +34,7 @@ pub(crate) struct TerraformPlan {
     pub(super) repairs: Option<Plan>,
     /// See [`alarms::with_warm_up`]. A saved plan has none.
     pub(super) alarms: Option<Plan>,
-    /// See [`find_replaced_by_hand`].
+    /// See [`infra::terraform::find_replaced_by_hand`].
     pub(super) stale_addresses: Vec<String>,
     /// The nodes whose instances the plan replaces.
     pub(super) outdated: Vec<NodeName>,
@@ -44,25 +43,16 @@ pub(crate) struct TerraformPlan {
 }
 
 impl TerraformPlan {
-    /// Plans against the remote state, or without `remote` against an empty one.
     pub(super) async fn create(
         driver: &TerraformDriver<'_>,
-        seen: &ObservedPlan,
+        current: &ObservedPlan,
         outdated: &[NodeName],
-        remote: bool,
+        source: StateSource,
     ) -> Result<Self, CommandError> {
-        let file = driver.plan_desired(&seen.observed, outdated, remote).await?;
-        let alarms = alarms::with_warm_up(&seen.plan, &file.changes);
-        let desired = driver.connected.managed_resources();
-        let stale_addresses = find_replaced_by_hand(&ResourceComparison::of(&desired, &seen.observed), &file.changes);
-        Ok(Self {
-            file,
-            stale_addresses,
-            alarms,
-            repairs: instance_repairs(&seen.plan, outdated),
-            outdated: outdated.to_vec(),
-            is_saved: false,
-        })
+        let (file, stale_addresses) = driver.plan_desired(&current.observed, outdated, source).await?;
+        let repairs = independent_steps(&current.plan, instance_repairs(&current.plan, outdated));
+        let alarms = independent_steps(&current.plan, alarms::with_warm_up(&current.plan, &file.changes));
+        Ok(Self { file, repairs, alarms, stale_addresses, outdated: outdated.to_vec(), is_saved: false })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -92,6 +82,16 @@ pub(super) async fn run(
     }
     let planned = if is_stale { &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await? } else { &plan.file };
 
+    apply_retrying_late_tag(command, driver, planned, plan.is_saved).await
+}
+
+/// Applies `planned`. If only [`is_late_tag`] stops it, waits and applies the rest, unless the plan was saved.
+async fn apply_retrying_late_tag(
+    command: AwsCommand<'_>,
+    driver: &TerraformDriver<'_>,
+    planned: &TerraformPlanFile,
+    is_saved: bool,
+) -> Result<(), CommandError> {
     let mut is_tag_late = false;
     let applied = driver.apply(command.transaction, "apply", planned, |error| is_tag_late = is_late_tag(error)).await;
     if !is_tag_late || driver.session.interruption.is_requested() {
@@ -99,7 +99,7 @@ pub(super) async fn run(
     }
 
     let explanation = "EC2 may not have applied the new tag of the VPC's default group yet";
-    if plan.is_saved {
+    if is_saved {
         return applied.map_err(|error| error.hint(format!("{explanation}; a new plan continues")));
     }
     driver.session.ui.note(format!("{explanation}; trying again"));
@@ -108,31 +108,38 @@ pub(super) async fn run(
     driver.apply(command.transaction, "apply", &rest, |_| ()).await
 }
 
-/// Returns the steps of `plan` that start stopped instances and restore their security groups, if there are any.
+/// Returns a plan that runs these `steps` of `plan` in any order, or `None` if there are none.
+fn independent_steps(plan: &Plan, mut steps: Vec<PlanStep>) -> Option<Plan> {
+    steps.iter_mut().for_each(|step| step.after.clear());
+    if steps.is_empty() { None } else { Some(Plan { steps, notes: Vec::new(), ..plan.clone() }) }
+}
+
+/// Returns the steps of `plan` that start stopped instances and restore their security groups.
 ///
 /// Terraform ignores whether an instance runs. For the groups it would change network interfaces, which have no tags,
 /// so a policy could allow that only for the whole account.
-fn instance_repairs(plan: &Plan, outdated: &[NodeName]) -> Option<Plan> {
+fn instance_repairs(plan: &Plan, outdated: &[NodeName]) -> Vec<PlanStep> {
     let mut steps = Vec::new();
     for mut step in plan.steps.iter().filter(|step| step.kind() == Kind::Instance).cloned() {
         let StepAction::Update { changes, .. } = &mut step.action else { continue };
         // A step with dependencies may need a group that Terraform has yet to create.
         changes.retain(|change| change.field == "running" || (change.field == "groups" && step.after.is_empty()));
         if !changes.is_empty() && outdated.iter().all(|node| node.as_str() != step.key.role) {
-            steps.push(PlanStep { after: BTreeSet::new(), ..step });
+            steps.push(step);
         }
     }
-    if steps.is_empty() { None } else { Some(Plan { steps, notes: Vec::new(), ..plan.clone() }) }
+    steps
 }
 
 /// Whether the apply failed only because a change of the default group's rules was denied.
 fn is_late_tag(error: &Error) -> bool {
     let Error::Failed { diagnostics, .. } = error else { return false };
-    let is_denied_revocation = |one: &Diagnostic| {
-        one.address.as_ref().is_some_and(|address| address.contains(DEFAULT_GROUP_TYPE))
-            && ["RevokeSecurityGroup", "UnauthorizedOperation"].iter().all(|word| one.summary.contains(word))
+    let is_denied_revocation = |diagnostic: &Diagnostic| {
+        diagnostic.address.as_ref().is_some_and(|address| address.contains(DEFAULT_GROUP_TYPE))
+            && ["RevokeSecurityGroup", "UnauthorizedOperation"].iter().all(|word| diagnostic.summary.contains(word))
     };
-    let mut errors = diagnostics.iter().filter(|one| one.severity == DiagnosticSeverity::Error).peekable();
+    let mut errors =
+        diagnostics.iter().filter(|diagnostic| diagnostic.severity == DiagnosticSeverity::Error).peekable();
     errors.peek().is_some() && errors.all(is_denied_revocation)
 }
 
@@ -143,17 +150,14 @@ async fn plan_again(
     outdated: &[NodeName],
 ) -> Result<TerraformPlanFile, CommandError> {
     let observed = observe::read_resources(driver.target, &driver.connected, AFTER_CHANGES).await?;
-    let planned = driver.plan_desired(&observed, outdated, true).await?;
+    let (planned, _) = driver.plan_desired(&observed, outdated, StateSource::Bucket).await?;
 
     // Terraform replaces a default group whose creation failed, which deletes nothing.
     let is_confirmed = |change: &TerraformResourceChange| {
         let is_harmless =
             change.kind == DEFAULT_GROUP_TYPE || matches!(change.deed, ChangeAction::Update | ChangeAction::Import);
-        confirmed
-            .changes
-            .changes
-            .iter()
-            .any(|one| one.address == change.address && (one.deed == change.deed || is_harmless))
+        let shown = &confirmed.changes.changes;
+        shown.iter().any(|earlier| earlier.address == change.address && (earlier.deed == change.deed || is_harmless))
     };
     if let Some(change) = planned.changes.changes.iter().find(|change| !is_confirmed(change)) {
         let message = format!("{} has changed since the plan was shown", change.address);

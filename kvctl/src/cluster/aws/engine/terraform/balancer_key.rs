@@ -25,6 +25,7 @@ pub(super) async fn recover(
     if !material::has_only_node_secrets(&target.dir, &target.network) {
         return Ok(());
     }
+
     let bytes = bucket.read(connected.cloud.clients(), state_key, MAX_STATE_BYTES).await;
     let bytes = bytes.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
     let state: Value = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
@@ -34,6 +35,7 @@ pub(super) async fn recover(
         text("certificate_body").zip(text("private_key"))
     });
     let Some((certificate, key)) = imported else { return Ok(()) };
+
     let files = secrets::balancer_files(&target.dir);
     for (path, text) in [(files.certificate, certificate), (files.key, key)] {
         write_private(&path, text.as_bytes()).map_err(state::Error::from)?;

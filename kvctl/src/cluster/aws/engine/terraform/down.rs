@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use infra::observed::ObservedResource;
-use infra::plan::{Plan, PlanNote, PlanStep, StepAction};
+use infra::plan::{Plan, PlanNote, StepAction};
 use infra::provider::aws::StateBucketStatus;
 use infra::resource::Kind;
 use infra::terraform::{TERRAFORM, TerraformChanges};
@@ -17,7 +17,7 @@ use kvnode_runtime::clock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::driver::{BinaryUse, TerraformDriver, TerraformSetup};
+use super::driver::{BinaryUse, StateSource, TerraformDriver, TerraformSetup};
 use super::{failure, output, validation_record};
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
@@ -85,10 +85,8 @@ impl DestroyPlan {
     fn render(&self, cluster: &str, is_short: bool) -> String {
         let mut text = if is_short {
             let named = self.changes.changes.iter().map(|change| {
-                (
-                    change.kind.as_str(),
-                    if change.name.is_empty() { change.address.as_str() } else { change.name.as_str() },
-                )
+                let name = if change.name.is_empty() { &change.address } else { &change.name };
+                (change.kind.as_str(), name.as_str())
             });
             short_plan::render_names("  delete  ", named, output::short_type_name)
         } else {
@@ -117,45 +115,49 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     let setup = TerraformSetup { terraform, kvnode: BinaryUse::None, timeout: options.timeout };
     let driver = TerraformDriver::begin(session, target, setup).await?;
 
-    let mut seen = driver.observe(CommandStage::Untouched).await?;
-    let kept = exclude_kept(&driver, &mut seen, options.delete_data, CommandStage::Untouched).await?;
-    let removal = Plan::removal_as(TERRAFORM, &seen.observed, !options.delete_data);
+    let mut current = driver.observe(CommandStage::Untouched).await?;
+    let kept = exclude_kept(&driver, &mut current, options.delete_data, CommandStage::Untouched).await?;
+    let removal = Plan::removal_as(TERRAFORM, &current.observed, !options.delete_data);
     aws_failure::refuse_blocked(&removal, AwsEngine::Terraform, CommandStage::Untouched)?;
-    let remote = driver.bucket_status().await? != StateBucketStatus::Absent;
-    let intent = plan_destroy(&driver, &seen, &removal, kept, options.delete_data, remote).await?;
+    let has_state_bucket = driver.bucket_status().await? != StateBucketStatus::Absent;
+    let destroy_plan = plan_destroy(&driver, &current, &removal, kept, options.delete_data, has_state_bucket).await?;
     let mut remains =
-        Remains::find(transaction, &seen.observed, options.delete_data, !intent.kept_buckets.is_empty()).await;
-    remains.state_buckets.extend(remote.then(|| driver.bucket.name.clone()));
+        Remains::find(transaction, &current.observed, options.delete_data, !destroy_plan.kept_buckets.is_empty()).await;
+    if has_state_bucket {
+        remains.state_buckets.push(driver.bucket.name.clone());
+    }
     if options.dry_run {
-        return print_plan(session, target, &intent, &remains);
+        return print_plan(session, target, &destroy_plan, &remains);
     }
 
-    if !intent.is_empty() {
-        session.ui.note(intent.render(target.name.as_str(), session.ui.is_short(Stream::Stderr)));
-        let what = format!("This deletes {} resources of cluster {}", intent.count(), target.name,);
+    if !destroy_plan.is_empty() {
+        session.ui.note(destroy_plan.render(target.name.as_str(), session.ui.is_short(Stream::Stderr)));
+        let what = format!("This deletes {} resources of cluster {}", destroy_plan.count(), target.name,);
         session.ui.confirm(&what, target.name.as_str())?;
-        if remote {
-            destroy(transaction, &driver, &intent).await?;
+        if has_state_bucket {
+            destroy(transaction, &driver, &destroy_plan).await?;
         }
     }
 
-    let kept_buckets = delete_leftovers(command, &driver, options.delete_data, &intent).await?;
+    let kept_buckets = delete_leftovers(command, &driver, options.delete_data, &destroy_plan).await?;
     for bucket in &kept_buckets {
         transaction.lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
     }
     if options.delete_data {
-        transaction.lock_for_cleanup(true).await?;
-        delete_remote_state(&driver, remote).await?;
+        transaction.lock_for_cleanup(options.delete_data).await?;
+        if has_state_bucket {
+            delete_remote_state(&driver).await?;
+        }
     }
 
     let document = TerraformDownReport {
         cluster: target.name.as_str(),
         engine: "terraform",
-        deleted: intent.count(),
-        kept: intent.kept.clone(),
+        deleted: destroy_plan.count(),
+        kept: destroy_plan.kept.clone(),
         kept_bucket: kept_buckets.first().cloned(),
-        kept_topic: intent.kept_topic.as_ref().map(|topic| topic.name.clone()),
+        kept_topic: destroy_plan.kept_topic.as_ref().map(|topic| topic.name.clone()),
         kept_buckets,
         remains,
         data_deleted: options.delete_data,
@@ -176,63 +178,59 @@ struct KeptResources {
 
 async fn exclude_kept(
     driver: &TerraformDriver<'_>,
-    seen: &mut ObservedPlan,
+    current: &mut ObservedPlan,
     delete_data: bool,
     stage: CommandStage,
 ) -> Result<KeptResources, CommandError> {
     let TerraformDriver { target, connected, .. } = driver;
     Ok(KeptResources {
-        buckets: kept_bucket::exclude(target, connected, &mut seen.observed, delete_data, stage).await?,
-        topic: alerts::keep_topic(target, connected, &mut seen.observed, delete_data, stage).await?,
+        buckets: kept_bucket::exclude(target, connected, &mut current.observed, delete_data, stage).await?,
+        topic: alerts::keep_topic(target, connected, &mut current.observed, delete_data, stage).await?,
     })
 }
 
 async fn plan_destroy(
     driver: &TerraformDriver<'_>,
-    seen: &ObservedPlan,
+    current: &ObservedPlan,
     removal: &Plan,
     KeptResources { buckets: kept_buckets, topic: kept_topic }: KeptResources,
     delete_data: bool,
-    remote: bool,
+    has_state_bucket: bool,
 ) -> Result<DestroyPlan, CommandError> {
     let mut changes = TerraformChanges::default();
     let mut detached = Vec::new();
-    let mut known = BTreeSet::new();
-    if remote {
+    let mut destroyed = BTreeSet::new();
+    if has_state_bucket {
         driver.write_variables_to_destroy()?;
-        driver.init(true).await?;
+        driver.init(StateSource::Bucket).await?;
         let planned = driver.plan(PlanMode::Destroy).await?;
-        known = destroyed_ids(&planned);
+        destroyed = destroyed_ids(&planned);
         changes = planned.changes;
 
-        detached = changes.changes.iter().map(|one| one.address.clone()).collect();
+        detached = changes.changes.iter().map(|change| change.address.clone()).collect();
         detached.retain(|address: &String| {
             validation_record::is_record(address)
                 || (kept_topic.is_some() && address.contains(".aws_sns_topic."))
                 || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
         });
-        changes.changes.retain(|one| !detached.contains(&one.address));
+        changes.changes.retain(|change| !detached.contains(&change.address));
     }
 
     // kvctl deletes what Terraform does not know, and the volumes and buckets, which leave Terraform's state first.
-    let tagged = |found: &ObservedResource| found.cluster() == Some(seen.observed.cluster.as_str());
-    let is_left =
-        |found: &ObservedResource| matches!(found.kind(), Kind::Volume | Kind::Bucket) || !known.contains(&found.id);
-    let rest = removal.steps.iter().filter_map(|step| match &step.action {
-        StepAction::Delete { found } if tagged(found) && is_left(found) => {
-            Some((step_label(step), format!("{}, {}", found.id, step.because)))
+    let is_own = |found: &ObservedResource| found.cluster() == Some(current.observed.cluster.as_str());
+    let is_leftover = |found: &ObservedResource| {
+        matches!(found.kind(), Kind::Volume | Kind::Bucket) || !destroyed.contains(&found.id)
+    };
+    let deletions = removal.steps.iter().filter_map(|step| match &step.action {
+        StepAction::Delete { found } if is_own(found) && is_leftover(found) => {
+            Some((format!("{} {}", step.kind().noun(), step.name), format!("{}, {}", found.id, step.because)))
         }
         _ => None,
     });
-    let rest = rest.collect();
 
-    let volume = |found: &&ObservedResource| !delete_data && found.cluster() == Some(seen.observed.cluster.as_str());
-    let kept = seen.observed.of(Kind::Volume).filter(volume).map(|found| found.name.clone()).collect();
-    Ok(DestroyPlan { changes, detached, leftovers: rest, kept, kept_buckets, kept_topic })
-}
-
-fn step_label(step: &PlanStep) -> String {
-    format!("{} {}", step.kind().noun(), step.name)
+    let kept_volumes = current.observed.of(Kind::Volume).filter(|found| !delete_data && is_own(found));
+    let kept = kept_volumes.map(|found| found.name.clone()).collect();
+    Ok(DestroyPlan { changes, detached, leftovers: deletions.collect(), kept, kept_buckets, kept_topic })
 }
 
 /// Returns the AWS ids and ARNs of the resources that a plan destroys.
@@ -240,26 +238,24 @@ fn destroyed_ids(planned: &TerraformPlanFile) -> BTreeSet<String> {
     let document: Value = serde_json::from_str(&planned.json).unwrap_or_default();
     let changes = document.get("resource_changes").and_then(Value::as_array);
     let before = changes.into_iter().flatten().filter_map(|change| change.pointer("/change/before"));
-    before
-        .flat_map(|one| ["id", "arn"].map(|name| one.get(name).and_then(Value::as_str).map(str::to_owned)))
-        .flatten()
-        .collect()
+    let ids = before.flat_map(|resource| [&resource["id"], &resource["arn"]]);
+    ids.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// Runs Terraform's destroy plan, unless it includes a resource that was not shown to the operator.
 async fn destroy(
     transaction: &Transaction,
     driver: &TerraformDriver<'_>,
-    intent: &DestroyPlan,
+    destroy_plan: &DestroyPlan,
 ) -> Result<(), CommandError> {
-    if !intent.detached.is_empty() {
-        driver.state_rm(transaction, &intent.detached).await?;
+    if !destroy_plan.detached.is_empty() {
+        driver.state_rm(transaction, &destroy_plan.detached).await?;
     }
     let planned = driver.plan(PlanMode::Destroy).await?;
-    let shown: BTreeSet<&str> = intent.changes.changes.iter().map(|one| one.address.as_str()).collect();
-    let more = planned.changes.changes.iter().find(|one| !shown.contains(one.address.as_str()));
-    if let Some(more) = more {
-        let message = format!("{} has appeared since the plan was shown", more.address);
+    let shown: BTreeSet<&str> = destroy_plan.changes.changes.iter().map(|change| change.address.as_str()).collect();
+    let unconfirmed = planned.changes.changes.iter().find(|change| !shown.contains(change.address.as_str()));
+    if let Some(unconfirmed) = unconfirmed {
+        let message = format!("{} has appeared since the plan was shown", unconfirmed.address);
         return Err(CommandError::new(Exit::Refused, message)
             .hint(format!("nothing was destroyed; run the command again: {COMMAND}")));
     }
@@ -272,29 +268,26 @@ async fn delete_leftovers(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
     delete_data: bool,
-    intent: &DestroyPlan,
+    destroy_plan: &DestroyPlan,
 ) -> Result<Vec<String>, CommandError> {
     let target = driver.target;
     for _ in 0..MAX_ROUNDS {
-        let mut seen = driver.observe(AFTER_CHANGES).await?;
-        let buckets = exclude_kept(driver, &mut seen, delete_data, AFTER_CHANGES).await?.buckets;
-        let plan = Plan::removal_as(TERRAFORM, &seen.observed, !delete_data);
+        let mut current = driver.observe(AFTER_CHANGES).await?;
+        let buckets = exclude_kept(driver, &mut current, delete_data, AFTER_CHANGES).await?.buckets;
+        let plan = Plan::removal_as(TERRAFORM, &current.observed, !delete_data);
         aws_failure::refuse_blocked(&plan, AwsEngine::Terraform, AFTER_CHANGES)?;
         if plan.is_empty() {
             return Ok(buckets.into_iter().map(|bucket| bucket.name).collect());
         }
         apply_plan(command, &driver.connected, &plan, driver.time_left(), COMMAND).await?;
     }
-    let message =
-        format!("some resources of cluster {} still exist ({} were to be destroyed)", target.name, intent.count());
+    let planned = destroy_plan.count();
+    let message = format!("some resources of cluster {} still exist ({planned} were to be destroyed)", target.name);
     Err(CommandError::new(Exit::Partial, message).hint(format!("to continue: {COMMAND}")))
 }
 
 /// Deletes all versions of the cluster's Terraform state, because old ones hold the load balancer's key.
-async fn delete_remote_state(driver: &TerraformDriver<'_>, remote: bool) -> Result<(), CommandError> {
-    if !remote {
-        return Ok(());
-    }
+async fn delete_remote_state(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
     if let Some(lock) = driver.state_lock().await? {
         return Err(failure::state_locked_error(&lock));
     }
@@ -306,26 +299,26 @@ async fn delete_remote_state(driver: &TerraformDriver<'_>, remote: bool) -> Resu
 fn print_plan(
     session: &Session,
     target: &AwsTarget,
-    intent: &DestroyPlan,
+    destroy_plan: &DestroyPlan,
     remains: &Remains,
 ) -> Result<Exit, CommandError> {
     let document = serde_json::json!({
         "cluster": target.name.as_str(),
         "engine": "terraform",
-        "changes": intent.changes.changes,
-        "left_over": intent.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
-        "kept": intent.kept,
-        "kept_bucket": intent.kept_buckets.first().map(|bucket| &bucket.name),
-        "kept_buckets": intent.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
+        "changes": destroy_plan.changes.changes,
+        "left_over": destroy_plan.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+        "kept": destroy_plan.kept,
+        "kept_bucket": destroy_plan.kept_buckets.first().map(|bucket| &bucket.name),
+        "kept_buckets": destroy_plan.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
     });
 
     let is_short = session.ui.is_short(Stream::Stdout);
-    let mut text = intent.render(target.name.as_str(), is_short) + &remains.render();
-    if is_short && !intent.is_empty() {
+    let mut text = destroy_plan.render(target.name.as_str(), is_short) + &remains.render();
+    if is_short && !destroy_plan.is_empty() {
         text.push_str(&short_plan::applying_command());
     }
     print_result(session, &document, |ui| ui.text(text))?;
-    Ok(if intent.is_empty() { Exit::Ok } else { Exit::Findings })
+    Ok(if destroy_plan.is_empty() { Exit::Ok } else { Exit::Findings })
 }
 
 fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result<Exit, CommandError> {

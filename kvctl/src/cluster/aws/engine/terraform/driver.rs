@@ -57,6 +57,20 @@ impl<'a> TerraformSetup<'a> {
     }
 }
 
+/// The state against which Terraform plans.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StateSource {
+    Bucket,
+    /// The state bucket does not exist yet.
+    Empty,
+}
+
+impl StateSource {
+    pub(super) fn of(bucket: &StateBucketStatus) -> Self {
+        if *bucket == StateBucketStatus::Absent { Self::Empty } else { Self::Bucket }
+    }
+}
+
 /// Runs Terraform for one cluster. The cluster's lock excludes other kvctl processes on this machine.
 pub(crate) struct TerraformDriver<'a> {
     pub(super) session: &'a Session,
@@ -81,19 +95,19 @@ impl<'a> TerraformDriver<'a> {
         target: &'a AwsTarget,
         setup: TerraformSetup<'_>,
     ) -> Result<Self, CommandError> {
-        Self::open(session, target, setup, true).await
+        Self::open(session, target, setup, |dir| Ok(Some(dir.lock()?))).await
     }
 
     /// Like [`TerraformDriver::begin`], but for one stage of a running command, with its own network and deadline.
     pub(super) async fn for_stage(command: AwsCommand<'a>, setup: TerraformSetup<'_>) -> Result<Self, CommandError> {
-        Self::open(command.session, command.target, setup, false).await
+        Self::open(command.session, command.target, setup, |_| Ok(None)).await
     }
 
     async fn open(
         session: &'a Session,
         target: &'a AwsTarget,
         setup: TerraformSetup<'_>,
-        locks: bool,
+        take_lock: fn(&ClusterDir) -> Result<Option<ClusterLock>, CommandError>,
     ) -> Result<Self, CommandError> {
         let began = clock::monotonic_now();
         enforce_loopback_only(session)?;
@@ -110,16 +124,16 @@ impl<'a> TerraformDriver<'a> {
         };
         connected.engine = AwsEngine::Terraform;
         ClusterDir::ensure_dir(target.dir.root())?;
-        let lock = locks.then(|| target.dir.lock()).transpose()?;
+        let lock = take_lock(&target.dir)?;
 
         let backend = StateBackend::of(&target.network, &connected.caller.account);
         let endpoint = settings.aws.endpoint.as_deref();
-        let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
+        let is_plain_http = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
         let bucket = StateBucket {
             name: backend.bucket.clone(),
             tags: backend.tags(),
             // The policy requires TLS, so it would lock out a plain HTTP endpoint.
-            policy: (!plain).then(|| backend.policy()),
+            policy: if is_plain_http { None } else { Some(backend.policy()) },
         };
         Box::pin(balancer_key::recover(target, &connected, &bucket, &backend.key)).await?;
 
@@ -137,11 +151,6 @@ impl<'a> TerraformDriver<'a> {
     /// Returns the time until the deadline.
     pub(super) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(clock::monotonic_now())
-    }
-
-    /// Returns the workspace, for operations that have no wrapper here.
-    pub(crate) const fn workspace(&self) -> &TerraformWorkspace {
-        &self.workspace
     }
 
     /// Observes the cluster and compares it with the desired resources.
@@ -205,8 +214,9 @@ impl<'a> TerraformDriver<'a> {
     ///
     /// # Errors
     /// See [`TerraformWorkspace::init`].
-    pub(super) async fn init(&self, remote: bool) -> Result<(), CommandError> {
-        self.with_progress("init", 0, async |watch| self.workspace.init(remote, watch).await).await
+    pub(super) async fn init(&self, source: StateSource) -> Result<(), CommandError> {
+        let remote = source == StateSource::Bucket;
+        self.with_progress("init", 0, async |control| self.workspace.init(remote, control).await).await
     }
 
     /// Runs `terraform plan`.
@@ -214,11 +224,11 @@ impl<'a> TerraformDriver<'a> {
     /// # Errors
     /// See [`TerraformWorkspace::plan`].
     pub(super) async fn plan(&self, mode: PlanMode) -> Result<TerraformPlanFile, CommandError> {
-        self.with_progress("plan", 0, async |watch| self.workspace.plan(mode, watch).await).await
+        self.with_progress("plan", 0, async |control| self.workspace.plan(mode, control).await).await
     }
 
     /// Plans the desired resources, importing those that exist but are not in the state. The instances of `outdated`
-    /// are replaced.
+    /// are replaced. Also returns the stale addresses of [`infra::terraform::find_replaced_by_hand`].
     ///
     /// # Errors
     /// See [`TerraformWorkspace::plan`].
@@ -226,23 +236,27 @@ impl<'a> TerraformDriver<'a> {
         &self,
         observed: &ObservedCluster,
         outdated: &[NodeName],
-        remote: bool,
-    ) -> Result<TerraformPlanFile, CommandError> {
+        source: StateSource,
+    ) -> Result<(TerraformPlanFile, Vec<String>), CommandError> {
+        let failed = |error: crate::provider::terraform::Error| failure::from_terraform(&error, "plan");
         let desired = self.connected.managed_resources();
-        let state = if remote { self.state_list().await? } else { Vec::new() };
-        self.workspace.keep_backup_bucket(&state).map_err(|error| failure::from_terraform(&error, "plan"))?;
-        let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
-        self.workspace.set_start_retired(is_role_current).map_err(|error| failure::from_terraform(&error, "plan"))?;
-        let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
-        self.workspace.write_removals(&removals).map_err(|error| failure::from_terraform(&error, "plan"))?;
         let compared = ResourceComparison::of(&desired, observed);
-        let orphans = infra::terraform::find_orphans(&compared, &state);
-        self.workspace.write_imports(&orphans).map_err(|error| failure::from_terraform(&error, "plan"))?;
+        let state = if source == StateSource::Bucket { self.state_list().await? } else { Vec::new() };
+
+        self.workspace.keep_backup_bucket(&state).map_err(failed)?;
+        let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
+        self.workspace.set_start_retired(is_role_current).map_err(failed)?;
+        let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
+        self.workspace.write_removals(&removals).map_err(failed)?;
+        self.workspace.write_imports(&infra::terraform::find_orphans(&compared, &state)).map_err(failed)?;
+
         let replaced = infra::terraform::instances_to_replace(&compared, &state, outdated);
-        self.with_progress("plan", 0, async |watch| {
-            self.workspace.plan_replacing(PlanMode::Everything, &replaced, watch).await
-        })
-        .await
+        let planning = self.with_progress("plan", 0, async |control| {
+            self.workspace.plan_replacing(PlanMode::Everything, &replaced, control).await
+        });
+        let file = planning.await?;
+        let stale_addresses = infra::terraform::find_replaced_by_hand(&compared, &file.changes);
+        Ok((file, stale_addresses))
     }
 
     /// Returns the resource addresses in the state.
@@ -268,8 +282,8 @@ impl<'a> TerraformDriver<'a> {
         transaction.checkpoint().await?;
         self.session.interruption.end_orderly();
         let total = planned.changes.steps();
-        self.with_progress(operation, total, async |watch| {
-            self.workspace.apply(&planned.file, watch).await.inspect_err(inspect)
+        self.with_progress(operation, total, async |control| {
+            self.workspace.apply(&planned.file, control).await.inspect_err(inspect)
         })
         .await
     }
@@ -301,12 +315,12 @@ impl<'a> TerraformDriver<'a> {
     /// See [`TerraformWorkspace::state_rm`].
     pub(super) async fn state_rm(&self, transaction: &Transaction, addresses: &[String]) -> Result<(), CommandError> {
         transaction.checkpoint().await?;
-        self.with_progress("state rm", 0, async |watch| self.workspace.state_rm(addresses, watch).await).await
+        self.with_progress("state rm", 0, async |control| self.workspace.state_rm(addresses, control).await).await
     }
 
     pub(super) async fn untaint(&self, transaction: &Transaction, address: &str) -> Result<(), CommandError> {
         transaction.checkpoint().await?;
-        self.with_progress("untaint", 0, async |watch| self.workspace.untaint(address, watch).await).await
+        self.with_progress("untaint", 0, async |control| self.workspace.untaint(address, control).await).await
     }
 
     /// Runs a workspace operation on `total` resources and shows its progress.
@@ -316,25 +330,25 @@ impl<'a> TerraformDriver<'a> {
         total: usize,
         work: impl AsyncFnOnce(&mut RunControl<'_>) -> Result<T, crate::provider::terraform::Error>,
     ) -> Result<T, CommandError> {
-        let mut screen = TerraformDisplay::new(self.session, name, total);
-        let heartbeats = screen.heartbeats();
+        let mut display = TerraformDisplay::new(self.session, name, total);
+        let heartbeats = display.heartbeats();
         let interrupted = || self.session.interruption.is_requested();
-        let mut sink = |event: &infra::terraform::TerraformEvent| screen.handle_event(event);
-        let mut watch = RunControl { sink: &mut sink, asked: &interrupted, deadline: Some(self.deadline) };
-        let done = tokio::select! {
-            done = work(&mut watch) => done,
+        let mut sink = |event: &infra::terraform::TerraformEvent| display.handle_event(event);
+        let mut control = RunControl { sink: &mut sink, asked: &interrupted, deadline: Some(self.deadline) };
+        let result = tokio::select! {
+            result = work(&mut control) => result,
             never = heartbeats => match never {},
         };
-        screen.end(done.is_ok())?;
-        done.map_err(|error| failure::from_terraform(&error, name))
+        display.end(result.is_ok())?;
+        result.map_err(|error| failure::from_terraform(&error, name))
     }
 }
 
 /// Enforces the loopback-only mode of tests for Terraform, which takes its endpoint from the environment.
 fn enforce_loopback_only(session: &Session) -> Result<(), CommandError> {
     let aws = &session.settings.aws;
-    let loopback = |endpoint: &str| endpoint.starts_with("http://127.") || endpoint.starts_with("http://localhost");
-    if aws.loopback_only && !aws.endpoint.as_deref().is_some_and(loopback) {
+    let is_loopback = |endpoint: &str| endpoint.starts_with("http://127.") || endpoint.starts_with("http://localhost");
+    if aws.loopback_only && !aws.endpoint.as_deref().is_some_and(is_loopback) {
         return Err(CommandError::usage("KVCTL_AWS_LOOPBACK_ONLY is set and AWS_ENDPOINT_URL is not on loopback")
             .hint("nothing was changed"));
     }

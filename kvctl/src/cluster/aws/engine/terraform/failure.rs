@@ -58,11 +58,9 @@ pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandErr
             let exit = if *late { Exit::TimedOut } else { Exit::Interrupted };
             CommandError::new(exit, error.to_string()).hint(resume_hint(*changed, command))
         }
-        Error::Failed { diagnostics, words: texts, changed, log, .. } => {
-            let error = CommandError::new(
-                diagnostics_exit_code(diagnostics, *changed),
-                render_failure(error, diagnostics, texts),
-            );
+        Error::Failed { diagnostics, words: output, changed, log, .. } => {
+            let exit = diagnostics_exit_code(diagnostics, *changed);
+            let error = CommandError::new(exit, render_failure(error, diagnostics, output));
             error.hint(resume_hint(*changed, command)).hint(format!("Terraform's full output: {}", log.display()))
         }
     }
@@ -98,15 +96,13 @@ fn resume_hint(changed: bool, command: &str) -> String {
 }
 
 fn diagnostics_exit_code(diagnostics: &[Diagnostic], changed: bool) -> Exit {
-    let mentions = |texts: &[&str]| {
-        let is_match =
-            |one: &Diagnostic| texts.iter().any(|word| one.summary.contains(word) || one.detail.contains(word));
-        // EC2 reports a permission error for an address that a deleted NAT gateway still holds.
-        let is_held_address = |one: &Diagnostic| {
-            one.summary.contains("ReleaseAddress") && one.summary.contains("access the specified resource")
-        };
-        diagnostics.iter().any(|one| is_match(one) && !is_held_address(one))
-    };
+    // EC2 reports a permission error for an address that a deleted NAT gateway still holds.
+    let is_held_address =
+        |text: &str| text.contains("ReleaseAddress") && text.contains("access the specified resource");
+    let relevant = diagnostics.iter().filter(|diagnostic| !is_held_address(&diagnostic.summary));
+    let texts: Vec<_> = relevant.flat_map(|diagnostic| [&diagnostic.summary, &diagnostic.detail]).collect();
+    let mentions = |fragments: &[&str]| texts.iter().any(|text| fragments.iter().any(|part| text.contains(part)));
+
     if mentions(&CREDENTIAL_ERRORS) {
         Exit::Credentials
     } else if changed {
@@ -118,25 +114,21 @@ fn diagnostics_exit_code(diagnostics: &[Diagnostic], changed: bool) -> Exit {
     }
 }
 
-fn render_failure(error: &Error, diagnostics: &[Diagnostic], texts: &[String]) -> String {
+fn render_failure(error: &Error, diagnostics: &[Diagnostic], output: &[String]) -> String {
     let mut lines = vec![error.to_string()];
-    for one in diagnostics.iter().take(MAX_DIAGNOSTICS) {
-        let places: Vec<&str> = [&one.address, &one.place].into_iter().flatten().map(String::as_str).collect();
+    for diagnostic in diagnostics.iter().take(MAX_DIAGNOSTICS) {
+        let places: Vec<&str> =
+            [&diagnostic.address, &diagnostic.place].into_iter().flatten().map(String::as_str).collect();
         let place = if places.is_empty() { String::new() } else { format!(" ({})", places.join(", ")) };
-        lines.push(format!("{}{place}", one.summary));
-        lines.extend(
-            one.detail
-                .lines()
-                .filter(|line| !line.trim().is_empty())
-                .take(MAX_DETAIL_LINES)
-                .map(|line| format!("  {line}")),
-        );
+        lines.push(format!("{}{place}", diagnostic.summary));
+        let details = diagnostic.detail.lines().filter(|line| !line.trim().is_empty());
+        lines.extend(details.take(MAX_DETAIL_LINES).map(|line| format!("  {line}")));
     }
     if diagnostics.len() > MAX_DIAGNOSTICS {
         lines.push(format!("and {} more", diagnostics.len() - MAX_DIAGNOSTICS));
     }
     if diagnostics.is_empty() {
-        lines.extend(texts[texts.len().saturating_sub(MAX_OUTPUT_LINES)..].iter().cloned());
+        lines.extend(output[output.len().saturating_sub(MAX_OUTPUT_LINES)..].iter().cloned());
     }
     lines.join("\n")
 }

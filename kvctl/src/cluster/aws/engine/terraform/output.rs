@@ -74,7 +74,7 @@ pub(super) fn render_plan(
     };
     let changes = &plan.file.changes;
     let name = &driver.backend.bucket;
-    let version = driver.workspace().program().version();
+    let version = driver.workspace.program().version();
     let headline = format!("{word}  {}: {}      (Terraform {version})", driver.target.name, changes.verdict());
 
     let bucket = match bucket_status {
@@ -85,10 +85,8 @@ pub(super) fn render_plan(
     let is_short = driver.session.ui.is_short(stream);
     let mut text = if is_short {
         let repairs = plan.repairs.as_ref().map(short_plan::render_steps).unwrap_or_default();
-        short_plan::with_verdict(
-            &headline,
-            &format!("{}{repairs}{}", bucket.trim_start(), render_short_changes(changes)),
-        )
+        let listing = format!("{}{repairs}{}", bucket.trim_start(), render_short_changes(changes));
+        short_plan::with_verdict(&headline, &listing)
     } else {
         let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
         let summary = overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone());

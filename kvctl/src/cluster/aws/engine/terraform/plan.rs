@@ -4,10 +4,8 @@
 
 use std::path::Path;
 
-use infra::provider::aws::StateBucketStatus;
-
 use super::apply::TerraformPlan;
-use super::driver::{TerraformDriver, TerraformSetup, save_plan};
+use super::driver::{StateSource, TerraformDriver, TerraformSetup, save_plan};
 use super::output;
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::observation::PendingChange;
@@ -31,10 +29,10 @@ pub(crate) async fn run(
     pending.refuse_blocked(AwsEngine::Terraform).inspect_err(|_| pending.print_warnings(session))?;
 
     let bucket_status = driver.bucket_status().await?;
-    let remote = bucket_status != StateBucketStatus::Absent;
+    let source = StateSource::of(&bucket_status);
     driver.write_variables(pending.has_parameters())?;
-    driver.init(remote).await?;
-    let plan = TerraformPlan::create(&driver, &pending.resources, pending.nodes.outdated(), remote).await?;
+    driver.init(source).await?;
+    let plan = TerraformPlan::create(&driver, &pending.resources, pending.nodes.outdated(), source).await?;
 
     output::print_plan(&driver, &plan, &bucket_status, &pending, out)?;
     if let Some(outage) = pending.nodes.outage(&pending.resources.plan) {
@@ -44,7 +42,7 @@ pub(crate) async fn run(
     lost_data::warn(session, target, &pending.resources.observed)?;
 
     if let Some(path) = out {
-        if !remote {
+        if source == StateSource::Empty {
             return Err(CommandError::usage("a plan cannot be saved until the state bucket exists")
                 .hint("to create it: kvctl terraform bootstrap"));
         }

@@ -51,13 +51,13 @@ async fn run(target: &AwsTarget, binary: TerraformBinary, dir: &Path) -> Result<
     let backend = StateBackend::of(&target.network, account.as_deref().unwrap_or_default());
     let workspace = TerraformWorkspace::prepare(dir, binary, &backend, false)?;
     workspace.write_variables(&placeholder_variables(target, account, dir)?)?;
-    let mut watch = RunControl {
+    let mut control = RunControl {
         sink: &mut |_: &TerraformEvent| {},
         asked: &|| false,
         deadline: Some(clock::monotonic_now() + PLAN_TIMEOUT),
     };
-    workspace.init(false, &mut watch).await?;
-    Ok(workspace.plan(PlanMode::Everything, &mut watch).await?.json)
+    workspace.init(false, &mut control).await?;
+    Ok(workspace.plan(PlanMode::Everything, &mut control).await?.json)
 }
 
 /// Builds the variables. Without `account`, Terraform uses the account of the credentials.
@@ -68,7 +68,7 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
 
     let path = path.display().to_string();
     let sha256 = hex::encode(Sha256::digest(PLACEHOLDER_TEXT));
-    let is_known = account.is_some();
+    let has_account = account.is_some();
     let files = TerraformInputs {
         account: account.unwrap_or_default(),
         artifact: ArtifactFile { path: path.clone(), sha256 },
@@ -78,16 +78,16 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
         s3_path_style: false,
     };
 
-    let mut given = build_variables(&target.network, &files);
-    given["kvctl"] = given["artifact"].clone();
+    let mut variables = build_variables(&target.network, &files);
+    variables["kvctl"] = variables["artifact"].clone();
     if target.network.has_prometheus() {
-        given["prometheus"] = prometheus::terraform_variable(given["artifact"].clone(), dir)?;
+        variables["prometheus"] = prometheus::terraform_variable(variables["artifact"].clone(), dir)?;
     }
-    if !is_known {
-        given["account"] = Value::Null;
+    if !has_account {
+        variables["account"] = Value::Null;
     }
 
-    Ok(given)
+    Ok(variables)
 }
 
 fn plan_error(error: &Error) -> CommandError {

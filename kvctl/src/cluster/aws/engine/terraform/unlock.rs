@@ -2,7 +2,7 @@
 //!
 //! This is never automatic: kvctl cannot know whether the holder still runs, and two writers corrupt a state.
 
-use super::driver::{TerraformDriver, TerraformSetup};
+use super::driver::{StateSource, TerraformDriver, TerraformSetup};
 use super::failure;
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
@@ -30,19 +30,17 @@ pub(crate) async fn run(command: AwsCommand<'_>, setup: TerraformSetup<'_>, id: 
     transaction.lock().await?;
     // Nothing is destroyed. These variables are used because they need no secrets.
     driver.write_variables_to_destroy()?;
-    driver.init(true).await?;
+    driver.init(StateSource::Bucket).await?;
     let unlocked =
-        driver.with_progress("force-unlock", 0, async |watch| driver.workspace().force_unlock(id, watch).await);
+        driver.with_progress("force-unlock", 0, async |control| driver.workspace.force_unlock(id, control).await);
     unlocked.await?;
 
-    match driver.state_lock().await? {
-        Some(lock) => Err(failure::state_locked_error(&lock)),
-        None => {
-            session.ui.outcome(format!(
-                "The state of cluster {} is unlocked; to continue: kvctl cluster up --engine terraform",
-                target.name
-            ))?;
-            Ok(Exit::Ok)
-        }
+    if let Some(lock) = driver.state_lock().await? {
+        return Err(failure::state_locked_error(&lock));
     }
+    session.ui.outcome(format!(
+        "The state of cluster {} is unlocked; to continue: kvctl cluster up --engine terraform",
+        target.name
+    ))?;
+    Ok(Exit::Ok)
 }

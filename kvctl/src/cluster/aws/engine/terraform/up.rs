@@ -12,7 +12,7 @@ use infra::terraform::ChangeCounts;
 use serde::Serialize;
 
 use super::apply::{self, AFTER_CHANGES, TerraformPlan};
-use super::driver::{DEFAULT_TIMEOUT, TerraformDriver, TerraformSetup};
+use super::driver::{DEFAULT_TIMEOUT, StateSource, TerraformDriver, TerraformSetup};
 use super::{failure, output};
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::change::{StageEngine, StageScope, StagesOutcome};
@@ -57,15 +57,14 @@ impl<'a> TerraformEngine<'a> {
     }
 
     /// Makes a plan, or loads the saved one.
-    async fn plan(&self, pending: &PendingChange<'_>, remote: bool) -> Result<TerraformPlan, CommandError> {
-        self.driver.init(remote).await?;
+    async fn plan(&self, pending: &PendingChange<'_>, source: StateSource) -> Result<TerraformPlan, CommandError> {
+        self.driver.init(source).await?;
         let Some(path) = &self.options.plan else {
-            return TerraformPlan::create(&self.driver, &pending.resources, pending.nodes.outdated(), remote).await;
+            return TerraformPlan::create(&self.driver, &pending.resources, pending.nodes.outdated(), source).await;
         };
 
         let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-        let file =
-            self.driver.workspace().show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
+        let file = self.driver.workspace.show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
         refuse_other_cluster(&file, self.command.target.name.as_str(), &path)?;
         Ok(TerraformPlan {
             file,
@@ -87,10 +86,10 @@ impl StageEngine for TerraformEngine<'_> {
     async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError> {
         let mut driver = TerraformDriver::for_stage(command, TerraformSetup::of_up(self.options)).await?;
         driver.release_nodes(command.transaction, scope.abandoned).await?;
-        let seen = driver.observe(AFTER_CHANGES).await?;
+        let current = driver.observe(AFTER_CHANGES).await?;
         driver.write_variables(true)?;
 
-        let plan = TerraformPlan::create(&driver, &seen, scope.replaced, true).await?;
+        let plan = TerraformPlan::create(&driver, &current, scope.replaced, StateSource::Bucket).await?;
         scope.check_stopped_nodes(&plan.file.changes.stopped_nodes())?;
         if plan.is_empty() { Ok(()) } else { Box::pin(apply::run(command, &driver, &plan)).await }
     }
@@ -112,25 +111,20 @@ impl Engine for TerraformEngine<'_> {
         let bucket_status = self.driver.bucket_status().await?;
         let mut confirmed = None;
         if bucket_status != StateBucketStatus::Complete && self.options.plan.is_none() {
-            let preview = self.plan(pending, bucket_status != StateBucketStatus::Absent).await?;
+            let preview = self.plan(pending, StateSource::of(&bucket_status)).await?;
             session.ui.note(output::render_plan(&self.driver, &preview, &bucket_status, pending, Stream::Stderr));
             target.confirm_change(session)?;
             self.driver.ensure_bucket().await?;
             confirmed = Some(preview.file.changes);
         }
 
-        let plan = self.plan(pending, true).await?;
+        let plan = self.plan(pending, StateSource::Bucket).await?;
         if plan.is_empty() && pending.is_settled() {
             return Ok(None);
         }
         if confirmed.as_ref() != Some(&plan.file.changes) {
-            session.ui.note(output::render_plan(
-                &self.driver,
-                &plan,
-                &StateBucketStatus::Complete,
-                pending,
-                Stream::Stderr,
-            ));
+            let text = output::render_plan(&self.driver, &plan, &StateBucketStatus::Complete, pending, Stream::Stderr);
+            session.ui.note(text);
             target.confirm_change(session)?;
         }
         Ok(Some(plan))
@@ -194,11 +188,11 @@ fn render_report(document: &TerraformApplyReport<'_>) -> String {
     let TerraformApplyReport { summary, odd, fixes, .. } = document;
     let UpSummary { cluster, account, region, seconds, .. } = summary;
     let ChangeCounts { add, change, remove, import } = document.counts;
-    let taken = if import == 0 { String::new() } else { format!(", {import} imported") };
+    let imported = if import == 0 { String::new() } else { format!(", {import} imported") };
     let mut text = match summary.changed {
         true => format!(
             "Cluster {cluster} is up in {region}, account {account}, by Terraform: {add} created, {change} changed, \
-             {remove} destroyed{taken}, {seconds:.0} s."
+             {remove} destroyed{imported}, {seconds:.0} s."
         ),
         false => {
             format!("No changes: cluster {cluster} matches its Terraform configuration in {region}, account {account}.")

@@ -22,10 +22,14 @@ pub(super) fn desired_key(desired: &[DesiredResource]) -> Option<String> {
 /// Returns the blocks with which a plan forgets the other records among the `state`'s addresses. A `removed` block
 /// cannot name one instance, so they are first moved to the root module, where an interrupted apply may leave them.
 pub(super) fn forget_others(state: &[String], desired_key: Option<&str>) -> String {
-    let moves = state.iter().filter_map(|address| {
-        let (module, index) = address.split_once(RESOURCE)?;
-        let is_unused = !module.is_empty() && index.split('"').nth(1) != desired_key;
-        is_unused.then(|| format!("moved {{\n  from = {address}\n  to   = {RESOURCE}{index}\n}}\n"))
-    });
-    moves.chain([format!("removed {{\n  from = {RESOURCE}\n  lifecycle {{ destroy = false }}\n}}\n")]).collect()
+    let mut blocks = String::new();
+    for address in state {
+        // An address looks like `module.NAME.aws_route53_record.validation["KEY"]`.
+        let Some((module, index)) = address.split_once(RESOURCE) else { continue };
+        let key = index.split('"').nth(1);
+        if !module.is_empty() && key != desired_key {
+            blocks.push_str(&format!("moved {{\n  from = {address}\n  to   = {RESOURCE}{index}\n}}\n"));
+        }
+    }
+    blocks + &format!("removed {{\n  from = {RESOURCE}\n  lifecycle {{ destroy = false }}\n}}\n")
 }

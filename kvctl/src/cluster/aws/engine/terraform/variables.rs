@@ -48,14 +48,12 @@ pub(crate) async fn run(
     out: Option<&Path>,
 ) -> Result<Exit, CommandError> {
     let connected = target.connect(session, kvnode).await?;
-    let written = build(session, target, &connected, MissingSecrets::KeepPath)?;
+    let variables = build(session, target, &connected, MissingSecrets::KeepPath)?;
     match out {
-        None => session.ui.line(format!("{written:#}"))?,
+        None => session.ui.line(format!("{variables:#}"))?,
         Some(path) => {
-            let failed = |error: &dyn std::error::Error| {
-                CommandError::failed(format!("cannot write {}", path.display())).because(error)
-            };
-            write_private(path, format!("{written:#}\n").as_bytes()).map_err(|error| failed(&error))?;
+            write_private(path, format!("{variables:#}\n").as_bytes())
+                .map_err(|error| CommandError::failed(format!("cannot write {}", path.display())).because(&error))?;
             session.ui.note(format!("wrote the variables to {}", path.display()));
         }
     }
@@ -81,25 +79,25 @@ pub(super) fn build(
     }
 
     let or_placeholder = |file: PathBuf| match missing {
-        MissingSecrets::Placeholder(other) if !file.is_file() => other.to_owned(),
+        MissingSecrets::Placeholder(placeholder) if !file.is_file() => placeholder.to_owned(),
         _ => file,
     };
-    let file = |path: &str| or_placeholder(material::secret_file(dir, path).unwrap_or_default());
+    let secret_file = |path: &str| or_placeholder(material::secret_file(dir, path).unwrap_or_default());
     let mut paths: BTreeMap<String, PathBuf> =
-        secret_paths(network).into_iter().map(|path| (path.clone(), file(&path))).collect();
+        secret_paths(network).into_iter().map(|path| (path.clone(), secret_file(&path))).collect();
     if dir.tokens_file().is_file() {
         paths.insert("tokens".to_owned(), material::first_tokens_file(dir)?);
     }
     let secrets_version = version_of_secrets(&paths)?;
 
     let balancer = secrets::balancer_files(dir);
-    let (binary, sha256) = match (&connected.binary, missing) {
-        ((path, _), MissingSecrets::Placeholder(other)) if !path.is_file() => {
-            (other.to_owned(), material::hash_file(other)?)
+    let (binary, sha256) = match missing {
+        MissingSecrets::Placeholder(placeholder) if !connected.binary.0.is_file() => {
+            (placeholder.to_owned(), material::hash_file(placeholder)?)
         }
-        (known, _) => known.clone(),
+        _ => connected.binary.clone(),
     };
-    let files = TerraformInputs {
+    let inputs = TerraformInputs {
         account: connected.caller.account.clone(),
         artifact: ArtifactFile { path: path_string(&binary), sha256 },
         secrets: paths.iter().map(|(path, file)| (path.clone(), path_string(file))).collect(),
@@ -111,12 +109,12 @@ pub(super) fn build(
         },
         s3_path_style: session.settings.aws.endpoint.is_some(),
     };
-    let mut variables = build_variables(network, &files);
+    let mut variables = build_variables(network, &inputs);
 
     // A destroy plan has no programs for the jobs, and accepts any file.
     let program = |binary: &Option<HashedBinary>| {
         let file = binary.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
-        serde_json::json!(file.as_ref().unwrap_or(&files.artifact))
+        serde_json::json!(file.as_ref().unwrap_or(&inputs.artifact))
     };
     if network.has_backups() {
         variables["kvctl"] = program(&connected.kvctl);

@@ -10,7 +10,7 @@ use infra::resource::Kind;
 use infra::terraform::{AclAssociationIds, AdoptionInputs, AdoptionRefusal, LockInfo};
 
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
-use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
+use crate::cluster::aws::engine::terraform::driver::{StateSource, TerraformDriver};
 use crate::cluster::aws::engine::terraform::failure;
 use crate::cluster::aws::resources::observe;
 use crate::cluster::aws::state::Transaction;
@@ -21,7 +21,7 @@ use crate::exit_code::Exit;
 /// A snapshot of the AWS resources and of Terraform's state and lock.
 pub(super) struct AdoptionFacts {
     pub(super) observed: ObservedCluster,
-    pub(super) lists: AclAssociationIds,
+    pub(super) acl_associations: AclAssociationIds,
     pub(super) state_addresses: BTreeSet<String>,
     pub(super) lock: Option<LockInfo>,
     pub(super) bucket_status: StateBucketStatus,
@@ -31,26 +31,28 @@ impl AdoptionFacts {
     /// Reads the AWS resources and Terraform's state. Without a bucket there is no state.
     pub(super) async fn gather(driver: &TerraformDriver<'_>, stage: CommandStage) -> Result<Self, CommandError> {
         let bucket_status = driver.bucket_status().await?;
-        let remote = bucket_status != StateBucketStatus::Absent;
-        let lock = if remote { driver.state_lock().await? } else { None };
+        let has_bucket = bucket_status != StateBucketStatus::Absent;
+        let lock = if has_bucket { driver.state_lock().await? } else { None };
         let mut state_addresses = BTreeSet::new();
         // Do not read a locked state, because the lock holder may be writing it.
-        if remote && lock.is_none() {
-            driver.init(true).await?;
+        if has_bucket && lock.is_none() {
+            driver.init(StateSource::Bucket).await?;
             state_addresses.extend(driver.state_list().await?);
         }
+
         let observed = observe::read_resources(driver.target, &driver.connected, stage).await?;
         let subnets: Vec<String> = observed.of(Kind::Subnet).map(|subnet| subnet.id.clone()).collect();
-        let lists = driver.connected.cloud.list_associations(&subnets).await;
-        let lists = lists.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, stage))?;
-        Ok(Self { observed, lists, state_addresses, lock, bucket_status })
+        let acl_associations = driver.connected.cloud.list_associations(&subnets).await;
+        let acl_associations =
+            acl_associations.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, stage))?;
+        Ok(Self { observed, acl_associations, state_addresses, lock, bucket_status })
     }
 
     pub(super) fn as_input<'a>(&'a self, driver: &'a TerraformDriver<'_>) -> AdoptionInputs<'a> {
         AdoptionInputs {
             desired: &driver.connected.desired,
             observed: &self.observed,
-            lists: &self.lists,
+            lists: &self.acl_associations,
             known: &self.state_addresses,
             lock: self.lock.as_ref(),
         }

@@ -50,8 +50,8 @@ pub(super) fn takeover_text(
 ) -> String {
     let imported = takeover.imported;
     let changed = takeover.changed.len();
-    let idle = takeover.is_empty() && bucket_status == &StateBucketStatus::Complete;
-    let (word, tone) = if idle { ("NO CHANGES", Tone::Good) } else { ("TAKE OVER", Tone::Warning) };
+    let is_unchanged = takeover.is_empty() && bucket_status == &StateBucketStatus::Complete;
+    let (word, tone) = if is_unchanged { ("NO CHANGES", Tone::Good) } else { ("TAKE OVER", Tone::Warning) };
     let mut text = format!(
         "{}  {}: Terraform imports {imported} resources unchanged, {changed} get its tag, nothing is replaced",
         driver.session.ui.paint(tone, word),
@@ -62,20 +62,15 @@ pub(super) fn takeover_text(
         StateBucketStatus::Complete => {}
         StateBucketStatus::Absent => text.push_str(&format!("\n  create   state bucket  {}", driver.backend.bucket)),
         StateBucketStatus::Lacks(lacks) => {
-            text.push_str(&format!(
-                "\n  update   state bucket  {}  (gets {})",
-                driver.backend.bucket,
-                lacks.join(", ")
-            ));
+            let settings = lacks.join(", ");
+            text.push_str(&format!("\n  update   state bucket  {}  (gets {settings})", driver.backend.bucket));
         }
     }
 
     for address in &takeover.made {
-        let why = NOT_IMPORTED.iter().find(|(kind, _)| address.contains(&format!(".{kind}.")));
-        text.push_str(&format!(
-            "\n  note     {address}  {}",
-            why.map_or("it is written again with the same content", |(_, why)| why)
-        ));
+        let exception = NOT_IMPORTED.iter().find(|(kind, _)| address.contains(&format!(".{kind}.")));
+        let reason = exception.map_or("it is written again with the same content", |(_, reason)| reason);
+        text.push_str(&format!("\n  note     {address}  {reason}"));
     }
 
     text
@@ -88,13 +83,13 @@ pub(super) fn show_takeover(
     bucket_status: &StateBucketStatus,
 ) -> Result<(), CommandError> {
     let Takeover { imported, changed, made, .. } = takeover;
-    let intent = AdoptionPreview {
+    let preview = AdoptionPreview {
         imported: *imported,
         changed: changed.len(),
         made,
         ..empty_preview(driver, AwsEngine::Terraform)
     };
-    show(driver, takeover_text(driver, takeover, bucket_status), &intent)
+    show(driver, takeover_text(driver, takeover, bucket_status), &preview)
 }
 
 /// Renders the steps that make kvctl the manager as text.
@@ -112,8 +107,8 @@ pub(super) fn steps_text(driver: &TerraformDriver<'_>, steps: &[AdoptionStep]) -
 /// Prints the steps that make kvctl the manager in the selected output format.
 pub(super) fn show_steps(driver: &TerraformDriver<'_>, steps: &[AdoptionStep]) -> Result<(), CommandError> {
     let (changed, forgotten) = count_steps(steps);
-    let intent = AdoptionPreview { changed, forgotten, ..empty_preview(driver, AwsEngine::Sdk) };
-    show(driver, steps_text(driver, steps), &intent)
+    let preview = AdoptionPreview { changed, forgotten, ..empty_preview(driver, AwsEngine::Sdk) };
+    show(driver, steps_text(driver, steps), &preview)
 }
 
 fn count_steps(steps: &[AdoptionStep]) -> (usize, usize) {
@@ -149,8 +144,8 @@ pub(super) fn print_report(driver: &TerraformDriver<'_>, done: &AdoptionCounts) 
 
 fn render_report(cluster: &str, done: &AdoptionCounts, seconds: f64) -> String {
     let AdoptionCounts { engine, imported, changed, forgotten, .. } = done;
-    let idle = imported + changed + done.made + forgotten == 0;
-    match (engine, idle) {
+    let is_unchanged = imported + changed + done.made + forgotten == 0;
+    match (engine, is_unchanged) {
         (AwsEngine::Terraform, true) => format!("No changes: Terraform already manages cluster {cluster}."),
         (AwsEngine::Sdk, true) => format!("No changes: kvctl already manages cluster {cluster}."),
         (AwsEngine::Terraform, false) => format!(

@@ -37,7 +37,7 @@ pub(super) async fn run(
         output::show_steps(driver, &steps)?;
         return Ok(if steps.is_empty() { Exit::Ok } else { Exit::Findings });
     }
-    let mut done = AdoptionCounts::new(AwsEngine::Sdk);
+    let mut counts = AdoptionCounts::new(AwsEngine::Sdk);
     if !steps.is_empty() {
         driver.session.ui.note(output::steps_text(driver, &steps));
         driver.session.ui.confirm("This makes kvctl the manager of the cluster", driver.target.name.as_str())?;
@@ -52,18 +52,18 @@ pub(super) async fn run(
                 format!("the new ManagedBy tag is still missing on {}", pluralize(plan.steps.len(), "resource"));
             return Err(CommandError::new(Exit::Partial, message).hint(AFTER_CHANGES.hint()));
         }
-        done.changed += apply_plan(command, &driver.connected, plan, driver.time_left(), COMMAND).await?;
+        counts.changed += apply_plan(command, &driver.connected, plan, driver.time_left(), COMMAND).await?;
         clock::sleep((ROUND_DELAY * (rounds - 1)).div_f64(driver.session.settings.aws.haste)).await;
         steps = remaining_steps(driver, AFTER_CHANGES).await?;
     }
     if let Some(AdoptionStep::Forget { addresses }) = steps.first() {
         let forget =
-            driver.with_progress("forget", 0, async |watch| driver.workspace().state_rm(addresses, watch).await);
+            driver.with_progress("forget", 0, async |control| driver.workspace.state_rm(addresses, control).await);
         forget.await?;
-        done.forgotten = addresses.len();
+        counts.forgotten = addresses.len();
     }
     save_engine(command.transaction, driver, AwsEngine::Sdk, AFTER_CHANGES).await?;
-    output::print_report(driver, &done)?;
+    output::print_report(driver, &counts)?;
     Ok(Exit::Ok)
 }
 

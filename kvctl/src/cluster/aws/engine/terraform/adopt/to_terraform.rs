@@ -9,7 +9,7 @@ use infra::terraform::{TERRAFORM, Takeover, plan_move_to_terraform};
 use super::facts::{AdoptionFacts, refusal_error, save_engine};
 use super::output::{self, AdoptionCounts};
 use crate::cluster::aws::account::failure::CommandStage;
-use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
+use crate::cluster::aws::engine::terraform::driver::{StateSource, TerraformDriver};
 use crate::cluster::aws::engine::terraform::failure;
 use crate::cluster::aws::resources::observe;
 use crate::cluster::aws::state::AwsCommand;
@@ -35,52 +35,48 @@ pub(super) async fn run(
     driver: &TerraformDriver<'_>,
     dry_run: bool,
 ) -> Result<Exit, CommandError> {
-    let done = hand_over(command, driver, dry_run).await;
+    let result = hand_over(command, driver, dry_run).await;
     // The imports are now either in the state or abandoned. Remove them, so that a manual plan does not see them.
-    let cleared = driver.workspace().write_imports(&[]).map_err(|error| failure::from_terraform(&error, "prepare"));
-    let exit = done?;
+    let cleared = driver.workspace.write_imports(&[]).map_err(|error| failure::from_terraform(&error, "prepare"));
+    let exit = result?;
     cleared?;
     Ok(exit)
 }
 
 async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
     let facts = AdoptionFacts::gather(driver, CommandStage::Untouched).await?;
-    let first = plan(driver, &facts, facts.bucket_status != StateBucketStatus::Absent).await?;
+    let shown = plan(driver, &facts, StateSource::of(&facts.bucket_status)).await?;
     if dry_run {
-        output::show_takeover(driver, &first.takeover, &facts.bucket_status)?;
-        let idle = first.takeover.is_empty() && facts.bucket_status == StateBucketStatus::Complete;
-        return Ok(if idle { Exit::Ok } else { Exit::Findings });
+        output::show_takeover(driver, &shown.takeover, &facts.bucket_status)?;
+        let is_unchanged = shown.takeover.is_empty() && facts.bucket_status == StateBucketStatus::Complete;
+        return Ok(if is_unchanged { Exit::Ok } else { Exit::Findings });
     }
 
-    let Takeover { imported, changed, made, .. } = first.takeover.clone();
-    let done = AdoptionCounts {
-        imported,
-        changed: changed.len(),
-        made: made.len(),
-        ..AdoptionCounts::new(AwsEngine::Terraform)
-    };
+    let Takeover { imported, changed, made, .. } = shown.takeover.clone();
+    let engine = AwsEngine::Terraform;
+    let counts = AdoptionCounts { engine, imported, changed: changed.len(), made: made.len(), forgotten: 0 };
 
-    if !first.takeover.is_empty() {
-        driver.session.ui.note(output::takeover_text(driver, &first.takeover, &facts.bucket_status));
+    if !shown.takeover.is_empty() {
+        driver.session.ui.note(output::takeover_text(driver, &shown.takeover, &facts.bucket_status));
         driver.session.ui.confirm("This makes Terraform the manager of the cluster", driver.target.name.as_str())?;
 
         command.transaction.checkpoint().await?;
         let checked = match facts.bucket_status {
-            StateBucketStatus::Complete => first,
-            _ => create_bucket_and_replan(driver, &first).await?,
+            StateBucketStatus::Complete => shown,
+            _ => create_bucket_and_replan(driver, &shown).await?,
         };
 
         let total = checked.takeover.changed.len() + checked.takeover.made.len();
         driver.session.interruption.end_orderly();
-        let apply = driver.with_progress("take over", total, async |watch| {
-            driver.workspace().apply(&checked.planned.file, watch).await
+        let apply = driver.with_progress("take over", total, async |control| {
+            driver.workspace.apply(&checked.planned.file, control).await
         });
         apply.await?;
         verify_takeover(command, driver).await?;
     }
 
     save_engine(command.transaction, driver, AwsEngine::Terraform, AFTER_CHANGES).await?;
-    output::print_report(driver, &done)?;
+    output::print_report(driver, &counts)?;
     Ok(Exit::Ok)
 }
 
@@ -88,26 +84,27 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
 async fn plan(
     driver: &TerraformDriver<'_>,
     facts: &AdoptionFacts,
-    remote: bool,
+    source: StateSource,
 ) -> Result<CheckedTakeover, CommandError> {
-    let left = plan_move_to_terraform(&facts.as_input(driver))
+    let unimported = plan_move_to_terraform(&facts.as_input(driver))
         .map_err(|refusal| refusal_error(&refusal, CommandStage::Untouched))?;
-    let imports: Vec<(String, String)> = left.into_iter().map(|one| (one.address, one.id)).collect();
+    let imports: Vec<(String, String)> = unimported.into_iter().map(|import| (import.address, import.id)).collect();
     driver.write_variables(true)?;
-    if !remote {
-        driver.init(false).await?;
+    // `AdoptionFacts::gather` has run `init` only if there is a bucket.
+    if source == StateSource::Empty {
+        driver.init(source).await?;
     }
-    driver.workspace().write_imports(&imports).map_err(|error| failure::from_terraform(&error, "plan"))?;
+    driver.workspace.write_imports(&imports).map_err(|error| failure::from_terraform(&error, "plan"))?;
+
     let planned = driver.plan(PlanMode::Everything).await?;
     let takeover = Takeover::judge(&planned.json, TERRAFORM);
     let takeover = takeover.map_err(|error| {
         CommandError::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
     })?;
-    if takeover.offences.is_empty() {
-        Ok(CheckedTakeover { planned, takeover })
-    } else {
-        Err(violations_error(&takeover))
+    if !takeover.offences.is_empty() {
+        return Err(violations_error(&takeover));
     }
+    Ok(CheckedTakeover { planned, takeover })
 }
 
 /// Creates or secures the state bucket, then plans again. Fails if the plan differs from `shown`.
@@ -117,7 +114,7 @@ async fn create_bucket_and_replan(
 ) -> Result<CheckedTakeover, CommandError> {
     driver.ensure_bucket().await?;
     let facts = AdoptionFacts::gather(driver, CommandStage::Untouched).await?;
-    let checked = plan(driver, &facts, true).await?;
+    let checked = plan(driver, &facts, StateSource::Bucket).await?;
     if checked.takeover == shown.takeover {
         return Ok(checked);
     }
@@ -127,11 +124,12 @@ async fn create_bucket_and_replan(
 
 fn violations_error(takeover: &Takeover) -> CommandError {
     let mut lines = vec!["cannot switch engines: Terraform's plan would do more than import the resources".to_owned()];
-    lines.extend(
-        takeover.offences.iter().take(MAX_LISTED_VIOLATIONS).map(|one| format!("  {} {}", one.address, one.what)),
-    );
-    let more = takeover.offences.len().saturating_sub(MAX_LISTED_VIOLATIONS);
-    lines.extend((more > 0).then(|| format!("  and {more} more")));
+    for offence in takeover.offences.iter().take(MAX_LISTED_VIOLATIONS) {
+        lines.push(format!("  {} {}", offence.address, offence.what));
+    }
+    if takeover.offences.len() > MAX_LISTED_VIOLATIONS {
+        lines.push(format!("  and {} more", takeover.offences.len() - MAX_LISTED_VIOLATIONS));
+    }
     CommandError::new(Exit::Refused, lines.join("\n")).hint(
         "nothing was changed; bring the cluster up to date first: kvctl cluster up; then check it: kvctl verify \
             all",
