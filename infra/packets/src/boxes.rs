@@ -112,17 +112,19 @@ struct PartialBox {
 
 impl Boxes {
     pub(super) fn of(nodes: Arc<[DecisionNode]>, root: DecisionNodeId) -> Self {
-        let of_families = field_intervals(&nodes, root, FAMILY, AddressFamily::V4);
-        let part = |family: AddressFamily| {
-            let number = family as u128;
-            let step = of_families.iter().find(|step| (step.low..=step.high).contains(&number))?;
-            Some(PartialBox { family, settled: Vec::new(), rest: step.then })
-        };
-        let stack = [AddressFamily::V6, AddressFamily::V4]
-            .into_iter()
-            .filter_map(part)
-            .filter(|part| part.rest != NONE)
-            .collect();
+        let family_intervals = field_intervals(&nodes, root, FAMILY, AddressFamily::V4);
+
+        // IPv4 is pushed last, so that its boxes come first.
+        let mut stack = Vec::new();
+        for family in [AddressFamily::V6, AddressFamily::V4] {
+            let family_bit = family as u128;
+            if let Some(interval) =
+                family_intervals.iter().find(|interval| (interval.low..=interval.high).contains(&family_bit))
+                && interval.then != NONE
+            {
+                stack.push(PartialBox { family, settled: Vec::new(), rest: interval.then });
+            }
+        }
         Self { nodes, stack }
     }
 }
@@ -132,21 +134,26 @@ impl Iterator for Boxes {
 
     fn next(&mut self) -> Option<PacketBox> {
         loop {
-            let part = self.stack.pop()?;
-            if let [protocol, source, destination, to, from] = part.settled.as_slice() {
-                let addresses = |step: &FieldInterval| part.family.address(step.low)..=part.family.address(step.high);
+            let partial = self.stack.pop()?;
+            if let [protocol, source, destination, destination_port, source_port] = partial.settled.as_slice() {
+                let addresses = |interval: &FieldInterval| {
+                    partial.family.address(interval.low)..=partial.family.address(interval.high)
+                };
                 return Some(PacketBox {
                     protocols: narrow(protocol.low)..=narrow(protocol.high),
                     sources: addresses(source),
                     destinations: addresses(destination),
-                    source_ports: narrow(from.low)..=narrow(from.high),
-                    destination_ports: narrow(to.low)..=narrow(to.high),
+                    source_ports: narrow(source_port.low)..=narrow(source_port.high),
+                    destination_ports: narrow(destination_port.low)..=narrow(destination_port.high),
                 });
             }
-            let dimension = DIMENSIONS[1 + part.settled.len()];
-            for step in field_intervals(&self.nodes, part.rest, dimension, part.family).into_iter().rev() {
-                let settled = part.settled.iter().copied().chain([step]).collect();
-                self.stack.push(PartialBox { family: part.family, settled, rest: step.then });
+
+            // Split on the next field. The first dimension is the family, which is not among the settled fields.
+            let dimension = DIMENSIONS[1 + partial.settled.len()];
+            // The lowest interval is pushed last, so that it is expanded first.
+            for interval in field_intervals(&self.nodes, partial.rest, dimension, partial.family).into_iter().rev() {
+                let settled = partial.settled.iter().copied().chain([interval]).collect();
+                self.stack.push(PartialBox { family: partial.family, settled, rest: interval.then });
             }
         }
     }

@@ -30,6 +30,13 @@ pub(super) struct DecisionNode {
     pub(super) one: DecisionNodeId,
 }
 
+impl DecisionNode {
+    /// The sets that remain if `variable` is 0 and if it is 1. Both are the node itself if it tests a later bit.
+    pub(super) const fn cofactors(self, own_id: DecisionNodeId, variable: u16) -> (DecisionNodeId, DecisionNodeId) {
+        if self.variable == variable { (self.zero, self.one) } else { (own_id, own_id) }
+    }
+}
+
 /// The two terminal nodes, with which every node list starts.
 pub(super) const TERMINALS: [DecisionNode; 2] = [
     DecisionNode { variable: TERMINAL_VARIABLE, zero: NONE, one: NONE },
@@ -88,6 +95,11 @@ impl Diagram {
         if zero == one {
             return zero;
         }
+        debug_assert!(
+            variable < node_of(&self.nodes, zero).variable && variable < node_of(&self.nodes, one).variable,
+            "bits must be tested in ascending order, or equal sets would get different nodes"
+        );
+
         let node = DecisionNode { variable, zero, one };
         let slot = self.slot_of(&node);
         if self.unique_table[slot] != 0 {
@@ -104,10 +116,10 @@ impl Diagram {
 
     /// Returns the slot that holds the node, or the free slot for it.
     fn slot_of(&self, node: &DecisionNode) -> usize {
-        let last = self.unique_table.len() - 1;
-        let mut slot = hash_key((node.variable, node.zero, node.one)) & last;
+        let mask = self.unique_table.len() - 1;
+        let mut slot = hash_key((node.variable, node.zero, node.one)) & mask;
         while self.unique_table[slot] != 0 && self.nodes[self.unique_table[slot] as usize] != *node {
-            slot = (slot + 1) & last;
+            slot = (slot + 1) & mask;
         }
         slot
     }
@@ -155,10 +167,11 @@ impl Diagram {
         let node = self.nodes[id as usize];
         let zero = self.export_subgraph(node.zero, exported_ids, nodes);
         let one = self.export_subgraph(node.one, exported_ids, nodes);
-        let new = DecisionNodeId::try_from(nodes.len()).expect("invariant: an export is no larger than its arena");
+        let exported_id =
+            DecisionNodeId::try_from(nodes.len()).expect("invariant: an export is no larger than its arena");
         nodes.push(DecisionNode { zero, one, ..node });
-        exported_ids[id as usize] = new;
-        new
+        exported_ids[id as usize] = exported_id;
+        exported_id
     }
 
     /// Applies an operation, computing each pair of sets once. The recursion depth is at most the number of variables.
@@ -171,16 +184,19 @@ impl Diagram {
         if let Some(result) = operation.trivial_result(left, right) {
             return result;
         }
+
+        // Both orders of a commutative operation share one cache entry.
         let swap = operation != SetOperation::Difference && right < left;
         let (left, right) = if swap { (right, left) } else { (left, right) };
         if let Some(result) = self.caches[operation as usize].get((0, left, right)) {
             return result;
         }
-        let this = self.nodes[left as usize];
-        let that = self.nodes[right as usize];
-        let variable = this.variable.min(that.variable);
-        let (left_zero, left_one) = if this.variable == variable { (this.zero, this.one) } else { (left, left) };
-        let (right_zero, right_one) = if that.variable == variable { (that.zero, that.one) } else { (right, right) };
+
+        let left_node = self.nodes[left as usize];
+        let right_node = self.nodes[right as usize];
+        let variable = left_node.variable.min(right_node.variable);
+        let (left_zero, left_one) = left_node.cofactors(left, variable);
+        let (right_zero, right_one) = right_node.cofactors(right, variable);
         let zero = self.combine(operation, left_zero, right_zero);
         let one = self.combine(operation, left_one, right_one);
         let result = self.node(variable, zero, one);
@@ -201,9 +217,9 @@ impl Diagram {
 
     /// Returns the set with each variable replaced by `new_name(variable)`.
     pub(super) fn rename(&mut self, root: DecisionNodeId, new_name: fn(u16) -> u16) -> DecisionNodeId {
-        let mut done = vec![NONE; self.nodes.len()];
-        done[ALL as usize] = ALL;
-        self.rename_subgraph(root, new_name, &mut done, &mut OperationCache::new())
+        let mut renamed_ids = vec![NONE; self.nodes.len()];
+        renamed_ids[ALL as usize] = ALL;
+        self.rename_subgraph(root, new_name, &mut renamed_ids, &mut OperationCache::new())
     }
 
     /// Renames the variables of a subgraph. The recursion depth is at most the number of variables. Only the empty set
@@ -211,18 +227,18 @@ impl Diagram {
     fn rename_subgraph(
         &mut self,
         id: DecisionNodeId,
-        name: fn(u16) -> u16,
-        done: &mut [DecisionNodeId],
+        new_name: fn(u16) -> u16,
+        renamed_ids: &mut [DecisionNodeId],
         cache: &mut OperationCache,
     ) -> DecisionNodeId {
-        if id == NONE || done[id as usize] != NONE {
-            return done[id as usize];
+        if id == NONE || renamed_ids[id as usize] != NONE {
+            return renamed_ids[id as usize];
         }
         let node = self.nodes[id as usize];
-        let zero = self.rename_subgraph(node.zero, name, done, cache);
-        let one = self.rename_subgraph(node.one, name, done, cache);
-        let result = self.ordered_node(name(node.variable), zero, one, cache);
-        done[id as usize] = result;
+        let zero = self.rename_subgraph(node.zero, new_name, renamed_ids, cache);
+        let one = self.rename_subgraph(node.one, new_name, renamed_ids, cache);
+        let result = self.ordered_node(new_name(node.variable), zero, one, cache);
+        renamed_ids[id as usize] = result;
         result
     }
 
@@ -234,20 +250,22 @@ impl Diagram {
         one: DecisionNodeId,
         cache: &mut OperationCache,
     ) -> DecisionNodeId {
-        let if_zero = self.nodes[zero as usize];
-        let if_one = self.nodes[one as usize];
-        let first = if_zero.variable.min(if_one.variable);
-        if variable < first || zero == one {
+        let zero_child = self.nodes[zero as usize];
+        let one_child = self.nodes[one as usize];
+        let top_variable = zero_child.variable.min(one_child.variable);
+        if variable < top_variable || zero == one {
             return self.node(variable, zero, one);
         }
         if let Some(result) = cache.get((variable, zero, one)) {
             return result;
         }
-        let (zero_low, zero_high) = if if_zero.variable == first { (if_zero.zero, if_zero.one) } else { (zero, zero) };
-        let (one_low, one_high) = if if_one.variable == first { (if_one.zero, if_one.one) } else { (one, one) };
+
+        // Test `top_variable` first, and move the test of `variable` into both of its branches.
+        let (zero_low, zero_high) = zero_child.cofactors(zero, top_variable);
+        let (one_low, one_high) = one_child.cofactors(one, top_variable);
         let low = self.ordered_node(variable, zero_low, one_low, cache);
         let high = self.ordered_node(variable, zero_high, one_high, cache);
-        let result = self.node(first, low, high);
+        let result = self.node(top_variable, low, high);
         cache.put((variable, zero, one), result);
         result
     }
@@ -268,10 +286,10 @@ impl OperationCache {
     }
 
     fn slot_of(&self, key: CacheKey) -> usize {
-        let last = self.slots.len() - 1;
-        let mut slot = hash_key(key) & last;
-        while self.slots[slot].is_some_and(|(taken, _)| taken != key) {
-            slot = (slot + 1) & last;
+        let mask = self.slots.len() - 1;
+        let mut slot = hash_key(key) & mask;
+        while self.slots[slot].is_some_and(|(stored_key, _)| stored_key != key) {
+            slot = (slot + 1) & mask;
         }
         slot
     }
@@ -295,9 +313,9 @@ impl OperationCache {
 }
 
 /// A multiplicative hash. The golden-ratio constant spreads adjacent ids far apart.
-fn hash_key((third, one, other): CacheKey) -> usize {
-    let pair = (u64::from(one) << 32) | u64::from(other);
-    let mixed = (pair ^ (u64::from(third) << 48)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+fn hash_key((variable, left, right): CacheKey) -> usize {
+    let pair = (u64::from(left) << 32) | u64::from(right);
+    let mixed = (pair ^ (u64::from(variable) << 48)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let folded = (mixed ^ (mixed >> 29)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     usize::try_from(folded >> 32).unwrap_or(0)
 }

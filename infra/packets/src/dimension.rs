@@ -61,7 +61,7 @@ impl AddressFamily {
 
     /// Returns the width of a field in packets of this family.
     pub(super) fn bits(self, dimension: Dimension) -> u16 {
-        dimension.bits.min(if dimension.bits == 128 { self.address_bits() } else { dimension.bits })
+        if dimension == SOURCE || dimension == DESTINATION { self.address_bits() } else { dimension.bits }
     }
 
     pub(super) fn address(self, number: u128) -> IpAddr {
@@ -144,8 +144,8 @@ pub(super) fn contains_packet(nodes: &[DecisionNode], root: DecisionNodeId, pack
     for (dimension, (value, bits)) in DIMENSIONS.into_iter().zip(values) {
         while dimension.contains(node_of(nodes, id).variable) {
             let node = node_of(nodes, id);
-            let below = bits.saturating_sub(1 + node.variable - dimension.first);
-            id = if (value >> below) & 1 == 0 { node.zero } else { node.one };
+            let shift = bits.saturating_sub(1 + node.variable - dimension.first);
+            id = if (value >> shift) & 1 == 0 { node.zero } else { node.one };
         }
     }
     id != NONE
@@ -166,33 +166,37 @@ pub(super) fn field_intervals(
     dimension: Dimension,
     family: AddressFamily,
 ) -> Vec<FieldInterval> {
-    let mut found = Vec::new();
-    collect_intervals(nodes, id, (dimension.first, family.bits(dimension)), 0, &mut found);
-    found
+    let mut intervals = Vec::new();
+    collect_intervals(nodes, id, Dimension { first: dimension.first, bits: family.bits(dimension) }, 0, &mut intervals);
+    intervals
 }
 
-/// Collects intervals, recursing at most once per bit of the field. `rest` is the next variable and the bits left.
+/// Collects the intervals of the values that start at `low` and differ only in the field's `remaining` bits.
 fn collect_intervals(
     nodes: &[DecisionNode],
     id: DecisionNodeId,
-    rest: (u16, u16),
+    remaining: Dimension,
     low: u128,
-    found: &mut Vec<FieldInterval>,
+    intervals: &mut Vec<FieldInterval>,
 ) {
-    let (first, bits) = rest;
+    let Dimension { first, bits } = remaining;
     if id == NONE {
         return;
     }
+
+    // If no remaining bit is tested, all these values lead to the same set.
     let node = node_of(nodes, id);
     if node.variable >= first + bits {
         let high = low + max_value(bits);
-        match found.last_mut() {
+        match intervals.last_mut() {
             Some(last) if last.then == id && last.high + 1 == low => last.high = high,
-            _ => found.push(FieldInterval { low, high, then: id }),
+            _ => intervals.push(FieldInterval { low, high, then: id }),
         }
         return;
     }
-    let (zero, one) = if node.variable == first { (node.zero, node.one) } else { (id, id) };
-    collect_intervals(nodes, zero, (first + 1, bits - 1), low, found);
-    collect_intervals(nodes, one, (first + 1, bits - 1), low + max_value(bits - 1) + 1, found);
+
+    let (zero, one) = node.cofactors(id, first);
+    let lower_bits = Dimension { first: first + 1, bits: bits - 1 };
+    collect_intervals(nodes, zero, lower_bits, low, intervals);
+    collect_intervals(nodes, one, lower_bits, low + max_value(lower_bits.bits) + 1, intervals);
 }

@@ -66,7 +66,7 @@ impl Packet {
 /// Formats a packet as, for example, `tcp 203.0.113.9:40000 -> 10.0.1.17:7946`.
 impl fmt::Display for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let side = |address: IpAddr, port: u16| match address {
+        let endpoint = |address: IpAddr, port: u16| match address {
             IpAddr::V4(address) => format!("{address}:{port}"),
             IpAddr::V6(address) => format!("[{address}]:{port}"),
         };
@@ -75,8 +75,8 @@ impl fmt::Display for Packet {
         match self.protocol {
             TCP | UDP => {
                 let name = if self.protocol == TCP { "tcp" } else { "udp" };
-                let from = side(source, self.source_port);
-                let to = side(destination, self.destination_port);
+                let from = endpoint(source, self.source_port);
+                let to = endpoint(destination, self.destination_port);
                 write!(f, "{name} {from} -> {to}")
             }
             ICMP | ICMP_V6 => {

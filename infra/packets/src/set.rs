@@ -99,12 +99,13 @@ impl PacketSet {
     pub fn replies(&self) -> Self {
         let mut diagram = Diagram::new();
         let set = diagram.import(&self.nodes, self.root);
-        let of_icmp = build_protocol_set(&mut diagram, &[ICMP, ICMP_V6]);
-        let messages = diagram.combine(SetOperation::Intersection, set, of_icmp);
-        let others = diagram.combine(SetOperation::Difference, set, of_icmp);
-        let messages = diagram.rename(messages, swap_address_variable);
-        let others = diagram.rename(others, |variable| swap_port_variable(swap_address_variable(variable)));
-        let root = diagram.combine(SetOperation::Union, messages, others);
+        let all_icmp = build_protocol_set(&mut diagram, &[ICMP, ICMP_V6]);
+        let icmp = diagram.combine(SetOperation::Intersection, set, all_icmp);
+        let others = diagram.combine(SetOperation::Difference, set, all_icmp);
+
+        let icmp_replies = diagram.rename(icmp, swap_address_variable);
+        let other_replies = diagram.rename(others, |variable| swap_port_variable(swap_address_variable(variable)));
+        let root = diagram.combine(SetOperation::Union, icmp_replies, other_replies);
         Self::from_diagram(&diagram, root)
     }
 
@@ -152,14 +153,16 @@ impl PacketSet {
             return if operation == SetOperation::Difference { Self::none() } else { self.clone() };
         }
         // Ids from two node lists are comparable only if one is a terminal, which has the same id in both.
-        let constant = self.root <= ALL || other.root <= ALL;
-        match constant.then(|| operation.trivial_result(self.root, other.root)).flatten() {
-            Some(NONE) => return Self::none(),
-            Some(ALL) => return Self::all(),
-            Some(root) if root == self.root => return self.clone(),
-            Some(_) => return other.clone(),
-            None => {}
+        let has_terminal = self.root <= ALL || other.root <= ALL;
+        if has_terminal && let Some(root) = operation.trivial_result(self.root, other.root) {
+            return match root {
+                NONE => Self::none(),
+                ALL => Self::all(),
+                _ if root == self.root => self.clone(),
+                _ => other.clone(),
+            };
         }
+
         let mut diagram = Diagram::new();
         let left = diagram.import(&self.nodes, self.root);
         let right = diagram.import(&other.nodes, other.root);
@@ -172,10 +175,10 @@ impl PacketSet {
 impl fmt::Debug for PacketSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut boxes = self.boxes();
-        let reported: Vec<String> =
-            boxes.by_ref().take(MAX_DEBUG_BOXES).map(|one: PacketBox| one.to_string()).collect();
+        let shown: Vec<String> =
+            boxes.by_ref().take(MAX_DEBUG_BOXES).map(|packet_box: PacketBox| packet_box.to_string()).collect();
         let more = if boxes.next().is_some() { ", ..." } else { "" };
-        write!(f, "{{{}{more}}}", reported.join(", "))
+        write!(f, "{{{}{more}}}", shown.join(", "))
     }
 }
 
@@ -188,17 +191,18 @@ pub(super) fn union_of_blocks(diagram: &mut Diagram, blocks: &[PacketBlock]) -> 
 }
 
 fn build_block(diagram: &mut Diagram, block: &PacketBlock) -> DecisionNodeId {
-    let of_family = AddressFamily::ALL.map(|family| {
-        let wide = |ports: &std::ops::RangeInclusive<u16>| u128::from(*ports.start())..=u128::from(*ports.end());
-        let then = restrict_to_range(diagram, SOURCE_PORT.first, SOURCE_PORT.bits, &wide(&block.source_ports), ALL);
-        let to = &wide(&block.destination_ports);
-        let then = restrict_to_range(diagram, DESTINATION_PORT.first, DESTINATION_PORT.bits, to, then);
-        let then = restrict_to_networks(diagram, DESTINATION.first, family, &block.destinations, then);
-        let then = restrict_to_networks(diagram, SOURCE.first, family, &block.sources, then);
-        let numbers = u128::from(*block.protocols.start())..=u128::from(*block.protocols.end());
-        restrict_to_range(diagram, PROTOCOL.first, PROTOCOL.bits, &numbers, then)
+    // A diagram is built from the bottom up, so the last field comes first.
+    let [ipv4, ipv6] = AddressFamily::ALL.map(|family| {
+        let widen = |ports: &std::ops::RangeInclusive<u16>| u128::from(*ports.start())..=u128::from(*ports.end());
+        let set = restrict_to_range(diagram, SOURCE_PORT.first, SOURCE_PORT.bits, &widen(&block.source_ports), ALL);
+        let destination_ports = &widen(&block.destination_ports);
+        let set = restrict_to_range(diagram, DESTINATION_PORT.first, DESTINATION_PORT.bits, destination_ports, set);
+        let set = restrict_to_networks(diagram, DESTINATION.first, family, &block.destinations, set);
+        let set = restrict_to_networks(diagram, SOURCE.first, family, &block.sources, set);
+        let protocols = u128::from(*block.protocols.start())..=u128::from(*block.protocols.end());
+        restrict_to_range(diagram, PROTOCOL.first, PROTOCOL.bits, &protocols, set)
     });
-    diagram.node(FAMILY.first, of_family[0], of_family[1])
+    diagram.node(FAMILY.first, ipv4, ipv6)
 }
 
 /// Returns the subset of `then` in which the address field at `first` lies in one of `nets`.
@@ -222,10 +226,10 @@ fn restrict_to_networks(
 }
 
 fn build_protocol_set(diagram: &mut Diagram, numbers: &[u8]) -> DecisionNodeId {
-    let one = |&number: &u8| {
+    let protocol_set = |&number: &u8| {
         restrict_to_range(diagram, PROTOCOL.first, PROTOCOL.bits, &(u128::from(number)..=u128::from(number)), ALL)
     };
-    let sets = numbers.iter().map(one).collect();
+    let sets = numbers.iter().map(protocol_set).collect();
     diagram.union_of(sets)
 }
 

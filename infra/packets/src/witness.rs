@@ -62,24 +62,30 @@ pub(super) fn choose(diagram: &mut Diagram, root: DecisionNodeId) -> Option<Pack
 /// Returns the preferred values for a sample packet, highest priority first.
 fn preferences() -> Vec<Vec<PacketBlock>> {
     let any = || PacketBlock::between(all_addresses(), all_addresses());
-    let of = |protocol: u8| PacketBlock { protocols: protocol..=protocol, ..any() };
+    let of_protocol = |protocol: u8| PacketBlock { protocols: protocol..=protocol, ..any() };
     let from = |nets: Vec<IpNet>| vec![PacketBlock { sources: nets, ..any() }];
     let to = |nets: Vec<IpNet>| vec![PacketBlock { destinations: nets, ..any() }];
-    let message = |protocol, kind| PacketBlock { destination_ports: kind..=kind, ..of(protocol) };
-    let real_ports = |protocol| PacketBlock { destination_ports: 1..=u16::MAX, ..of(protocol) };
-    let client = |protocol| PacketBlock { source_ports: PREFERRED_SOURCE_PORT..=PREFERRED_SOURCE_PORT, ..of(protocol) };
-    let hosts: Vec<IpNet> = Ipv4Subnets::new(UNICAST_V4.0, UNICAST_V4.1, 0).map(IpNet::V4).chain(hosts_v6()).collect();
+    let icmp_message = |protocol, kind| PacketBlock { destination_ports: kind..=kind, ..of_protocol(protocol) };
+    let to_nonzero_port = |protocol| PacketBlock { destination_ports: 1..=u16::MAX, ..of_protocol(protocol) };
+    let from_client_port =
+        |protocol| PacketBlock { source_ports: PREFERRED_SOURCE_PORT..=PREFERRED_SOURCE_PORT, ..of_protocol(protocol) };
+    let unicast: Vec<IpNet> =
+        Ipv4Subnets::new(UNICAST_V4.0, UNICAST_V4.1, 0).map(IpNet::V4).chain(hosts_v6()).collect();
 
-    let mut all =
-        vec![vec![of(TCP)], vec![of(UDP)], vec![of(ICMP), of(ICMP_V6)], from(all_addresses_of(AddressFamily::V4))];
-    all.extend(PREFERRED_SOURCES.map(|address| from(vec![address.into()])));
-    all.push(from(hosts.clone()));
-    all.extend(PREFERRED_DESTINATIONS.map(|address| to(vec![address.into()])));
-    all.push(to(hosts));
-    all.push(vec![message(ICMP, ECHO_REQUEST), message(ICMP_V6, ECHO_REQUEST_V6)]);
-    all.push(vec![real_ports(TCP), real_ports(UDP)]);
-    all.push(vec![client(TCP), client(UDP)]);
-    all
+    let mut ranked = vec![
+        vec![of_protocol(TCP)],
+        vec![of_protocol(UDP)],
+        vec![of_protocol(ICMP), of_protocol(ICMP_V6)],
+        from(all_addresses_of(AddressFamily::V4)),
+    ];
+    ranked.extend(PREFERRED_SOURCES.map(|address| from(vec![address.into()])));
+    ranked.push(from(unicast.clone()));
+    ranked.extend(PREFERRED_DESTINATIONS.map(|address| to(vec![address.into()])));
+    ranked.push(to(unicast));
+    ranked.push(vec![icmp_message(ICMP, ECHO_REQUEST), icmp_message(ICMP_V6, ECHO_REQUEST_V6)]);
+    ranked.push(vec![to_nonzero_port(TCP), to_nonzero_port(UDP)]);
+    ranked.push(vec![from_client_port(TCP), from_client_port(UDP)]);
+    ranked
 }
 
 fn hosts_v6() -> Option<IpNet> {
@@ -92,31 +98,35 @@ fn all_addresses_of(family: AddressFamily) -> Vec<IpNet> {
 
 fn lowest_packet(diagram: &Diagram, set: DecisionNodeId) -> Option<Packet> {
     let nodes = diagram.nodes();
-    let of_family = *field_intervals(nodes, set, FAMILY, AddressFamily::V4).first()?;
-    let family = if of_family.low == 0 { AddressFamily::V4 } else { AddressFamily::V6 };
-    let protocol = *field_intervals(nodes, of_family.then, PROTOCOL, family).first()?;
+    let family_bit = *field_intervals(nodes, set, FAMILY, AddressFamily::V4).first()?;
+    let family = if family_bit.low == 0 { AddressFamily::V4 } else { AddressFamily::V6 };
+    let protocol = *field_intervals(nodes, family_bit.then, PROTOCOL, family).first()?;
     let (source, rest) = first_host_address(&field_intervals(nodes, protocol.then, SOURCE, family))?;
     let (destination, rest) = first_host_address(&field_intervals(nodes, rest, DESTINATION, family))?;
-    let to = *field_intervals(nodes, rest, DESTINATION_PORT, family).first()?;
-    let with_ports = protocol.low == u128::from(TCP) || protocol.low == u128::from(UDP);
-    let preferred_port = if with_ports { PREFERRED_SOURCE_PORT } else { 0 };
-    let from = nearest_port(&field_intervals(nodes, to.then, SOURCE_PORT, family), preferred_port.into())?;
+    let destination_ports = *field_intervals(nodes, rest, DESTINATION_PORT, family).first()?;
+    let has_ports = protocol.low == u128::from(TCP) || protocol.low == u128::from(UDP);
+    let preferred_port = if has_ports { PREFERRED_SOURCE_PORT } else { 0 };
+    let source_port =
+        nearest_port(&field_intervals(nodes, destination_ports.then, SOURCE_PORT, family), preferred_port.into())?;
     Some(Packet {
         protocol: narrow(protocol.low),
         source: family.address(source),
-        source_port: narrow(from),
+        source_port: narrow(source_port),
         destination: family.address(destination),
-        destination_port: narrow(to.low),
+        destination_port: narrow(destination_ports.low),
     })
 }
 
 /// Returns the lowest address, or the next one if the lowest looks like the network address of a block of four or more.
-fn first_host_address(steps: &[FieldInterval]) -> Option<(u128, DecisionNodeId)> {
-    let step = steps.first()?;
-    let names_a_network = step.low.is_multiple_of(4) && step.high - step.low >= 3;
-    Some((step.low + u128::from(names_a_network), step.then))
+fn first_host_address(intervals: &[FieldInterval]) -> Option<(u128, DecisionNodeId)> {
+    let FieldInterval { low, high, then } = *intervals.first()?;
+    let is_network_address = low.is_multiple_of(4) && high - low >= 3;
+    Some((if is_network_address { low + 1 } else { low }, then))
 }
 
-fn nearest_port(steps: &[FieldInterval], preferred_port: u128) -> Option<u128> {
-    steps.iter().map(|step| preferred_port.clamp(step.low, step.high)).min_by_key(|port| port.abs_diff(preferred_port))
+fn nearest_port(intervals: &[FieldInterval], preferred_port: u128) -> Option<u128> {
+    intervals
+        .iter()
+        .map(|interval| preferred_port.clamp(interval.low, interval.high))
+        .min_by_key(|port| port.abs_diff(preferred_port))
 }
