@@ -17,33 +17,38 @@ const NONE: &str = "none";
 
 pub(super) fn diff_graphs(
     first: &ResourceGraph,
-    one: ComparisonSide,
+    first_side: ComparisonSide,
     second: &ResourceGraph,
-    other: ComparisonSide,
+    second_side: ComparisonSide,
 ) -> EngineComparison {
     // Several resources can have the same key, so each key has a list of candidates.
-    let mut left: BTreeMap<&ResourceKey, Vec<&ResourceNode>> = BTreeMap::new();
+    let mut unmatched: BTreeMap<&ResourceKey, Vec<&ResourceNode>> = BTreeMap::new();
     for node in &second.nodes {
-        left.entry(&node.key).or_default().push(node);
+        unmatched.entry(&node.key).or_default().push(node);
     }
 
     let mut differences = Vec::new();
     let mut same = 0;
     for node in &first.nodes {
-        let Some(alike) = left.get_mut(&node.key).and_then(|all| take_closest_match(node, all, (one, other))) else {
+        let candidates = unmatched.get_mut(&node.key);
+        let Some(mismatches) = candidates.and_then(|candidates| take_closest_match(node, candidates, second_side))
+        else {
             differences.push(resource_difference(DifferenceKind::OnlyFirst, node));
             continue;
         };
-        same += usize::from(alike.is_empty());
-        differences.extend(alike);
+        if mismatches.is_empty() {
+            same += 1;
+        }
+        differences.extend(mismatches);
     }
 
-    differences.extend(left.into_values().flatten().map(|node| resource_difference(DifferenceKind::OnlySecond, node)));
-    differences.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
+    differences
+        .extend(unmatched.into_values().flatten().map(|node| resource_difference(DifferenceKind::OnlySecond, node)));
+    differences.sort_by(|left, right| sort_key(left).cmp(&sort_key(right)));
 
     EngineComparison {
-        first: one,
-        second: other,
+        first: first_side,
+        second: second_side,
         first_resources: first.nodes.len(),
         second_resources: second.nodes.len(),
         same,
@@ -75,83 +80,109 @@ fn resource_difference(way: DifferenceKind, node: &ResourceNode) -> EngineDiffer
 /// Removes the candidate that differs least from `node`, and returns the differences.
 fn take_closest_match(
     node: &ResourceNode,
-    all: &mut Vec<&ResourceNode>,
-    sides: (ComparisonSide, ComparisonSide),
+    candidates: &mut Vec<&ResourceNode>,
+    second_side: ComparisonSide,
 ) -> Option<Vec<EngineDifference>> {
-    let best = (0..all.len())
-        .map(|at| (diff_resources(node, all[at], sides), at))
-        .min_by_key(|(reported, at)| (reported.len(), *at));
-    let (reported, at) = best?;
-    let _twin = all.remove(at);
-    Some(reported)
+    let (closest, differences) = candidates
+        .iter()
+        .map(|candidate| diff_resources(node, candidate, second_side))
+        .enumerate()
+        .min_by_key(|(_, differences)| differences.len())?;
+    candidates.remove(closest);
+    Some(differences)
 }
 
-/// A difference within one resource: the field, both values, and whether the field is a reference.
-type FieldMismatch = (String, (String, String), bool);
+/// A difference within one resource.
+struct FieldMismatch {
+    field: String,
+    first: String,
+    second: String,
+    /// Whether the field refers to another resource.
+    by_reference: bool,
+}
+
+impl FieldMismatch {
+    fn of_text(field: &str, first: &str, second: &str) -> Self {
+        Self { field: field.to_owned(), first: first.to_owned(), second: second.to_owned(), by_reference: false }
+    }
+}
 
 /// Returns all differences between the two sides of one resource.
-fn diff_resources(
-    node: &ResourceNode,
-    twin: &ResourceNode,
-    sides: (ComparisonSide, ComparisonSide),
-) -> Vec<EngineDifference> {
-    let all = diff_fields(node, twin).into_iter().chain(diff_name(node, twin)).chain(diff_tags(node, twin, sides.1));
+fn diff_resources(node: &ResourceNode, twin: &ResourceNode, second_side: ComparisonSide) -> Vec<EngineDifference> {
+    let mut mismatches = diff_fields(node, twin);
+    mismatches.extend(diff_name(node, twin));
+    mismatches.extend(diff_tags(node, twin, second_side));
+
     let address = twin.address.as_ref().or(node.address.as_ref());
-    all.map(|(field, (first, second), by_reference)| EngineDifference {
-        address: address.cloned(),
-        field: Some(field),
-        first: Some(first),
-        second: Some(second),
-        by_reference,
-        ..resource_difference(DifferenceKind::Differs, node)
-    })
-    .collect()
+    mismatches
+        .into_iter()
+        .map(|FieldMismatch { field, first, second, by_reference }| EngineDifference {
+            address: address.cloned(),
+            field: Some(field),
+            first: Some(first),
+            second: Some(second),
+            by_reference,
+            ..resource_difference(DifferenceKind::Differs, node)
+        })
+        .collect()
 }
 
 fn diff_fields(node: &ResourceNode, twin: &ResourceNode) -> Vec<FieldMismatch> {
     let differing = node.fields.iter().zip(&twin.fields).filter(|(expected, seen)| expected.value.differs(&seen.value));
-    let reported = differing.map(|(expected, seen)| {
+    let mut mismatches = Vec::new();
+    for (expected, seen) in differing {
         let by_reference =
             matches!(expected.value, FieldValue::Reference(_) | FieldValue::References(_) | FieldValue::Absent);
-        (expected.name.to_owned(), format_values(&expected.value, &seen.value), by_reference)
-    });
-    let images = node.image.clone().zip(twin.image.clone()).filter(|(expected, seen)| expected != seen);
-    reported.chain(images.map(|images| ("image".to_owned(), images, false))).collect()
+        let (first, second) = format_values(&expected.value, &seen.value);
+        mismatches.push(FieldMismatch { field: expected.name.to_owned(), first, second, by_reference });
+    }
+
+    if let Some(expected) = &node.image
+        && let Some(seen) = &twin.image
+        && expected != seen
+    {
+        mismatches.push(FieldMismatch::of_text("image", expected, seen));
+    }
+    mismatches
 }
 
 /// Compares the AWS names, falling back to the display names. A wrong `Name` tag is reported as a tag instead.
 fn diff_name(node: &ResourceNode, twin: &ResourceNode) -> Option<FieldMismatch> {
     let expected = node.own_name.as_ref().unwrap_or(&node.name);
     let seen = twin.own_name.as_ref().unwrap_or(&twin.name);
-    let is_reported = twin.own_name.is_none() && twin.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
-    (expected != seen && !is_reported).then(|| ("name".to_owned(), (expected.clone(), seen.clone()), false))
+    let is_reported_as_tag = twin.own_name.is_none() && twin.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
+    (expected != seen && !is_reported_as_tag).then(|| FieldMismatch::of_text("name", expected, seen))
 }
 
 /// Compares the tags that describe the design, not a volume's history. `ManagedBy` is compared with the manager that
 /// the second side should have, not with the first side's.
 fn diff_tags(node: &ResourceNode, twin: &ResourceNode, side: ComparisonSide) -> Vec<FieldMismatch> {
     let keys: BTreeSet<&String> = node.tags.keys().chain(twin.tags.keys()).collect();
-    let text = |node: &ResourceNode, key: &str| node.tags.get(key).cloned().unwrap_or_else(|| NONE.to_owned());
-    let both = keys.into_iter().filter(|key| ![USER_DATA_TAG, FORMAT_TAG].contains(&key.as_str())).map(|key| {
-        let expected = text(node, key);
-        let seen = text(twin, key);
-        let expected =
-            if key == MANAGED_BY { side.manager().map_or_else(|| seen.clone(), str::to_owned) } else { expected };
-        (format!("tag {key}"), (expected, seen), false)
-    });
-    both.filter(|(_, (expected, seen), _)| expected != seen).collect()
+    let mut mismatches = Vec::new();
+    for key in keys.into_iter().filter(|key| ![USER_DATA_TAG, FORMAT_TAG].contains(&key.as_str())) {
+        let seen = twin.tags.get(key).map_or(NONE, String::as_str);
+        let expected = if key == MANAGED_BY {
+            side.manager().unwrap_or(seen)
+        } else {
+            node.tags.get(key).map_or(NONE, String::as_str)
+        };
+        if expected != seen {
+            mismatches.push(FieldMismatch::of_text(&format!("tag {key}"), expected, seen));
+        }
+    }
+    mismatches
 }
 
 /// Formats two values. Lists show only the items that the other side lacks.
 fn format_values(first: &FieldValue, second: &FieldValue) -> (String, String) {
-    let (Some(one), Some(other)) = (list_items(first), list_items(second)) else {
+    let (Some(first_items), Some(second_items)) = (list_items(first), list_items(second)) else {
         return (first.to_string(), second.to_string());
     };
-    let lacking = |one: &BTreeSet<String>, other: &BTreeSet<String>| {
-        let all: Vec<&str> = one.difference(other).map(String::as_str).collect();
-        if all.is_empty() { NONE.to_owned() } else { all.join(", ") }
+    let format_surplus = |items: &BTreeSet<String>, other_items: &BTreeSet<String>| {
+        let surplus: Vec<&str> = items.difference(other_items).map(String::as_str).collect();
+        if surplus.is_empty() { NONE.to_owned() } else { surplus.join(", ") }
     };
-    (lacking(&one, &other), lacking(&other, &one))
+    (format_surplus(&first_items, &second_items), format_surplus(&second_items, &first_items))
 }
 
 /// Adds a difference for everything in Terraform that the model cannot represent.
@@ -176,20 +207,24 @@ pub(super) fn add_unmodelled_resources(comparison: &mut EngineComparison, detail
 /// otherwise. Drops the differences that an undetermined value could explain, such as a missing resource.
 pub(super) fn record_unknown_values(comparison: &mut EngineComparison, details: &TerraformDetails) {
     for UnknownAttribute { kind, what } in &details.unknown {
-        let Some((_, _, why)) =
-            NOT_COMPARED.iter().find(|(kind, attribute, _)| is_attribute_of_type(what, kind, attribute))
-        else {
-            let kind = kind.to_string();
-            comparison.differences.retain(|one| match one.way {
-                DifferenceKind::OnlyFirst | DifferenceKind::OnlySecond => one.kind != kind,
-                DifferenceKind::Differs => !(one.by_reference && is_attribute_at_address(what, one.address.as_deref())),
-            });
-            comparison
-                .undetermined
-                .push(UncomparedValue { what: what.clone(), why: "known only after the apply".to_owned() });
+        let exemption = NOT_COMPARED
+            .iter()
+            .find(|(resource_type, attribute, _)| is_attribute_of_type(what, resource_type, attribute));
+        if let Some((_, _, why)) = exemption {
+            comparison.not_compared.push(UncomparedValue { what: what.clone(), why: (*why).to_owned() });
             continue;
-        };
-        comparison.not_compared.push(UncomparedValue { what: what.clone(), why: (*why).to_owned() });
+        }
+
+        let kind = kind.to_string();
+        comparison.differences.retain(|difference| match difference.way {
+            DifferenceKind::OnlyFirst | DifferenceKind::OnlySecond => difference.kind != kind,
+            DifferenceKind::Differs => {
+                !(difference.by_reference && is_attribute_at_address(what, difference.address.as_deref()))
+            }
+        });
+        comparison
+            .undetermined
+            .push(UncomparedValue { what: what.clone(), why: "known only after the apply".to_owned() });
     }
 }
 

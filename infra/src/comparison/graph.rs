@@ -64,18 +64,19 @@ impl ResourceGraph {
     }
 
     fn from_observed(found: &[&ObservedResource], details: &TerraformDetails, like: Option<&Self>) -> Self {
-        let mut reader = KeyMatcher::new(found, like);
+        let mut matcher = KeyMatcher::new(found, like);
         for kind in Kind::ALL {
-            reader.assign_keys(kind);
+            matcher.assign_keys(kind);
         }
         // A resource that is declared at two addresses appears twice. Give each occurrence its own address.
-        let mut reported: BTreeMap<(Kind, &str), usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<(Kind, &str), usize> = BTreeMap::new();
         let mut nodes = Vec::with_capacity(found.len());
-        for (at, one) in found.iter().enumerate() {
-            let times = reported.entry((one.kind(), one.id.as_str())).or_default();
-            let mut places = details.places.iter().filter(|place| place.kind == one.kind() && place.id == one.id);
-            nodes.push(reader.node(at, places.nth(*times), details));
-            *times += 1;
+        for (index, resource) in found.iter().enumerate() {
+            let earlier_occurrences = occurrences.entry((resource.kind(), resource.id.as_str())).or_default();
+            let mut places =
+                details.places.iter().filter(|place| place.kind == resource.kind() && place.id == resource.id);
+            nodes.push(matcher.node(index, places.nth(*earlier_occurrences), details));
+            *earlier_occurrences += 1;
         }
         Self { nodes }
     }
@@ -111,26 +112,29 @@ impl<'a> KeyMatcher<'a> {
 
     /// Assigns keys to all resources of one kind, trying the most reliable match first.
     fn assign_keys(&mut self, kind: Kind) {
-        let all: Vec<usize> = (0..self.found.len()).filter(|at| self.found[*at].kind() == kind).collect();
-        let guesses: [fn(&Self, usize) -> Option<ResourceKey>; 3] = match kind.identity() {
+        let indexes: Vec<usize> = (0..self.found.len()).filter(|index| self.found[*index].kind() == kind).collect();
+        let strategies: [fn(&Self, usize) -> Option<ResourceKey>; 3] = match kind.identity() {
             IdentifiedBy::Content => [Self::by_content, Self::by_role, Self::by_name],
             IdentifiedBy::Tag | IdentifiedBy::Name => [Self::by_role, Self::by_name, Self::by_default],
         };
-        for guess in guesses {
-            for at in &all {
-                if self.keys[*at].is_none()
-                    && let Some(key) = guess(self, *at)
+        for strategy in strategies {
+            for index in &indexes {
+                if self.keys[*index].is_none()
+                    && let Some(key) = strategy(self, *index)
                     && self.known.contains(&key)
                     && self.taken.insert(key.clone())
                 {
-                    self.assign_key(*at, key);
+                    self.assign_key(*index, key);
                 }
             }
         }
-        for at in all {
-            if self.keys[at].is_none() {
-                let own = if kind.identity() == IdentifiedBy::Content { self.by_content(at) } else { self.by_role(at) };
-                self.assign_key(at, own.unwrap_or_else(|| ResourceKey::new(kind, self.found[at].id.clone())));
+
+        // A resource that the other side lacks gets a key of its own.
+        for index in indexes {
+            if self.keys[index].is_none() {
+                let own_key =
+                    if kind.identity() == IdentifiedBy::Content { self.by_content(index) } else { self.by_role(index) };
+                self.assign_key(index, own_key.unwrap_or_else(|| ResourceKey::new(kind, self.found[index].id.clone())));
             }
         }
     }
@@ -174,19 +178,25 @@ impl<'a> KeyMatcher<'a> {
         })
     }
 
-    fn node(&self, at: usize, place: Option<&ResourceLocation>, details: &TerraformDetails) -> ResourceNode {
-        let found = self.found[at];
-        let own = place.and_then(|place| place.own_name.clone());
-        let key = self.keys[at].clone().unwrap_or_else(|| ResourceKey::new(found.kind(), found.id.clone()));
+    fn node(&self, index: usize, place: Option<&ResourceLocation>, details: &TerraformDetails) -> ResourceNode {
+        let found = self.found[index];
+        let key = self.keys[index].clone().unwrap_or_else(|| ResourceKey::new(found.kind(), found.id.clone()));
+
+        // A VPC's default security group is always named `default`.
+        let own_name = match &found.spec {
+            Spec::SecurityGroup(group) if !group.default => place.and_then(|place| place.own_name.clone()),
+            _ => None,
+        };
+        // A running instance keeps its launch image, so only planned images are compared.
         let is_planned = place.is_some_and(|place| place.address == found.id);
+        let image = if is_planned { instance_image(&found.spec) } else { None };
+
         ResourceNode {
             name: if found.kind().takes_tags() { found.name.clone() } else { String::new() },
-            // A VPC's default security group is always named `default`.
-            own_name: own.filter(|_| matches!(&found.spec, Spec::SecurityGroup(group) if !group.default)),
+            own_name,
             tags: found.tags.clone(),
-            fields: self.resolved_spec(at).fields(),
-            // A running instance keeps its launch image, so only planned images are compared.
-            image: instance_image(&found.spec).filter(|_| is_planned).map(|id| image_parameter_or_id(id, details)),
+            fields: self.resolved_spec(index).fields(),
+            image: image.map(|id| image_parameter_or_id(id, details)),
             address: place.map(|place| place.address.clone()),
             key,
         }

@@ -198,9 +198,12 @@ pub fn compare(
     let mut comparison = compare::diff_graphs(first, side, &ResourceGraph::of_reading(reading, Some(first)), second);
     compare::add_unmodelled_resources(&mut comparison, details);
     compare::record_unknown_values(&mut comparison, details);
-    for unseen in snapshot.observed.unseen.iter().filter(|_| details.unknown.is_empty()) {
-        let why = unseen.reason.clone();
-        comparison.undetermined.push(UncomparedValue { what: unseen.action.clone(), why });
+
+    // In a plan, the unreadable kinds only repeat the unknown values that were just recorded.
+    if details.unknown.is_empty() {
+        for unseen in &snapshot.observed.unseen {
+            comparison.undetermined.push(UncomparedValue { what: unseen.action.clone(), why: unseen.reason.clone() });
+        }
     }
     comparison
 }

@@ -12,8 +12,8 @@ const MAX_VALUE_CHARS: usize = 120;
 #[must_use]
 pub fn format_verdict(comparison: &EngineComparison) -> String {
     let EngineComparison { first, same, differences, undetermined, .. } = comparison;
-    let (one, other) = side_labels(comparison);
-    let both = if *first == ComparisonSide::Model { "The two engines" } else { "The two sides" };
+    let (first_label, second_label) = side_labels(comparison);
+    let subject = if *first == ComparisonSide::Model { "The two engines" } else { "The two sides" };
 
     match comparison.outcome() {
         ComparisonOutcome::Same if *first == ComparisonSide::Model => {
@@ -25,22 +25,22 @@ pub fn format_verdict(comparison: &EngineComparison) -> String {
             pluralize(undetermined.len(), "value is", "values are")
         ),
         ComparisonOutcome::Differ => {
-            let of = |way| differences.iter().filter(|one| one.way == way).count();
+            let count_of = |way| differences.iter().filter(|difference| difference.way == way).count();
             let parts = [
-                (of(DifferenceKind::Differs), "not alike".to_owned()),
-                (of(DifferenceKind::OnlyFirst), format!("only in {one}")),
-                (of(DifferenceKind::OnlySecond), format!("only in {other}")),
+                (count_of(DifferenceKind::Differs), "not alike".to_owned()),
+                (count_of(DifferenceKind::OnlyFirst), format!("only in {first_label}")),
+                (count_of(DifferenceKind::OnlySecond), format!("only in {second_label}")),
             ];
             let parts: Vec<String> =
                 parts.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}")).collect();
             let places = pluralize(differences.len(), "place", "places");
-            format!("{both} differ in {places}: {}.", parts.join(", "))
+            format!("{subject} differ in {places}: {}.", parts.join(", "))
         }
     }
 }
 
-fn pluralize(number: usize, one: &str, several: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { several })
+fn pluralize(number: usize, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
 }
 
 /// Returns labels that distinguish the two sides of a comparison.
@@ -58,29 +58,33 @@ pub fn side_labels(comparison: &EngineComparison) -> (&'static str, &'static str
 /// Returns one line per difference, then one per undetermined value.
 #[must_use]
 pub fn difference_lines(comparison: &EngineComparison) -> Vec<String> {
-    let mut all: Vec<String> = comparison.differences.iter().map(|one| format_difference(comparison, one)).collect();
-    all.extend(comparison.undetermined.iter().map(|left| format!("unknown  {}: {}", left.what, left.why)));
-    all
+    let mut lines: Vec<String> =
+        comparison.differences.iter().map(|difference| format_difference(comparison, difference)).collect();
+    lines.extend(comparison.undetermined.iter().map(|value| format!("unknown  {}: {}", value.what, value.why)));
+    lines
 }
 
 fn format_difference(comparison: &EngineComparison, difference: &EngineDifference) -> String {
     let EngineDifference { way, kind, role, name, address, field, first, second, .. } = difference;
-    let what = if role.is_empty() { kind.clone() } else { format!("{kind}/{role}") };
+    let resource = if role.is_empty() { kind.clone() } else { format!("{kind}/{role}") };
     let address = address.as_ref().map(|address| format!("  {address}")).unwrap_or_default();
     let name = if name.is_empty() { String::new() } else { format!("  {name}") };
-    let (one, other) = side_labels(comparison);
-    let label = |side: &str, value: &Option<String>| format!("{side} {}", truncate(value.as_deref().unwrap_or("none")));
+    let (first_label, second_label) = side_labels(comparison);
+    let labelled =
+        |side: &str, value: &Option<String>| format!("{side} {}", truncate(value.as_deref().unwrap_or("none")));
     match way {
-        DifferenceKind::OnlyFirst => format!("only in {one}  {what}{name}{address}"),
+        DifferenceKind::OnlyFirst => format!("only in {first_label}  {resource}{name}{address}"),
         DifferenceKind::OnlySecond => {
             let why = second.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-            format!("only in {other}  {what}{name}{address}{why}")
+            format!("only in {second_label}  {resource}{name}{address}{why}")
         }
         DifferenceKind::Differs => {
-            let one = label(one, first);
-            let other = label(other, second);
             let field = field.as_deref().unwrap_or_default();
-            format!("differs  {what}{address}  {field}: {one}, {other}")
+            format!(
+                "differs  {resource}{address}  {field}: {}, {}",
+                labelled(first_label, first),
+                labelled(second_label, second)
+            )
         }
     }
 }
