@@ -64,13 +64,15 @@ impl Baseline {
     /// Records a report's findings, except undetermined ones and expired waivers.
     #[must_use]
     pub fn of(report: &VerifyReport, taken: &str) -> Self {
-        let seen =
-            report.findings.iter().filter(|one| one.status == FindingStatus::Fail && one.id != waive::EXPIRED.id);
+        let recorded = report
+            .findings
+            .iter()
+            .filter(|finding| finding.status == FindingStatus::Fail && finding.id != waive::EXPIRED.id);
         let mut packets: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for (finding, traffic) in seen.clone().filter_map(|one| Some((one, one.traffic.as_ref()?))) {
+        for (finding, traffic) in recorded.clone().filter_map(|finding| Some((finding, finding.traffic.as_ref()?))) {
             packets.entry(finding.fingerprint.clone()).or_default().extend(traffic.records.iter().cloned());
         }
-        let fingerprints = seen.map(|one| one.fingerprint.clone()).collect();
+        let fingerprints = recorded.map(|finding| finding.fingerprint.clone()).collect();
         let format = if packets.is_empty() { FORMAT } else { FORMAT_WITH_PACKETS };
         Self { format, taken: taken.to_owned(), fingerprints, packets }
     }
@@ -110,16 +112,18 @@ impl Baseline {
 pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison {
     let mut compared = BaselineComparison { report, known: 0, stale: Vec::new() };
     let grants = BaselineGrants::of(&baseline.fingerprints, &baseline.packets);
-    let mut found = BTreeSet::new();
+    let mut still_used = BTreeSet::new();
 
-    for finding in compared.report.findings.iter_mut().filter(|one| one.status == FindingStatus::Fail) {
+    for finding in compared.report.findings.iter_mut().filter(|finding| finding.status == FindingStatus::Fail) {
         let listed = baseline.fingerprints.get(&finding.fingerprint);
-        found.extend(listed.cloned());
+        still_used.extend(listed.cloned());
         // A finding with packets can widen without a change of its fingerprint, so only the grants can accept it.
         let mut is_known = listed.is_some() && finding.traffic.is_none();
         for (fingerprint, grant) in grants.matching(finding) {
             let effect = grant.apply(finding);
-            found.extend(effect.is_used.then(|| (*fingerprint).to_owned()));
+            if effect.is_used {
+                still_used.insert((*fingerprint).to_owned());
+            }
             is_known |= effect.accepts;
         }
 
@@ -130,11 +134,11 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
         }
     }
 
-    let reported = |fingerprint: &&String| {
+    let was_checked = |fingerprint: &&String| {
         let check = fingerprint.split('/').next().unwrap_or_default();
         compared.report.is_conclusive(check)
     };
-    compared.stale = baseline.fingerprints.difference(&found).filter(reported).cloned().collect();
+    compared.stale = baseline.fingerprints.difference(&still_used).filter(was_checked).cloned().collect();
 
     compared.report.sort_and_update_verdict();
     compared

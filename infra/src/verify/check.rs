@@ -124,7 +124,7 @@ impl FindingCache {
         cache: &OnceCell<Vec<Finding>>,
         find: impl FnOnce() -> Vec<Finding>,
     ) -> Vec<Finding> {
-        cache.get_or_init(find).iter().filter(|one| one.id == check.id).cloned().collect()
+        cache.get_or_init(find).iter().filter(|finding| finding.id == check.id).cloned().collect()
     }
 }
 
@@ -156,12 +156,18 @@ pub struct Check {
 impl Check {
     /// Returns the defaults for the rows of a table. Each row must set its id and texts, which a test enforces.
     pub(super) const fn base(topic: Topic, kinds: &'static [Kind], run: CheckFn) -> Self {
-        let id = "";
-        let title = "";
-        let rationale = "";
-        let fix = "";
-        let example = "";
-        Self { id, topic, severity: Severity::Medium, title, rationale, fix, example, kinds, queries: &[], run }
+        Self {
+            id: "",
+            topic,
+            severity: Severity::Medium,
+            title: "",
+            rationale: "",
+            fix: "",
+            example: "",
+            kinds,
+            queries: &[],
+            run,
+        }
     }
 
     /// Builds a finding for this check; see [`Explanation::finding`].

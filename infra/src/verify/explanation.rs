@@ -85,15 +85,15 @@ pub fn explain(id: &str) -> Result<Explanation, Vec<&'static str>> {
 }
 
 fn find(id: &str, all: &[Explanation]) -> Result<Explanation, Vec<&'static str>> {
-    if let Some(known) = all.iter().find(|one| one.id.eq_ignore_ascii_case(id)) {
+    if let Some(known) = all.iter().find(|check| check.id.eq_ignore_ascii_case(id)) {
         return Ok(*known);
     }
     let query = id.to_ascii_uppercase();
-    let mut near: Vec<(usize, &'static str)> =
-        all.iter().map(|one| (strsim::levenshtein(&query, one.id), one.id)).collect();
-    near.retain(|(distance, known)| *distance <= MAX_EDIT_DISTANCE || (query.len() > 1 && known.contains(&query)));
-    near.sort_unstable();
-    Err(near.into_iter().map(|(_, id)| id).take(MAX_SUGGESTIONS).collect())
+    let mut similar: Vec<(usize, &'static str)> =
+        all.iter().map(|check| (strsim::levenshtein(&query, check.id), check.id)).collect();
+    similar.retain(|(distance, known)| *distance <= MAX_EDIT_DISTANCE || (query.len() > 1 && known.contains(&query)));
+    similar.sort_unstable();
+    Err(similar.into_iter().map(|(_, id)| id).take(MAX_SUGGESTIONS).collect())
 }
 
 #[cfg(test)]

@@ -99,6 +99,16 @@ pub struct Witness {
 }
 
 impl Witness {
+    /// A packet that the finding's subject allows.
+    pub(super) fn passing(packet: Packet) -> Self {
+        Self::of(packet, true)
+    }
+
+    /// A packet that the finding's subject blocks.
+    pub(super) fn blocked(packet: Packet) -> Self {
+        Self::of(packet, false)
+    }
+
     #[must_use]
     pub fn of(packet: Packet, passes: bool) -> Self {
         let protocol = match packet.protocol {
@@ -292,16 +302,24 @@ impl VerifyReport {
     /// Sorts the findings and recomputes the verdict. Accepted findings are ignored, and unknown ones are not. If no
     /// check could run, the verdict is unknown.
     pub(super) fn sort_and_update_verdict(&mut self) {
-        self.findings.sort_by(|one, other| {
-            other.severity.cmp(&one.severity).then_with(|| (&one.id, &one.resource).cmp(&(&other.id, &other.resource)))
+        self.findings.sort_by(|left, right| {
+            right
+                .severity
+                .cmp(&left.severity)
+                .then_with(|| (&left.id, &left.resource).cmp(&(&right.id, &right.resource)))
         });
+
         let open = || self.findings.iter().filter(|finding| finding.accepted.is_none());
-        self.verdict = if open().any(|one| one.status == FindingStatus::Fail && one.severity > Severity::Info) {
+        let has_failure =
+            open().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info);
+        let has_unknown = open().any(|finding| finding.status == FindingStatus::Unknown)
+            || self.checks.iter().any(|check| check.outcome == CheckOutcome::Unknown);
+        let has_conclusive_check =
+            self.checks.iter().any(|check| matches!(check.outcome, CheckOutcome::Pass | CheckOutcome::Fail));
+
+        self.verdict = if has_failure {
             VerifyVerdict::Fail
-        } else if open().any(|one| one.status == FindingStatus::Unknown)
-            || self.checks.iter().any(|one| one.outcome == CheckOutcome::Unknown)
-            || !self.checks.iter().any(|one| matches!(one.outcome, CheckOutcome::Pass | CheckOutcome::Fail))
-        {
+        } else if has_unknown || !has_conclusive_check {
             VerifyVerdict::Unknown
         } else {
             VerifyVerdict::Pass
@@ -310,9 +328,10 @@ impl VerifyReport {
 
     /// Whether a check ran with a definite result, so that the absence of a finding is meaningful.
     pub(super) fn is_conclusive(&self, check: &str) -> bool {
-        let reported =
-            |one: &CheckResult| one.id == check && matches!(one.outcome, CheckOutcome::Pass | CheckOutcome::Fail);
-        self.checks.iter().any(reported)
+        let is_definite = |result: &CheckResult| {
+            result.id == check && matches!(result.outcome, CheckOutcome::Pass | CheckOutcome::Fail)
+        };
+        self.checks.iter().any(is_definite)
     }
 }
 

@@ -35,27 +35,38 @@ pub struct RepairPlan {
 #[must_use]
 pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Finding>, max_risk: Risk) -> RepairPlan {
     let mut chosen = BTreeSet::new();
-    let mut left = Vec::new();
-    for finding in findings.into_iter().filter(|one| one.severity > Severity::Info) {
+    let mut unrepaired = Vec::new();
+    for finding in findings.into_iter().filter(|finding| finding.severity > Severity::Info) {
         match select_repair_steps(drift, finding, max_risk) {
             Ok(steps) => chosen.extend(steps),
             Err(why) => {
-                left.push(UnrepairedFinding { id: finding.id.clone(), fingerprint: finding.fingerprint.clone(), why });
+                unrepaired.push(UnrepairedFinding {
+                    id: finding.id.clone(),
+                    fingerprint: finding.fingerprint.clone(),
+                    why,
+                });
             }
         }
     }
+
     let mut plan = drift.only(&chosen);
+    debug_assert!(
+        plan.steps
+            .iter()
+            .all(|step| drift.steps.iter().any(|planned| planned.key == step.key && planned.action == step.action)),
+        "a repair must use only the planner's steps"
+    );
     // No selected step touches unobserved or immutable resources. All other blockers still apply.
     plan.blockers.retain(|blocker| !matches!(blocker, Blocker::Unseen(_) | Blocker::Fixed { .. }));
-    RepairPlan { plan, left }
+    RepairPlan { plan, left: unrepaired }
 }
 
 /// Returns one `check/item` entry per item of each finding in which forbidden traffic passes. A finding that merely
 /// shrinks therefore adds no new entry.
 #[must_use]
 pub fn open_paths<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> BTreeSet<String> {
-    let passes = |one: &&Finding| one.witness.as_ref().is_some_and(|witness| witness.passes);
-    let items = |one: &'f Finding| one.things.iter().map(|item| format!("{}/{item}", one.id));
+    let passes = |finding: &&Finding| finding.witness.as_ref().is_some_and(|witness| witness.passes);
+    let items = |finding: &'f Finding| finding.things.iter().map(|item| format!("{}/{item}", finding.id));
     findings.into_iter().filter(passes).flat_map(items).collect()
 }
 
@@ -63,19 +74,21 @@ fn select_repair_steps(drift: &Plan, finding: &Finding, max_risk: Risk) -> Resul
     if finding.status == FindingStatus::Unknown {
         return Err("it could not be determined".to_owned());
     }
-    let named = |step: &PlanStep| match &step.action {
+    let repairs_finding = |step: &PlanStep| match &step.action {
         StepAction::Delete { found } => finding.because.contains(&found.id),
         StepAction::Update { id, .. } => finding.desired.contains(&step.key) || finding.because.contains(id),
         StepAction::Create { .. } | StepAction::Await { .. } => finding.desired.contains(&step.key),
     };
-    let mut chosen: BTreeSet<StepId> = (0..drift.steps.len()).filter(|at| named(&drift.steps[*at])).collect();
+    let mut chosen: BTreeSet<StepId> =
+        (0..drift.steps.len()).filter(|index| repairs_finding(&drift.steps[*index])).collect();
     if chosen.is_empty() {
         return Err("no change to the cluster's own resources would fix it; see the finding's fix".to_owned());
     }
+
     chosen.extend(sibling_creations(drift, &chosen));
     add_dependent_steps(drift, &mut chosen);
-    let all = drift.only(&chosen);
-    match all.steps.iter().find(|step| step.risk > max_risk) {
+    let repair = drift.only(&chosen);
+    match repair.steps.iter().find(|step| step.risk > max_risk) {
         Some(step) => Err(format!("the fix needs a riskier step ({}): kvctl cluster up", step.key)),
         None => Ok(chosen),
     }
@@ -84,19 +97,25 @@ fn select_repair_steps(drift: &Plan, finding: &Finding, max_risk: Risk) -> Resul
 /// Adds the steps that follow from the chosen ones: the other half of a replacement, and dependent creations.
 fn add_dependent_steps(drift: &Plan, chosen: &mut BTreeSet<StepId>) {
     loop {
-        let made = |at: &StepId| !matches!(drift.steps[*at].action, StepAction::Delete { .. });
-        let keys: BTreeSet<&ResourceKey> = chosen.iter().map(|at| &drift.steps[*at].key).collect();
-        let next = |at: &StepId| {
-            let step = &drift.steps[*at];
+        let is_not_deletion = |index: &StepId| !matches!(drift.steps[*index].action, StepAction::Delete { .. });
+        let keys: BTreeSet<&ResourceKey> = chosen.iter().map(|index| &drift.steps[*index].key).collect();
+        let follows_from_chosen = |index: &StepId| {
+            let step = &drift.steps[*index];
             keys.contains(&step.key)
-                || (made(at) && step.after.iter().any(|first| chosen.contains(first) && made(first)))
+                || (is_not_deletion(index)
+                    && step
+                        .after
+                        .iter()
+                        .any(|prerequisite| chosen.contains(prerequisite) && is_not_deletion(prerequisite)))
         };
-        let more: Vec<StepId> =
-            (0..drift.steps.len()).filter(|at| !chosen.contains(at)).filter(|at| next(at)).collect();
-        if more.is_empty() {
+        let dependents: Vec<StepId> = (0..drift.steps.len())
+            .filter(|index| !chosen.contains(index))
+            .filter(|index| follows_from_chosen(index))
+            .collect();
+        if dependents.is_empty() {
             return;
         }
-        chosen.extend(more);
+        chosen.extend(dependents);
     }
 }
 
@@ -106,7 +125,7 @@ fn sibling_creations(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId
     let keys: BTreeMap<&str, &ResourceKey> = drift.ids.iter().map(|(key, id)| (id.as_str(), key)).collect();
     let parents: BTreeSet<ResourceKey> = chosen
         .iter()
-        .filter_map(|at| match &drift.steps[*at].action {
+        .filter_map(|index| match &drift.steps[*index].action {
             StepAction::Delete { found } => found.spec.rule_container(),
             _ => None,
         })
@@ -115,13 +134,13 @@ fn sibling_creations(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId
             Reference::Key(key) => Some(key.clone()),
         })
         .collect();
-    let makes = |step: &PlanStep| match &step.action {
+    let writes_sibling = |step: &PlanStep| match &step.action {
         StepAction::Create { resource } | StepAction::Update { resource, .. } => {
             resource.spec.rule_container().and_then(Reference::key).is_some_and(|parent| parents.contains(parent))
         }
         StepAction::Await { .. } | StepAction::Delete { .. } => false,
     };
-    (0..drift.steps.len()).filter(|at| makes(&drift.steps[*at])).collect()
+    (0..drift.steps.len()).filter(|index| writes_sibling(&drift.steps[*index])).collect()
 }
 
 // Names of release 0.3.0.

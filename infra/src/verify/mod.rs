@@ -83,25 +83,30 @@ pub fn verify(
     };
 
     let mut findings = Vec::new();
-    let mut checked = Vec::new();
-    let absent = checks::is_absent(&context);
+    let mut results = Vec::new();
+    let is_cluster_absent = checks::is_absent(&context);
     // In an existing VPC, the owner's checks replace those of routes and ACLs, so any such topic selects them.
-    let owners_part = network.vpc_id().is_some() && topics.iter().copied().any(checks::vpc_owner::is_network_topic);
-    let chosen = |check: &&Check| match checks::vpc_owner::is_vpc_owner_check(check) {
-        true => owners_part,
+    let checks_owner_vpc =
+        network.vpc_id().is_some() && topics.iter().copied().any(checks::vpc_owner::is_network_topic);
+    let is_selected = |check: &&Check| {
+        if checks::vpc_owner::is_vpc_owner_check(check) {
+            return checks_owner_vpc;
+        }
         // This check is about interface endpoints, which the cluster needs only with `nat: none`.
-        false if check.id == "KV-NET-015" && !network.is_offline() => false,
-        false => topics.contains(&check.topic) || checks::is_always_run(check),
+        if check.id == "KV-NET-015" && !network.is_offline() {
+            return false;
+        }
+        topics.contains(&check.topic) || checks::is_always_run(check)
     };
 
-    for check in checks::all().filter(chosen) {
+    for check in checks::all().filter(is_selected) {
         // If the cluster does not exist, only that is reported.
-        let should_run =
-            (!absent && checks::vpc_owner::is_check_applicable(check, network)) || checks::is_always_run(check);
+        let should_run = (!is_cluster_absent && checks::vpc_owner::is_check_applicable(check, network))
+            || checks::is_always_run(check);
         let (outcome, found) = if should_run { run(check, &context) } else { (CheckOutcome::Skipped, Vec::new()) };
         let id = check.id.to_owned();
         let title = check.title.to_owned();
-        checked.push(CheckResult { id, title, outcome, findings: found.len() });
+        results.push(CheckResult { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }
 
@@ -110,7 +115,7 @@ pub fn verify(
         trace_witnesses(&context, &mut findings);
     }
 
-    let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks: checked, findings };
+    let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks: results, findings };
     report.sort_and_update_verdict();
     report
 }
@@ -121,10 +126,10 @@ fn trace_witnesses(context: &CheckContext<'_>, findings: &mut [Finding]) {
     for Finding { witness, because, .. } in findings {
         let Some(witness) = witness else { continue };
         let Some(packet) = &witness.packet else { continue };
-        let stopped = tracer.get_or_init(|| PacketTracer::of(context)).trace(packet);
-        witness.arrives = stopped.as_ref().map(|stopped| witness.passes && stopped.is_ok());
-        witness.stopped_by = match stopped {
-            Some(Err(by)) => Some(by),
+        let delivery = tracer.get_or_init(|| PacketTracer::of(context)).trace(packet);
+        witness.arrives = delivery.as_ref().map(|delivery| witness.passes && delivery.is_ok());
+        witness.stopped_by = match delivery {
+            Some(Err(blocker)) => Some(blocker),
             Some(Ok(())) if !witness.passes => because.first().cloned(),
             _ => None,
         };
@@ -135,7 +140,9 @@ fn trace_witnesses(context: &CheckContext<'_>, findings: &mut [Finding]) {
 fn with_observed_manager(desired: &[DesiredResource], observed: &ObservedCluster) -> Vec<DesiredResource> {
     let managers: BTreeSet<&String> = observed.found.iter().filter_map(|found| found.tags.get(MANAGED_BY)).collect();
     let mut desired = desired.to_vec();
-    if let (1, Some(manager)) = (managers.len(), managers.first()) {
+    if managers.len() == 1
+        && let Some(manager) = managers.first()
+    {
         for tag in desired.iter_mut().filter_map(|resource| resource.tags.get_mut(MANAGED_BY)) {
             tag.clone_from(manager);
         }
@@ -144,43 +151,52 @@ fn with_observed_manager(desired: &[DesiredResource], observed: &ObservedCluster
 }
 
 fn run(check: &Check, context: &CheckContext<'_>) -> (CheckOutcome, Vec<Finding>) {
-    let hidden = unobserved_input_findings(check, context);
-    if !hidden.is_empty() {
-        return (CheckOutcome::Unknown, hidden);
+    let unobserved = unobserved_input_findings(check, context);
+    if !unobserved.is_empty() {
+        return (CheckOutcome::Unknown, unobserved);
     }
     let surroundings = &context.snapshot.surroundings;
     let lacks_data = check.queries.iter().any(|query| !surroundings.was_taken(*query));
     if lacks_data {
         return (CheckOutcome::Skipped, Vec::new());
     }
-    let found = checks::run(check, context);
-    let outcome = if found.iter().any(|one| one.status == FindingStatus::Fail && one.severity > Severity::Info) {
-        CheckOutcome::Fail
-    } else if found.iter().any(|one| one.status == FindingStatus::Unknown) {
-        CheckOutcome::Unknown
-    } else {
-        CheckOutcome::Pass
-    };
-    (outcome, found)
+    let findings = checks::run(check, context);
+    let outcome =
+        if findings.iter().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info) {
+            CheckOutcome::Fail
+        } else if findings.iter().any(|finding| finding.status == FindingStatus::Unknown) {
+            CheckOutcome::Unknown
+        } else {
+            CheckOutcome::Pass
+        };
+    (outcome, findings)
 }
 
 /// Returns an unknown finding for each input of the check that could not be observed.
 fn unobserved_input_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let observed = &context.snapshot.observed;
-    let kinds = observed.unseen.iter().filter(|one| one.kinds.iter().any(|kind| check.kinds.contains(kind)));
-    let kinds = kinds.map(|one| (one.action.as_str(), one.reason.as_str(), one.permission));
-    let queries = context.snapshot.surroundings.unseen.iter().filter(|one| check.queries.contains(&one.query));
-    let queries = queries.map(|one| (one.action.as_str(), one.reason.as_str(), true));
-    let finding = |(action, reason, refused): (&str, &str, bool)| {
-        let unknown = if refused {
-            UndeterminedReason::Refused { action, reason }
-        } else {
-            UndeterminedReason::NotYet { reason }
-        };
+    let finding = |action: &str, reason: UndeterminedReason<'_>| {
         let resource = FindingSubject { kind: None, id: action.to_owned(), name: String::new() };
-        check.finding(resource, &[format!("unseen/{action}")], &unknown)
+        check.finding(resource, &[format!("unseen/{action}")], &reason)
     };
-    kinds.chain(queries).map(finding).collect()
+
+    let mut findings = Vec::new();
+    for unseen in &context.snapshot.observed.unseen {
+        if unseen.kinds.iter().any(|kind| check.kinds.contains(kind)) {
+            let reason = if unseen.permission {
+                UndeterminedReason::Refused { action: &unseen.action, reason: &unseen.reason }
+            } else {
+                UndeterminedReason::NotYet { reason: &unseen.reason }
+            };
+            findings.push(finding(&unseen.action, reason));
+        }
+    }
+    for unseen in &context.snapshot.surroundings.unseen {
+        if check.queries.contains(&unseen.query) {
+            let reason = UndeterminedReason::Refused { action: &unseen.action, reason: &unseen.reason };
+            findings.push(finding(&unseen.action, reason));
+        }
+    }
+    findings
 }
 
 // Names of release 0.3.0.

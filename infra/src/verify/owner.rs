@@ -22,6 +22,9 @@ use crate::resource::{Direction, SHARED_TAG, Spec};
 
 /// The services that nodes call: for the binary, for secrets and commands, and for their volume's history.
 const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
+/// The service name of CloudWatch, which nodes call only if the cluster has alerts.
+const CLOUDWATCH: &str = "monitoring";
+const HTTPS_PORT: u16 = 443;
 
 /// Traffic that is blocked, or that cannot be traced to its destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,13 +50,23 @@ impl std::fmt::Display for TrafficObstacle {
 
 type PathResult = Result<(), Box<TrafficObstacle>>;
 
-fn obstacle_error(is_blocked: bool, by: &str, what: String, packets: &PacketSet) -> PathResult {
+fn blocked(by: &str, what: String, packets: &PacketSet) -> PathResult {
     Err(Box::new(TrafficObstacle {
         flow: String::new(),
         by: by.to_owned(),
         what,
         packet: packets.witness(),
-        is_blocked,
+        is_blocked: true,
+    }))
+}
+
+fn untraceable(by: &str, what: String, packets: &PacketSet) -> PathResult {
+    Err(Box::new(TrafficObstacle {
+        flow: String::new(),
+        by: by.to_owned(),
+        what,
+        packet: packets.witness(),
+        is_blocked: false,
     }))
 }
 
@@ -80,74 +93,110 @@ fn from_high_ports(block: &PacketBlock) -> [PacketBlock; 3] {
 #[must_use]
 pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) -> Vec<TrafficObstacle> {
     let vpc = OwnerVpc(owners);
-    let ports = network.ports();
-    let zones: Vec<_> = network
-        .zones()
-        .iter()
-        .filter_map(|zone| {
-            let nodes = network.nodes().iter().filter(|node| node.zone == zone.name);
-            let nodes: Vec<IpNet> = nodes.map(|node| IpAddr::V4(node.address).into()).collect();
-            Some((zone, network.subnet_ids(zone)?, nodes))
-        })
-        .collect();
+    let zones = zone_placements(network);
+    let mut services = SERVICES.to_vec();
+    if network.has_alerts() {
+        services.push(CLOUDWATCH);
+    }
 
-    let mut all = Vec::new();
-    let mut note =
-        |flow: String, passage: PathResult| all.extend(passage.err().map(|one| TrafficObstacle { flow, ..*one }));
+    let mut obstacles = Vec::new();
+    let mut record = |flow: String, path: PathResult| {
+        if let Err(obstacle) = path {
+            obstacles.push(TrafficObstacle { flow, ..*obstacle });
+        }
+    };
 
-    for (zone, (subnet, balancer), nodes) in &zones {
-        for (other, (other_subnet, _), peers) in &zones {
-            let gossip = PacketBlock {
-                protocols: UDP..=UDP,
-                source_ports: ports.gossip..=ports.gossip,
-                ..tcp_block(nodes, peers, ports.gossip)
-            };
-            let between = [tcp_block(nodes, peers, ports.peer), gossip]
-                .iter()
-                .try_for_each(|block| vpc.check_internal_path(subnet, other_subnet, block));
-            note(format!("nodes of {} to those of {}", zone.name, other.name), between);
+    for zone in &zones {
+        for destination in &zones {
+            let flow = format!("nodes of {} to those of {}", zone.name, destination.name);
+            record(flow, vpc.check_peer_traffic(network, zone, destination));
 
             if network.has_load_balancer() {
-                let blocks = from_high_ports(&tcp_block(&[zone.public.into()], peers, ports.api));
-                note(
-                    format!("the load balancer in {} to nodes of {}", zone.name, other.name),
-                    blocks.iter().try_for_each(|block| vpc.check_internal_path(balancer, other_subnet, block)),
-                );
+                let flow = format!("the load balancer in {} to nodes of {}", zone.name, destination.name);
+                record(flow, vpc.check_balancer_traffic(network, zone, destination));
             }
         }
 
-        // `monitoring` is the service name of CloudWatch.
-        for service in SERVICES.into_iter().chain(network.has_alerts().then_some("monitoring")) {
-            note(format!("nodes of {} to {service}", zone.name), vpc.check_service_path(subnet, nodes, service));
+        for service in &services {
+            let flow = format!("nodes of {} to {service}", zone.name);
+            record(flow, vpc.check_service_path(&zone.node_subnet, &zone.nodes, service));
         }
 
-        // Clients are followed only to a public load balancer, and one address stands for each of their blocks.
-        for client in network.clients().iter().filter(|_| network.has_load_balancer() && !network.is_internal()) {
-            let sample = if client.contains(&SAMPLE_INTERNET_HOST) {
-                IpAddr::V4(SAMPLE_INTERNET_HOST)
-            } else {
-                first_host(&(*client).into())
-            };
-            let block = tcp_block(&[sample.into()], &[zone.public.into()], network.draft().listener_port());
-            note(format!("{client} to the load balancer in {}", zone.name), vpc.check_client_path(balancer, &block));
+        // Clients are followed only to a public load balancer.
+        if network.has_load_balancer() && !network.is_internal() {
+            for client in network.clients() {
+                let flow = format!("{client} to the load balancer in {}", zone.name);
+                record(flow, vpc.check_client_traffic(network, (*client).into(), zone));
+            }
         }
     }
 
-    all
+    obstacles
+}
+
+/// The subnets and addresses that the cluster uses in one zone of the owner's VPC.
+struct ZonePlacement {
+    name: String,
+    node_subnet: String,
+    nodes: Vec<IpNet>,
+    balancer_subnet: String,
+    balancer_cidr: IpNet,
+}
+
+fn zone_placements(network: &Network) -> Vec<ZonePlacement> {
+    let mut placements = Vec::new();
+    for zone in network.zones() {
+        let Some((node_subnet, balancer_subnet)) = network.subnet_ids(zone) else { continue };
+        let nodes = network.nodes().iter().filter(|node| node.zone == zone.name);
+        placements.push(ZonePlacement {
+            name: zone.name.to_string(),
+            node_subnet: node_subnet.to_owned(),
+            nodes: nodes.map(|node| IpAddr::V4(node.address).into()).collect(),
+            balancer_subnet: balancer_subnet.to_owned(),
+            balancer_cidr: zone.public.into(),
+        });
+    }
+    placements
 }
 
 struct OwnerVpc<'a>(&'a [ObservedResource]);
 
 impl OwnerVpc<'_> {
+    fn check_peer_traffic(&self, network: &Network, from: &ZonePlacement, to: &ZonePlacement) -> PathResult {
+        let ports = network.ports();
+        let replication = tcp_block(&from.nodes, &to.nodes, ports.peer);
+        let gossip = PacketBlock {
+            protocols: UDP..=UDP,
+            source_ports: ports.gossip..=ports.gossip,
+            ..tcp_block(&from.nodes, &to.nodes, ports.gossip)
+        };
+
+        self.check_internal_path(&from.node_subnet, &to.node_subnet, &replication)?;
+        self.check_internal_path(&from.node_subnet, &to.node_subnet, &gossip)
+    }
+
+    fn check_balancer_traffic(&self, network: &Network, from: &ZonePlacement, to: &ZonePlacement) -> PathResult {
+        let requests = from_high_ports(&tcp_block(&[from.balancer_cidr], &to.nodes, network.ports().api));
+        requests.iter().try_for_each(|block| self.check_internal_path(&from.balancer_subnet, &to.node_subnet, block))
+    }
+
+    /// One address stands for the whole block of `clients`.
+    fn check_client_traffic(&self, network: &Network, clients: IpNet, to: &ZonePlacement) -> PathResult {
+        let internet_host = IpAddr::V4(SAMPLE_INTERNET_HOST);
+        let client = if clients.contains(&internet_host) { internet_host } else { first_host(&clients) };
+        let requests = tcp_block(&[client.into()], &[to.balancer_cidr], network.draft().listener_port());
+        self.check_client_path(&to.balancer_subnet, &requests)
+    }
+
     fn specs(&self) -> impl Iterator<Item = &Spec> {
         self.0.iter().map(|found| &found.spec)
     }
 
-    fn block(&self, subnet: &str) -> Vec<IpNet> {
+    fn subnet_cidrs(&self, subnet: &str) -> Vec<IpNet> {
         self.0
             .iter()
             .filter_map(|found| match &found.spec {
-                Spec::Subnet(one) if found.id == subnet => Some(one.cidr.into()),
+                Spec::Subnet(spec) if found.id == subnet => Some(spec.cidr.into()),
                 _ => None,
             })
             .collect()
@@ -155,26 +204,23 @@ impl OwnerVpc<'_> {
 
     fn check_acl(&self, subnet: &str, direction: Direction, block: &PacketBlock) -> PathResult {
         let acl = self.specs().find_map(|spec| match spec {
-            Spec::NetworkAclAssociation(one) if one.subnet.to_string() == subnet => Some(&one.acl),
+            Spec::NetworkAclAssociation(association) if association.subnet.to_string() == subnet => {
+                Some(&association.acl)
+            }
             _ => None,
         });
         let Some(acl) = acl else {
-            return obstacle_error(
-                false,
-                subnet,
-                format!("the network ACL of {subnet} is not visible"),
-                &to_packet_set(block),
-            );
+            return untraceable(subnet, format!("the network ACL of {subnet} is not visible"), &to_packet_set(block));
         };
 
         let entries = self.specs().filter_map(|spec| match spec {
-            Spec::NetworkAclEntry(one) if one.acl == *acl => Some(SnapshotAclEntry {
-                direction: one.direction,
-                number: one.number,
-                allow: one.allow,
-                protocol: one.protocol.clone(),
-                ports: one.ports,
-                cidr: one.cidr.parse().ok()?,
+            Spec::NetworkAclEntry(entry) if entry.acl == *acl => Some(SnapshotAclEntry {
+                direction: entry.direction,
+                number: entry.number,
+                allow: entry.allow,
+                protocol: entry.protocol.clone(),
+                ports: entry.ports,
+                cidr: entry.cidr.parse().ok()?,
             }),
             _ => None,
         });
@@ -182,17 +228,16 @@ impl OwnerVpc<'_> {
         let entries = entries.collect::<Vec<_>>();
         let list = AccessList::of_entries(&id, &entries);
 
-        let blocked = to_packet_set(block).difference(&list.admitted(direction));
-        let Some(packet) = blocked.witness() else { return Ok(()) };
-        let way = if direction == Direction::In { "inbound" } else { "outbound" };
+        let denied = to_packet_set(block).difference(&list.admitted(direction));
+        let Some(packet) = denied.witness() else { return Ok(()) };
+        let direction_name = if direction == Direction::In { "inbound" } else { "outbound" };
         match list.first_match(direction, &packet) {
-            Some(line) => obstacle_error(
-                true,
-                &line.id,
-                format!("{way} rule {} of {id} on {subnet} denies it", line.number),
-                &blocked,
+            Some(rule) => blocked(
+                &rule.id,
+                format!("{direction_name} rule {} of {id} on {subnet} denies it", rule.number),
+                &denied,
             ),
-            None => obstacle_error(true, &id, format!("no {way} rule of {id} on {subnet} allows it"), &blocked),
+            None => blocked(&id, format!("no {direction_name} rule of {id} on {subnet} allows it"), &denied),
         }
     }
 
@@ -208,60 +253,61 @@ impl OwnerVpc<'_> {
 
     fn routes(&self, subnet: &str) -> (String, Vec<ResolvedRoute>) {
         let table = self.specs().find_map(|spec| match spec {
-            Spec::RouteTableAssociation(one) if one.subnet.to_string() == subnet => Some(&one.table),
+            Spec::RouteTableAssociation(association) if association.subnet.to_string() == subnet => {
+                Some(&association.table)
+            }
             _ => None,
         });
-        let all: BTreeMap<_, _> = self
+        let targets: BTreeMap<_, _> = self
             .specs()
             .filter_map(|spec| match spec {
-                Spec::Route(one) if Some(&one.table) == table => Some((one.destination.clone(), one.target.clone())),
+                Spec::Route(route) if Some(&route.table) == table => {
+                    Some((route.destination.clone(), route.target.clone()))
+                }
                 _ => None,
             })
             .collect();
         let id = table.map_or_else(|| format!("the route table of {subnet}"), ToString::to_string);
-        let resolved = routes::resolve_routes(&id, &all);
+        let resolved = routes::resolve_routes(&id, &targets);
         (id, resolved)
     }
 
     /// Whether the subnet's routes take all packets to a target that is known to deliver them.
     fn check_routes(&self, subnet: &str, block: &PacketBlock, delivers: fn(&NextHop) -> bool) -> PathResult {
         let (table, resolved) = self.routes(subnet);
-        let mut left = to_packet_set(block);
+        let mut unrouted = to_packet_set(block);
 
         for route in &resolved {
-            let taken = left.intersection(&route.packets);
-            left = left.difference(&route.packets);
+            let taken = unrouted.intersection(&route.packets);
+            unrouted = unrouted.difference(&route.packets);
             if taken.is_empty() || delivers(&route.target) {
                 continue;
             }
             return match &route.target {
-                NextHop::Other(id) => obstacle_error(
-                    false,
+                NextHop::Other(id) => untraceable(
                     &route.id,
                     format!("route {} leads to {id}, and kvctl cannot see further", route.id),
                     &taken,
                 ),
-                NextHop::Blackhole => {
-                    obstacle_error(true, &route.id, format!("route {} is a blackhole", route.id), &taken)
-                }
-                NextHop::InternetGateway(id) => obstacle_error(
-                    true,
+                NextHop::Blackhole => blocked(&route.id, format!("route {} is a blackhole", route.id), &taken),
+                NextHop::InternetGateway(id) => blocked(
                     &route.id,
                     format!("route {} leads to {id}, but nodes have no public address", route.id),
                     &taken,
                 ),
                 NextHop::NatGateway(_) | NextHop::Local => {
-                    obstacle_error(true, &route.id, format!("route {} leads the wrong way", route.id), &taken)
+                    blocked(&route.id, format!("route {} leads the wrong way", route.id), &taken)
                 }
             };
         }
 
-        // If no route at all is visible, the packets are untraceable rather than blocked.
-        if left.is_empty() {
-            Ok(())
-        } else {
-            obstacle_error(!resolved.is_empty(), &table, format!("{table} has no route for it"), &left)
+        if unrouted.is_empty() {
+            return Ok(());
         }
+
+        // If no route at all is visible, the packets are untraceable rather than blocked.
+        let problem = format!("{table} has no route for it");
+        if resolved.is_empty() { untraceable(&table, problem, &unrouted) } else { blocked(&table, problem, &unrouted) }
     }
 
     fn check_internal_path(&self, from: &str, to: &str, block: &PacketBlock) -> PathResult {
@@ -282,45 +328,52 @@ impl OwnerVpc<'_> {
     }
 
     fn check_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
-        let is_it = |name: &str| name.ends_with(&format!(".{service}"));
+        let is_service = |name: &str| name.ends_with(&format!(".{service}"));
         let (table, resolved) = self.routes(subnet);
 
         // An endpoint takes precedence over the default route, through its own routes or through private DNS.
         for found in self.0 {
             match &found.spec {
-                Spec::GatewayEndpoint(one) if is_it(&one.service) => {
-                    let through = resolved.iter().filter(|route| route.target == NextHop::Other(found.id.clone()));
-                    let blocks: Vec<IpNet> = through.map(|route| route.destination).collect();
+                Spec::GatewayEndpoint(endpoint) if is_service(&endpoint.service) => {
+                    let endpoint_routes =
+                        resolved.iter().filter(|route| route.target == NextHop::Other(found.id.clone()));
+                    let blocks: Vec<IpNet> = endpoint_routes.map(|route| route.destination).collect();
                     if !blocks.is_empty() {
-                        return self.check_acl_round_trip(subnet, Direction::Out, &tcp_block(nodes, &blocks, 443));
+                        return self.check_acl_round_trip(
+                            subnet,
+                            Direction::Out,
+                            &tcp_block(nodes, &blocks, HTTPS_PORT),
+                        );
                     }
                 }
-                Spec::InterfaceEndpoint(one) if one.private_dns && is_it(&one.service) => {
-                    for to in one.subnets.iter().map(ToString::to_string) {
-                        self.check_internal_path(subnet, &to, &tcp_block(nodes, &self.block(&to), 443))?;
+                Spec::InterfaceEndpoint(endpoint) if endpoint.private_dns && is_service(&endpoint.service) => {
+                    for endpoint_subnet in endpoint.subnets.iter().map(ToString::to_string) {
+                        self.check_internal_path(
+                            subnet,
+                            &endpoint_subnet,
+                            &tcp_block(nodes, &self.subnet_cidrs(&endpoint_subnet), HTTPS_PORT),
+                        )?;
                     }
-                    return self.check_endpoint_groups(&found.id, one, nodes);
+                    return self.check_endpoint_groups(&found.id, endpoint, nodes);
                 }
                 _ => {}
             }
         }
 
         // Without an endpoint, the nodes call a public address of the service.
-        let block = tcp_block(nodes, &[IpAddr::V4(SAMPLE_INTERNET_HOST).into()], 443);
+        let block = tcp_block(nodes, &[IpAddr::V4(SAMPLE_INTERNET_HOST).into()], HTTPS_PORT);
         let route = resolved.iter().find(|route| !route.packets.intersection(&to_packet_set(&block)).is_empty());
         let is_remote = |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !id.starts_with("vpce-"));
         let may_hide_endpoint =
             self.0.iter().any(|found| found.tags.contains_key(SHARED_TAG)) || resolved.iter().any(is_remote);
 
         match route.map(|route| &route.target) {
-            None if may_hide_endpoint => obstacle_error(
-                false,
+            None if may_hide_endpoint => untraceable(
                 &table,
                 format!("{table} has no default route; an endpoint that this account cannot see must serve it"),
                 &to_packet_set(&block),
             ),
-            None => obstacle_error(
-                true,
+            None => blocked(
                 &table,
                 format!("{table} has no default route, and the VPC has no endpoint for {service}"),
                 &to_packet_set(&block),
@@ -338,19 +391,18 @@ impl OwnerVpc<'_> {
 
     fn check_nat_path(&self, id: &str, block: &PacketBlock) -> PathResult {
         let subnet = self.0.iter().find_map(|found| match &found.spec {
-            Spec::NatGateway(one) if found.id == id => Some(one.subnet.to_string()),
+            Spec::NatGateway(gateway) if found.id == id => Some(gateway.subnet.to_string()),
             _ => None,
         });
         let Some(subnet) = subnet else {
-            return obstacle_error(
-                false,
+            return untraceable(
                 id,
                 format!("it leaves through {id}, which this account cannot see"),
                 &to_packet_set(block),
             );
         };
         self.check_acl_round_trip(&subnet, Direction::In, block)?;
-        let translated = PacketBlock { sources: self.block(&subnet), ..block.clone() };
+        let translated = PacketBlock { sources: self.subnet_cidrs(&subnet), ..block.clone() };
         from_high_ports(&translated)
             .iter()
             .try_for_each(|block| self.check_acl_round_trip(&subnet, Direction::Out, block))?;
@@ -374,7 +426,7 @@ impl OwnerVpc<'_> {
         });
         let https = rules.filter(|rule| {
             ["tcp", "-1"].contains(&rule.protocol.as_str())
-                && rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&443))
+                && rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&i32::from(HTTPS_PORT)))
         });
         let blocks: Vec<Option<IpNet>> = https
             .map(|rule| match &rule.peer {
@@ -388,12 +440,13 @@ impl OwnerVpc<'_> {
         }
 
         // A rule for a group or a prefix list may still admit them.
-        obstacle_error(
-            blocks.iter().all(Option::is_some),
-            id,
-            format!("no security group of {id} admits their addresses on tcp/443"),
-            &PacketSet::none(),
-        )
+        let has_only_cidr_rules = blocks.iter().all(Option::is_some);
+        let problem = format!("no security group of {id} admits their addresses on tcp/443");
+        if has_only_cidr_rules {
+            blocked(id, problem, &PacketSet::none())
+        } else {
+            untraceable(id, problem, &PacketSet::none())
+        }
     }
 }
 

@@ -66,13 +66,13 @@ impl UndoRecord {
     /// Records a step before it is applied. Returns `None` for a step that changes nothing.
     #[must_use]
     pub fn of(step: &PlanStep, observed: &ObservedCluster) -> Option<Self> {
-        let seen = |id: &str| {
-            let same = |one: &&ObservedResource| one.kind() == step.kind() && one.id == id;
-            observed.found.iter().find(same).cloned()
+        let observed_by_id = |id: &str| {
+            let is_match = |resource: &&ObservedResource| resource.kind() == step.kind() && resource.id == id;
+            observed.found.iter().find(is_match).cloned()
         };
         let change = match &step.action {
             StepAction::Create { .. } => RecordedChange::Made,
-            StepAction::Update { id, .. } => RecordedChange::Changed { before: seen(id)? },
+            StepAction::Update { id, .. } => RecordedChange::Changed { before: observed_by_id(id)? },
             StepAction::Delete { found } => RecordedChange::Deleted { before: found.clone() },
             StepAction::Await { .. } => return None,
         };
@@ -138,27 +138,33 @@ fn reverse_action(
     observed: &ObservedCluster,
     known: &[(ResourceKey, String)],
 ) -> Option<StepAction> {
-    let seen = |id: &str| observed.found.iter().find(|one| one.kind() == record.key.kind && one.id == id).cloned();
+    let observed_by_id = |id: &str| {
+        observed.found.iter().find(|resource| resource.kind() == record.key.kind && resource.id == id).cloned()
+    };
     match &record.change {
         RecordedChange::Made => {
             let id = known.iter().find(|(key, _)| *key == record.key).map(|(_, id)| id)?;
-            Some(StepAction::Delete { found: seen(id)? })
+            Some(StepAction::Delete { found: observed_by_id(id)? })
         }
         RecordedChange::Changed { before } => {
-            let now = seen(&before.id)?;
+            let now = observed_by_id(&before.id)?;
             let changes = differences(&now, before);
-            (!changes.is_empty()).then(|| StepAction::Update {
-                id: now.id,
-                resource: to_desired_resource(&record.key, before),
-                changes,
-            })
+            if changes.is_empty() {
+                return None;
+            }
+            Some(StepAction::Update { id: now.id, resource: to_desired_resource(&record.key, before), changes })
         }
         RecordedChange::Deleted { before } => {
             // A restored resource has a new id, so also match by content.
-            let alike =
-                |one: &ObservedResource| one.id == before.id || (one.spec == before.spec && one.tags == before.tags);
-            let there = observed.found.iter().any(|one| one.kind() == before.kind() && alike(one));
-            (!there).then(|| StepAction::Create { resource: to_desired_resource(&record.key, before) })
+            let is_same = |resource: &ObservedResource| {
+                resource.id == before.id || (resource.spec == before.spec && resource.tags == before.tags)
+            };
+            let is_restored =
+                observed.found.iter().any(|resource| resource.kind() == before.kind() && is_same(resource));
+            if is_restored {
+                return None;
+            }
+            Some(StepAction::Create { resource: to_desired_resource(&record.key, before) })
         }
     }
 }

@@ -98,8 +98,8 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
 
 /// An unknown rule makes every exposure check undetermined. That ends when all unknown rules are waived.
 fn pass_checks_with_waived_unknowns(report: &mut VerifyReport) {
-    let mut unknown = report.findings.iter().filter(|one| one.status == FindingStatus::Unknown).peekable();
-    if unknown.peek().is_some() && unknown.all(|one| one.accepted.is_some()) {
+    let mut unknown = report.findings.iter().filter(|finding| finding.status == FindingStatus::Unknown).peekable();
+    if unknown.peek().is_some() && unknown.all(|finding| finding.accepted.is_some()) {
         for check in report.checks.iter_mut().filter(|check| check.outcome == CheckOutcome::Unknown) {
             check.outcome = CheckOutcome::Pass;
         }
@@ -109,12 +109,12 @@ fn pass_checks_with_waived_unknowns(report: &mut VerifyReport) {
 /// Whether a waiver covers a finding. It matches the full resource name or whole fingerprint segments, so `instance/a1`
 /// does not match `instance/a10`.
 fn covers_finding(waiver: &Waiver, finding: &Finding) -> bool {
-    let meant = waiver.resource.as_ref().is_none_or(|resource| {
+    let matches_resource = waiver.resource.as_ref().is_none_or(|resource| {
         format!("/{}/", finding.fingerprint).contains(&format!("/{resource}/")) || finding.resource.name == *resource
     });
     (finding.status == FindingStatus::Fail || exposure::is_waivable_unknown(finding))
         && finding.id == waiver.check
-        && meant
+        && matches_resource
         && !exposure::coverage::needs_named_sources(finding)
 }
 

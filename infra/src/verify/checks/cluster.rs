@@ -6,7 +6,6 @@
 use super::drift::{check_drift, is_cluster_absent, state_finding};
 use super::owners::{self, DriftOwner};
 use crate::observed::ResourceStatus;
-use crate::plan::MatchedResource;
 use crate::resource::Kind;
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::ResourceDefect;
@@ -63,17 +62,16 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 fn check_failed_resources(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let failed = context.compared.kept.values().filter_map(|kept| match &kept.found.condition {
-        ResourceStatus::Failed { reason } => Some((kept, reason)),
-        _ => None,
-    });
-    let owned =
-        failed.filter(|(kept, _)| owners::failed_resource_owner(kept.found.kind()) == DriftOwner::Check(check.id));
-    let to_finding = |(kept, reason): (&MatchedResource<'_>, &String)| {
-        let desired = vec![kept.resource.key.clone()];
-        Finding { desired, ..state_finding(check, kept, "failed", &ResourceDefect::Failed { kept, reason }) }
-    };
-    owned.map(to_finding).collect()
+    let mut findings = Vec::new();
+    for kept in context.compared.kept.values() {
+        if let ResourceStatus::Failed { reason } = &kept.found.condition
+            && owners::failed_resource_owner(kept.found.kind()) == DriftOwner::Check(check.id)
+        {
+            let finding = state_finding(check, kept, "failed", &ResourceDefect::Failed { kept, reason });
+            findings.push(Finding { desired: vec![kept.resource.key.clone()], ..finding });
+        }
+    }
+    findings
 }
 
 /// Reports resources that AWS is still creating or updating.

@@ -20,27 +20,27 @@ const RETAINED_KINDS: [Kind; 6] =
 /// Whether nothing but retained data is left of the cluster. If so, that is the only finding.
 pub(super) fn is_cluster_absent(context: &CheckContext<'_>) -> bool {
     let observed = &context.snapshot.observed;
-    let hidden = observed.unseen.iter().any(|unseen| unseen.kinds.contains(&Kind::Vpc));
-    let there = |found: &&ObservedResource| {
-        let going = matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone);
-        !going && !RETAINED_KINDS.contains(&found.kind()) && found.tags.get(CLUSTER_TAG) == Some(&observed.cluster)
+    let is_vpc_unreadable = observed.unseen.iter().any(|unseen| unseen.kinds.contains(&Kind::Vpc));
+    let is_live_resource = |found: &&ObservedResource| {
+        let is_deleted = matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone);
+        !is_deleted && !RETAINED_KINDS.contains(&found.kind()) && found.tags.get(CLUSTER_TAG) == Some(&observed.cluster)
     };
-    !hidden && !observed.found.iter().any(|found| there(&found))
+    !is_vpc_unreadable && !observed.found.iter().any(|found| is_live_resource(&found))
 }
 
 /// Reports all differences that are assigned to this check.
 pub(super) fn check_drift(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let owned = |owner: DriftOwner| owner == DriftOwner::Check(check.id);
-    let mut all: Vec<Finding> = missing_resources(context)
+    let is_own = |owner: DriftOwner| owner == DriftOwner::Check(check.id);
+    let mut findings: Vec<Finding> = missing_resources(context)
         .into_iter()
-        .filter(|resource| owned(owners::missing_resource_owner(&resource.key)))
+        .filter(|resource| is_own(owners::missing_resource_owner(&resource.key)))
         .map(|resource| missing_finding(check, context, resource))
         .collect();
-    all.extend(changed_resource_findings(check, context).map(|(_, finding)| finding));
+    findings.extend(changed_resource_findings(check, context).map(|(_, finding)| finding));
     let extras =
-        extra_resources(context).into_iter().filter(|extra| owned(owners::extra_resource_owner(extra.found.kind())));
-    all.extend(extras.map(|extra| extra_finding(check, extra)));
-    all
+        extra_resources(context).into_iter().filter(|extra| is_own(owners::extra_resource_owner(extra.found.kind())));
+    findings.extend(extras.map(|extra| extra_finding(check, extra)));
+    findings
 }
 
 /// Returns one finding per resource that has changed fields assigned to this check.
@@ -56,21 +56,24 @@ fn changed_resource_findings<'c>(
 
 /// Returns this check's differences for the resources that no finding in `reported` mentions.
 pub(super) fn unreported_differences(check: &Check, context: &CheckContext<'_>, reported: &[Finding]) -> Vec<Finding> {
-    let names = |kept: &MatchedResource<'_>, one: &Finding| {
-        one.because.contains(&kept.found.id) || one.desired.contains(&kept.resource.key)
+    let mentions = |kept: &MatchedResource<'_>, finding: &Finding| {
+        finding.because.contains(&kept.found.id) || finding.desired.contains(&kept.resource.key)
     };
-    let rest =
-        changed_resource_findings(check, context).filter(|(kept, _)| !reported.iter().any(|one| names(kept, one)));
-    rest.map(|(_, finding)| finding).collect()
+    let unreported = changed_resource_findings(check, context)
+        .filter(|(kept, _)| !reported.iter().any(|finding| mentions(kept, finding)));
+    unreported.map(|(_, finding)| finding).collect()
 }
 
 /// Returns the missing resources, except those whose dependencies are missing too.
 pub(super) fn missing_resources<'a>(context: &CheckContext<'a>) -> Vec<&'a DesiredResource> {
-    let hidden: BTreeSet<Kind> =
+    let unreadable_kinds: BTreeSet<Kind> =
         context.snapshot.observed.unseen.iter().flat_map(|unseen| unseen.kinds.iter().copied()).collect();
-    let taken: BTreeSet<&ResourceKey> = name_conflicts(context).map(|(key, ..)| key).collect();
-    let all = context.compared.missing.iter().copied();
-    all.filter(|resource| !hidden.contains(&resource.key.kind) && !taken.contains(&resource.key))
+    let with_name_conflict: BTreeSet<&ResourceKey> = name_conflicts(context).map(|(key, ..)| key).collect();
+    let missing = context.compared.missing.iter().copied();
+    missing
+        .filter(|resource| {
+            !unreadable_kinds.contains(&resource.key.kind) && !with_name_conflict.contains(&resource.key)
+        })
         .filter(|resource| resource.spec.references().iter().all(|reference| exists(context, reference)))
         .collect()
 }
@@ -100,8 +103,9 @@ pub(super) fn owned_changes<'k>(
         return Vec::new();
     }
     let key = &kept.resource.key;
-    let all = kept.differences.iter().filter(|difference| owned(owners::changed_field_owner(key, &difference.field)));
-    all.filter(|difference| !is_secondary_difference(context, kept, difference)).collect()
+    let differences =
+        kept.differences.iter().filter(|difference| owned(owners::changed_field_owner(key, &difference.field)));
+    differences.filter(|difference| !is_secondary_difference(context, kept, difference)).collect()
 }
 
 /// Whether a difference is only the effect of another one.
@@ -111,51 +115,56 @@ fn is_secondary_difference(
     difference: &FieldDifference,
 ) -> bool {
     let field = difference.field.as_str();
-    let differs = |other: &str| kept.differences.iter().any(|one| one.field == other);
-    let desired = kept.resource.spec.fields().into_iter().find(|one| one.name == field).map(|one| one.value);
-    let names_missing = match desired {
-        Some(FieldValue::Reference(one)) => !exists(context, &one),
-        Some(FieldValue::References(several)) => several.iter().any(|one| !exists(context, one)),
+    let differs = |other: &str| kept.differences.iter().any(|change| change.field == other);
+    let desired = kept
+        .resource
+        .spec
+        .fields()
+        .into_iter()
+        .find(|spec_field| spec_field.name == field)
+        .map(|spec_field| spec_field.value);
+    let refers_to_missing = match desired {
+        Some(FieldValue::Reference(reference)) => !exists(context, &reference),
+        Some(FieldValue::References(references)) => references.iter().any(|reference| !exists(context, reference)),
         _ => false,
     };
     let pending = matches!(kept.found.condition, ResourceStatus::Pending { .. });
-    names_missing
-        || (kept.resource.key.kind == Kind::Listener
-            && matches!(field, "tls policy" | "certificate")
-            && differs("protocol"))
-        || (field == "running" && pending)
+    let follows_from_protocol = kept.resource.key.kind == Kind::Listener
+        && matches!(field, "tls policy" | "certificate")
+        && differs("protocol");
+    let is_still_starting = field == "running" && pending;
+
+    refers_to_missing || follows_from_protocol || is_still_starting
 }
 
 /// Returns the unwanted resources, except dependents of other unwanted ones and substitutes for missing ones.
 pub(super) fn extra_resources<'c, 'a>(context: &'c CheckContext<'a>) -> Vec<&'c ExtraResource<'a>> {
     let missing = missing_resources(context);
-    let instead: BTreeSet<&str> = missing
+    let substitutes: BTreeSet<&str> = missing
         .iter()
         .filter_map(|resource| find_substitute(context, resource))
         .map(|extra| extra.found.id.as_str())
         .collect();
-    let all = context
+    let extras = context
         .compared
         .extras
         .iter()
         .filter(|extra| !extra.follows && !is_stale_registration(context, &extra.found.spec));
-    all.filter(|extra| !instead.contains(extra.found.id.as_str())).collect()
+    extras.filter(|extra| !substitutes.contains(extra.found.id.as_str())).collect()
 }
 
 /// Whether this is the target registration of a terminated instance, which AWS removes by itself. Targets are in the
 /// VPC, so an instance without an interface there no longer exists.
 fn is_stale_registration(context: &CheckContext<'_>, spec: &Spec) -> bool {
-    let (Spec::TargetRegistration(registration), Some(interfaces)) = (spec, &context.snapshot.surroundings.interfaces)
-    else {
-        return false;
-    };
+    let Spec::TargetRegistration(registration) = spec else { return false };
+    let Some(interfaces) = &context.snapshot.surroundings.interfaces else { return false };
     let Reference::Id(instance) = &registration.instance else { return false };
-    !interfaces.iter().any(|one| one.instance.as_ref() == Some(instance))
+    !interfaces.iter().any(|interface| interface.instance.as_ref() == Some(instance))
 }
 
 /// Returns the unwanted resource that substitutes for a missing one, on another port or with another priority.
 fn find_substitute<'c, 'a>(context: &'c CheckContext<'a>, missing: &DesiredResource) -> Option<&'c ExtraResource<'a>> {
-    let same = |extra: &&ExtraResource<'_>| match (&missing.spec, &extra.spec) {
+    let is_substitute = |extra: &&ExtraResource<'_>| match (&missing.spec, &extra.spec) {
         (Spec::Listener(desired), Spec::Listener(found)) => desired.load_balancer == found.load_balancer,
         (Spec::ListenerRule(desired), Spec::ListenerRule(found)) => {
             desired.listener == found.listener
@@ -167,7 +176,7 @@ fn find_substitute<'c, 'a>(context: &'c CheckContext<'a>, missing: &DesiredResou
         }
         _ => false,
     };
-    context.compared.extras.iter().find(same)
+    context.compared.extras.iter().find(is_substitute)
 }
 
 fn missing_finding(check: &Check, context: &CheckContext<'_>, resource: &DesiredResource) -> Finding {
@@ -210,10 +219,10 @@ pub(super) fn state_finding(
 }
 
 fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> Severity {
-    let tags = changes.iter().all(|change| change.field.starts_with("tag "));
+    let only_tags = changes.iter().all(|change| change.field.starts_with("tag "));
     match key.kind {
         // A rule is identified by the traffic that it allows, so its tags do not matter.
-        Kind::SecurityGroupRule if tags => Severity::Info,
+        Kind::SecurityGroupRule if only_tags => Severity::Info,
         // Every upgrade changes the user data, and leaves the instances. Its ports and ring settings are other fields.
         Kind::Instance if changes.iter().all(|change| change.field == "user data") => Severity::Info,
         // These tags identify the resource and its cluster.
@@ -249,7 +258,7 @@ fn stable_label(extra: &ExtraResource<'_>) -> String {
     };
     let role = found.tags.get(ROLE_TAG).cloned().or_else(|| extra.spec.derived_role()).unwrap_or_default();
     let candidates = [found.name.clone(), role, address];
-    candidates.into_iter().find(|one| !one.is_empty()).unwrap_or_else(|| found.id.clone())
+    candidates.into_iter().find(|label| !label.is_empty()).unwrap_or_else(|| found.id.clone())
 }
 
 /// The key of each found resource that is kept, by kind and id.

@@ -43,40 +43,42 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 fn check_secondary_public_addresses(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for kept in context.compared.kept.values() {
         // An instance's own public address is reported as a difference.
         if !matches!(&kept.found.spec, Spec::Instance(instance) if !instance.public_address) {
             continue;
         }
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
-        for interface in interfaces.filter(|one| one.instance.as_ref() == Some(&kept.found.id)) {
+        for interface in interfaces.filter(|interface| interface.instance.as_ref() == Some(&kept.found.id)) {
             let Some(address) = interface.public else { continue };
             let defect = ResourceDefect::PublicAddress { kept, address, interface: &interface.id };
             let because = vec![interface.id.clone()];
-            all.push(Finding { because, ..state_finding(check, kept, "interface-address", &defect) });
+            findings.push(Finding { because, ..state_finding(check, kept, "interface-address", &defect) });
         }
     }
-    all
+    findings
 }
 
 fn check_foreign_instances(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let ours: BTreeSet<&str> = context.snapshot.observed.of(Kind::Instance).map(|found| found.id.as_str()).collect();
-    let mut all = Vec::new();
+    let cluster_instances: BTreeSet<&str> =
+        context.snapshot.observed.of(Kind::Instance).map(|found| found.id.as_str()).collect();
+    let mut findings = Vec::new();
     for zone in context.network.zones() {
         let key = ResourceKey::new(Kind::Subnet, zone.private_role());
         let Some(subnet) = context.compared.kept.get(&key).map(|kept| &kept.found.id) else { continue };
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
-        for interface in interfaces.filter(|one| one.subnet == *subnet) {
-            let Some(instance) = interface.instance.as_deref().filter(|instance| !ours.contains(instance)) else {
+        for interface in interfaces.filter(|interface| interface.subnet == *subnet) {
+            let Some(instance) = interface.instance.as_deref().filter(|instance| !cluster_instances.contains(instance))
+            else {
                 continue;
             };
             let addresses: Vec<String> = interface.addresses.iter().map(ToString::to_string).collect();
             let defect = ResourceDefect::UnmanagedInstance { id: instance, interface, subnet: &key.role };
             let subject = FindingSubject { kind: None, id: instance.to_owned(), name: String::new() };
             let finding = check.finding(subject, &[format!("{key}/{}", addresses.join(", "))], &defect);
-            all.push(Finding { because: vec![interface.id.clone()], ..finding });
+            findings.push(Finding { because: vec![interface.id.clone()], ..finding });
         }
     }
-    all
+    findings
 }

@@ -39,32 +39,32 @@ const UNUSED_STATE: &str = "unused";
 
 fn check_target_health(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let Some(health) = &context.snapshot.surroundings.target_health else { return Vec::new() };
-    let wrong = |kinds: &[Kind]| has_drift(context, kinds);
-    let forwarding_drifted = wrong(&[Kind::LoadBalancer, Kind::Listener, Kind::ListenerRule]);
-    let target_group_drifted = wrong(&[Kind::TargetGroup]);
-    let mut all = Vec::new();
+    let forwarding_drifted = has_drift(context, &[Kind::LoadBalancer, Kind::Listener, Kind::ListenerRule]);
+    let target_group_drifted = has_drift(context, &[Kind::TargetGroup]);
+
+    let mut findings = Vec::new();
     for kept in context.compared.kept.values() {
         let Spec::TargetRegistration(desired) = &kept.resource.spec else { continue };
         let Some(state) = health.get(&kept.found.id).filter(|state| *state != "healthy") else { continue };
-        if target_group_drifted
+        let is_cause_reported = target_group_drifted
             || (state == UNUSED_STATE && forwarding_drifted)
-            || !is_running(context, &desired.instance)
-        {
+            || !is_running(context, &desired.instance);
+        if is_cause_reported {
             continue;
         }
         let severity = if state == "initial" { Severity::Low } else { check.severity };
-        all.push(Finding {
+        findings.push(Finding {
             severity,
             ..state_finding(check, kept, "unhealthy", &ResourceDefect::Unhealthy { kept, state })
         });
     }
-    all
+    findings
 }
 
 /// Whether anything of these kinds is missing or differs in more than its tags.
 fn has_drift(context: &CheckContext<'_>, kinds: &[Kind]) -> bool {
     let compared = context.compared;
-    let differs = |kept: &MatchedResource<'_>| kept.differences.iter().any(|one| !one.field.starts_with("tag "));
+    let differs = |kept: &MatchedResource<'_>| kept.differences.iter().any(|change| !change.field.starts_with("tag "));
     compared.missing.iter().any(|resource| kinds.contains(&resource.key.kind))
         || compared.kept.values().any(|kept| kinds.contains(&kept.found.kind()) && differs(kept))
 }

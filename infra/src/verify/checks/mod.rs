@@ -46,10 +46,17 @@ pub(super) fn all() -> impl Iterator<Item = &'static Check> {
 /// Runs a check. Differences that are assigned to it but that its function did not report are added as generic
 /// findings, so none is lost.
 pub(super) fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let mut found = (check.run)(check, context);
-    let rest = drift::unreported_differences(check, context, &found);
-    found.extend(rest);
-    found
+    let denied = &context.snapshot.observed.unseen;
+    debug_assert!(
+        !denied.iter().flat_map(|unseen| &unseen.kinds).any(|kind| check.kinds.contains(kind)),
+        "{} depends on a denied query, so it must be unknown instead of run",
+        check.id
+    );
+
+    let mut findings = (check.run)(check, context);
+    let unreported = drift::unreported_differences(check, context, &findings);
+    findings.extend(unreported);
+    findings
 }
 
 /// Whether the cluster does not exist. If so, only the check selected by [`is_always_run`] has anything to report.

@@ -126,13 +126,13 @@ fn for_each_drifted_acl<F: IntoIterator<Item = Finding>>(
     find: impl Fn(&ResourceIndex<'_>, &SubnetAcl<'_>, Direction) -> F,
 ) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
-    let mut found = Vec::new();
+    let mut findings = Vec::new();
     for acl in collect_subnet_acls(context, &lookup) {
         for direction in DIRECTIONS.into_iter().filter(|direction| !acl.is_as_desired(*direction)) {
-            found.extend(find(&lookup, &acl, direction));
+            findings.extend(find(&lookup, &acl, direction));
         }
     }
-    found
+    findings
 }
 
 fn check_blocked_requests(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -147,10 +147,13 @@ fn check_blocked_requests(check: &Check, context: &CheckContext<'_>) -> Vec<Find
 /// Reports blocked replies, unless the ACL also blocks requests in that direction, which is reported instead.
 fn check_blocked_replies(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |lookup, acl, direction| {
-        let demand = required_traffic(context.network, acl.side, direction);
-        let blocked = acl.wrongly_blocked(direction, &demand.replies);
-        let packet = familiar_witness(context.network, &blocked)
-            .filter(|_| acl.wrongly_blocked(direction, &demand.requests).is_empty())?;
+        let required = required_traffic(context.network, acl.side, direction);
+        let blocked = acl.wrongly_blocked(direction, &required.replies);
+        let packet = familiar_witness(context.network, &blocked)?;
+        if !acl.wrongly_blocked(direction, &required.requests).is_empty() {
+            return None;
+        }
+
         // The fingerprint has no port, because replies go to arbitrary ephemeral ports.
         Some(Finding {
             desired: acl.repair_keys(lookup, direction, &blocked),
@@ -161,19 +164,22 @@ fn check_blocked_replies(check: &Check, context: &CheckContext<'_>) -> Vec<Findi
 
 /// Reports blocked ICMP, which the intended flows do not cover. If flows are blocked too, only they are reported.
 fn check_blocked_icmp(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let messages = PacketSet::of(&[PacketBlock {
+    let all_icmp = PacketSet::of(&[PacketBlock {
         protocols: ICMP..=ICMP,
         ..PacketBlock::between(all_addresses(), all_addresses())
     }]);
     for_each_drifted_acl(context, |lookup, acl, direction| {
-        let demand = required_traffic(context.network, acl.side, direction);
-        let flows = demand.requests.union(&demand.replies);
+        let required = required_traffic(context.network, acl.side, direction);
+        let flows = required.requests.union(&required.replies);
         let blocked = acl.wrongly_blocked(
             direction,
-            &crossing_packets(context.network, acl.side, direction).intersection(&messages),
+            &crossing_packets(context.network, acl.side, direction).intersection(&all_icmp),
         );
-        let packet = familiar_witness(context.network, &blocked)
-            .filter(|_| acl.wrongly_blocked(direction, &flows).is_empty())?;
+        let packet = familiar_witness(context.network, &blocked)?;
+        if !acl.wrongly_blocked(direction, &flows).is_empty() {
+            return None;
+        }
+
         Some(Finding {
             desired: acl.repair_keys(lookup, direction, &blocked),
             ..blocked_finding(check, context, acl, direction, packet, "/icmp")
@@ -188,10 +194,10 @@ fn blocked_finding(
     acl: &SubnetAcl<'_>,
     direction: Direction,
     packet: Packet,
-    what: &str,
+    fingerprint_suffix: &str,
 ) -> Finding {
     let side = acl.side;
-    let entry = acl.observed.first_match(direction, &packet).map(|line| line.number);
+    let entry = acl.observed.first_match(direction, &packet).map(|entry| entry.number);
     let defect = AclDefect::Blocks {
         acl: &acl.found.id,
         side,
@@ -200,9 +206,9 @@ fn blocked_finding(
         entry,
         flow: flow_reason(context, acl, &packet),
     };
-    let item = format!("{side}/{direction}{what}");
+    let item = format!("{side}/{direction}{fingerprint_suffix}");
     Finding {
-        witness: Some(Witness::of(packet, false)),
+        witness: Some(Witness::blocked(packet)),
         because: acl.deciding_ids(direction, &packet),
         ..check.finding(FindingSubject::of(acl.found), &[item], &defect)
     }
@@ -211,19 +217,20 @@ fn blocked_finding(
 /// Returns the description of the intended flow that contains the packet.
 fn flow_reason(context: &CheckContext<'_>, acl: &SubnetAcl<'_>, packet: &Packet) -> Option<String> {
     let flows = flows::intended_flows(context.network);
-    let belongs = |flow: &&flows::IntendedFlow| {
-        let mut hops = acl_crossings(context.network, flow, acl.side).into_iter();
-        hops.any(|(_, block, _)| block_contains(&block, packet))
+    let contains_packet = |flow: &&flows::IntendedFlow| {
+        acl_crossings(context.network, flow, acl.side).iter().any(|crossing| {
+            block_contains(&crossing.request, packet) || block_contains(&flows::reply_block(&crossing.request), packet)
+        })
     };
-    flows.iter().find(belongs).map(|flow| flow.reason.clone())
+    flows.iter().find(contains_packet).map(|flow| flow.reason.clone())
 }
 
 fn block_contains(block: &PacketBlock, packet: &Packet) -> bool {
     block.protocols.contains(&packet.protocol)
         && block.source_ports.contains(&packet.source_port)
         && block.destination_ports.contains(&packet.destination_port)
-        && block.sources.iter().any(|one| one.contains(&packet.source))
-        && block.destinations.iter().any(|one| one.contains(&packet.destination))
+        && block.sources.iter().any(|cidr| cidr.contains(&packet.source))
+        && block.destinations.iter().any(|cidr| cidr.contains(&packet.destination))
 }
 
 fn check_extra_ipv4(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -252,21 +259,21 @@ fn extra_traffic_finding(
     extra: &PacketSet,
 ) -> Option<Finding> {
     // Outside traffic to the nodes' ports is the worst part, so it supplies the witness and raises the severity.
-    let world = world_to_nodes(context, acl, direction).intersection(extra);
-    let shown = if world.is_empty() { extra } else { &world };
+    let from_outside = world_to_nodes(context, acl, direction).intersection(extra);
+    let shown = if from_outside.is_empty() { extra } else { &from_outside };
     let packet = familiar_witness(context.network, shown)?;
 
     let decided = acl.observed.effective_matches(direction);
-    let responsible = decided.iter().filter(|(line, takes)| line.allow && !takes.intersection(extra).is_empty());
-    let because: Vec<String> = responsible.map(|(line, _)| line.id.clone()).collect();
+    let responsible = decided.iter().filter(|(entry, matched)| entry.allow && !matched.intersection(extra).is_empty());
+    let because: Vec<String> = responsible.map(|(entry, _)| entry.id.clone()).collect();
 
     let defect = AclDefect::LetsPass { acl: &acl.found.id, side: acl.side, direction, packet, entries: &because };
-    let severity = if world.is_empty() { check.severity } else { check.severity.max(Severity::High) };
+    let severity = if from_outside.is_empty() { check.severity } else { check.severity.max(Severity::High) };
     let item = format!("{}/{direction}/{}", acl.side, service_label(&packet));
     let finding = check.finding(FindingSubject::of(acl.found), &[item], &defect);
     Some(Finding {
         severity,
-        witness: Some(Witness::of(packet, true)),
+        witness: Some(Witness::passing(packet)),
         desired: acl.changed_keys(lookup, &because),
         because,
         ..finding
@@ -292,33 +299,41 @@ fn check_shadowed_entries(check: &Check, context: &CheckContext<'_>) -> Vec<Find
     for_each_drifted_acl(context, |_, acl, direction| {
         let desired = acl.desired.effective_matches(direction);
         // The desired ACL also has shadowed entries if an extra rule repeats traffic that is already allowed.
-        let as_desired = |number: u16| desired.iter().any(|(line, takes)| line.number == number && takes.is_empty());
-        let idle = acl
+        let is_shadowed_by_design =
+            |number: u16| desired.iter().any(|(entry, matched)| entry.number == number && matched.is_empty());
+        let shadowed = acl
             .observed
             .effective_matches(direction)
             .into_iter()
-            .filter(|(line, takes)| takes.is_empty() && !as_desired(line.number));
-        let to_finding = |(line, _): (&ResolvedAclEntry, PacketSet)| {
-            let defect = AclDefect::Shadowed { entry: &line.id };
-            let item = format!("{}/{direction}/{}", acl.side, line.number);
-            Finding { because: vec![line.id.clone()], ..check.finding(FindingSubject::of(acl.found), &[item], &defect) }
+            .filter(|(entry, matched)| matched.is_empty() && !is_shadowed_by_design(entry.number));
+        let to_finding = |(entry, _): (&ResolvedAclEntry, PacketSet)| {
+            let defect = AclDefect::Shadowed { entry: &entry.id };
+            let item = format!("{}/{direction}/{}", acl.side, entry.number);
+            Finding {
+                because: vec![entry.id.clone()],
+                ..check.finding(FindingSubject::of(acl.found), &[item], &defect)
+            }
         };
-        idle.map(to_finding).collect::<Vec<_>>()
+        shadowed.map(to_finding).collect::<Vec<_>>()
     })
 }
 
 /// Reports nearly full ACLs, but only if they are longer than desired. Validation already checked the desired length.
 fn check_entry_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |_, acl, direction| {
-        let lines = acl.observed.entries(direction);
+        let entries = acl.observed.entries(direction);
         let desired = acl.desired.entries(direction);
-        let count = lines.len();
-        let unwanted = lines.iter().filter(|line| desired.iter().all(|desired| desired.number != line.number));
-        let because = unwanted.map(|line| line.id.clone()).collect();
+        let count = entries.len();
+        let is_nearly_full = count + NEARLY_FULL_MARGIN >= MAX_ACL_ENTRIES;
+        if !is_nearly_full || count <= desired.len() {
+            return None;
+        }
+
+        let unwanted = entries.iter().filter(|entry| desired.iter().all(|desired| desired.number != entry.number));
+        let because = unwanted.map(|entry| entry.id.clone()).collect();
         let defect = AclDefect::NearlyFull { acl: &acl.found.id, side: acl.side, direction, count };
         let finding = check.finding(FindingSubject::of(acl.found), &[format!("{}/{direction}", acl.side)], &defect);
-        (count + NEARLY_FULL_MARGIN >= MAX_ACL_ENTRIES && count > desired.len())
-            .then_some(Finding { because, ..finding })
+        Some(Finding { because, ..finding })
     })
 }
 
@@ -359,25 +374,24 @@ fn wrong_acl_finding(
     let names: Vec<&str> = subnets.iter().map(|stray| stray.subnet.as_str()).collect();
 
     // If the ACL in use treats every packet like the subnet's own, the finding is only informational.
-    let other = AccessList::observed(context.snapshot, acl);
+    let in_use = AccessList::observed(context.snapshot, acl);
     let own = AccessList::desired(context.desired, &key);
-    let witness = other.as_ref().and_then(|other| distinguishing_packet(context, side, &own, other));
-    let same = other.is_some() && witness.is_none();
+    let witness = in_use.as_ref().and_then(|in_use| distinguishing_packet(context, side, &own, in_use));
+    let is_equivalent = in_use.is_some() && witness.is_none();
 
     // The subject is the subnet's own ACL if that is missing, and otherwise the ACL in use.
-    let resource = match (lookup.by_key(&key), context.resource(Kind::NetworkAcl, side.role())) {
-        (None, Some(resource)) => FindingSubject::missing(resource),
-        _ => FindingSubject { kind: Some(Kind::NetworkAcl), id: acl.to_owned(), name: String::new() },
-    };
-    let resource = match lookup.by_id(Kind::NetworkAcl, acl) {
-        Some(found) if lookup.by_key(&key).is_some() => FindingSubject::of(found),
-        _ => resource,
+    let unnamed = || FindingSubject { kind: Some(Kind::NetworkAcl), id: acl.to_owned(), name: String::new() };
+    let resource = if lookup.by_key(&key).is_none() {
+        context.resource(Kind::NetworkAcl, side.role()).map_or_else(unnamed, FindingSubject::missing)
+    } else {
+        lookup.by_id(Kind::NetworkAcl, acl).map_or_else(unnamed, FindingSubject::of)
     };
 
-    let list = |kind: Kind| lookup.repair_steps(kind).filter(move |step| step.key.role.starts_with(side.role()));
-    let mut repairing: Vec<ResourceKey> = list(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
+    let steps_for_tier =
+        |kind: Kind| lookup.repair_steps(kind).filter(move |step| step.key.role.starts_with(side.role()));
+    let mut repairing: Vec<ResourceKey> = steps_for_tier(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
     if !repairing.is_empty() {
-        repairing.extend(list(Kind::NetworkAclEntry).map(|step| step.key.clone()));
+        repairing.extend(steps_for_tier(Kind::NetworkAclEntry).map(|step| step.key.clone()));
     }
     let associations = names.iter().map(|role| ResourceKey::new(Kind::NetworkAclAssociation, *role));
     repairing.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
@@ -385,8 +399,8 @@ fn wrong_acl_finding(
     let desired = &context.network.name(&format!("acl-{side}"));
     let defect = AclDefect::OtherList { subnets: &names, side, acl, desired };
     Finding {
-        severity: if same { Severity::Info } else { check.severity },
-        witness: witness.map(|(packet, passes)| Witness::of(packet, passes)),
+        severity: if is_equivalent { Severity::Info } else { check.severity },
+        witness,
         because: subnets.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
         desired: repairing,
         ..check.finding(resource, &names, &defect)
@@ -398,13 +412,17 @@ fn distinguishing_packet(
     context: &CheckContext<'_>,
     side: SubnetTier,
     own: &AccessList,
-    other: &AccessList,
-) -> Option<(Packet, bool)> {
-    let compare = |direction: Direction, passes: bool| {
-        let here = crossing_packets(context.network, side, direction);
-        let (more, less) = if passes { (other, own) } else { (own, other) };
-        more.admitted(direction).difference(&less.admitted(direction)).intersection(&here).witness()
+    in_use: &AccessList,
+) -> Option<Witness> {
+    let allowed_only_by = |allowing: &AccessList, blocking: &AccessList| {
+        DIRECTIONS.into_iter().find_map(|direction| {
+            let crossing = crossing_packets(context.network, side, direction);
+            allowing.admitted(direction).difference(&blocking.admitted(direction)).intersection(&crossing).witness()
+        })
     };
-    let passing = DIRECTIONS.into_iter().find_map(|direction| Some((compare(direction, true)?, true)));
-    passing.or_else(|| DIRECTIONS.into_iter().find_map(|direction| Some((compare(direction, false)?, false))))
+
+    match allowed_only_by(in_use, own) {
+        Some(packet) => Some(Witness::passing(packet)),
+        None => allowed_only_by(own, in_use).map(Witness::blocked),
+    }
 }

@@ -199,9 +199,9 @@ fn check_vpc(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
         let finding = check.finding(FindingSubject::missing(resource), &["missing"], &defect);
         return vec![Finding { desired: vec![key.clone()], ..finding }];
     };
-    let mut all = check_extra_cidr_blocks(check, found);
-    all.extend(check_vpc_attributes(check, context, resource, found));
-    all
+    let mut findings = check_extra_cidr_blocks(check, found);
+    findings.extend(check_vpc_attributes(check, context, resource, found));
+    findings
 }
 
 /// Reports additional CIDR blocks. No rule, ACL or route was written for them, and their contents are unknown.
@@ -228,14 +228,18 @@ fn check_vpc_attributes(
     let key = &resource.key;
     let Some(step) = lookup.repair_step(key) else { return Vec::new() };
     let because = vec![found.id.clone()];
-    let (about, defect) = match (&step.action, &found.spec) {
+    let (attribute, defect) = match (&step.action, &found.spec) {
         (StepAction::Update { .. }, _) => ("dns", NetworkDefect::Dns { vpc: found, differences: &step.because }),
         (_, Spec::Vpc(vpc)) => {
             ("cidr", NetworkDefect::Block { vpc: found, block: vpc.cidr, desired: context.network.vpc() })
         }
         _ => return Vec::new(),
     };
-    vec![Finding { because, desired: vec![key.clone()], ..check.finding(FindingSubject::of(found), &[about], &defect) }]
+    vec![Finding {
+        because,
+        desired: vec![key.clone()],
+        ..check.finding(FindingSubject::of(found), &[attribute], &defect)
+    }]
 }
 
 fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -281,8 +285,9 @@ fn check_internet_gateway(check: &Check, context: &CheckContext<'_>) -> Vec<Find
     let lookup = ResourceIndex::of(context);
     let Some(vpc) = lookup.by_role(Kind::Vpc, "main") else { return Vec::new() };
     let Some(resource) = context.resource(Kind::InternetGateway, "main") else { return Vec::new() };
-    let route = lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
-    let desired: Vec<_> = std::iter::once(resource.key.clone()).chain(route.map(|step| step.key.clone())).collect();
+    let public_routes = lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
+    let desired: Vec<_> =
+        std::iter::once(resource.key.clone()).chain(public_routes.map(|step| step.key.clone())).collect();
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::Missing { name: &resource.name };
         return vec![Finding { desired, ..check.finding(FindingSubject::missing(resource), &["missing"], &defect) }];
@@ -323,8 +328,9 @@ fn check_zone_nat_gateway(
     };
 
     let Spec::NatGateway(gateway) = &found.spec else { return None };
-    let elsewhere = lookup.by_id(Kind::Subnet, referenced_id(&gateway.subnet)).filter(|one| one.id != subnet.id);
-    let defect = match (&found.condition, elsewhere) {
+    let wrong_subnet =
+        lookup.by_id(Kind::Subnet, referenced_id(&gateway.subnet)).filter(|actual| actual.id != subnet.id);
+    let defect = match (&found.condition, wrong_subnet) {
         (ResourceStatus::Failed { reason }, _) => NetworkDefect::NatFailed { gateway: found, reason },
         (_, Some(other)) => NetworkDefect::NatElsewhere { gateway: found, subnet: &other.name, desired: &subnet.name },
         (_, None) => return None,
@@ -348,9 +354,8 @@ fn check_elastic_ips(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
     for zone in context.network.zones() {
         let name = zone.name.as_str();
         let Some(gateway) = lookup.by_role(Kind::NatGateway, name) else { continue };
-        let (Spec::NatGateway(spec), Some(resource)) = (&gateway.spec, context.resource(Kind::ElasticIp, name)) else {
-            continue;
-        };
+        let Spec::NatGateway(spec) = &gateway.spec else { continue };
+        let Some(resource) = context.resource(Kind::ElasticIp, name) else { continue };
         let own = lookup.by_key(&resource.key);
         if own.is_some_and(|own| own.id == referenced_id(&spec.address)) {
             continue;
@@ -413,9 +418,8 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         }];
     };
 
-    let (Spec::GatewayEndpoint(actual), Spec::GatewayEndpoint(expected)) = (&found.spec, &resource.spec) else {
-        return Vec::new();
-    };
+    let Spec::GatewayEndpoint(actual) = &found.spec else { return Vec::new() };
+    let Spec::GatewayEndpoint(expected) = &resource.spec else { return Vec::new() };
     let because = vec![found.id.clone()];
     let name = &resource.name;
     let id = &found.id;
@@ -431,7 +435,9 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
     // A route table that does not exist counts as served, because its absence is reported separately.
     let tables = expected.tables.iter().filter_map(Reference::key);
     let served = |key: &&ResourceKey| {
-        lookup.by_key(key).is_none_or(|table| actual.tables.iter().any(|one| referenced_id(one) == table.id))
+        lookup
+            .by_key(key)
+            .is_none_or(|table| actual.tables.iter().any(|reference| referenced_id(reference) == table.id))
     };
     let left_out: Vec<&str> = tables.filter(|key| !served(key)).map(|key| key.role.as_str()).collect();
     if left_out.is_empty() {

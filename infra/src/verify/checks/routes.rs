@@ -20,7 +20,6 @@ use crate::verify::layers::subnet_routes::{
     RouteClass, RouteEvaluator, SubnetRoutes, can_target_forward, collect_subnet_routes, effective_route_table,
     existing_subnets,
 };
-use packets::Packet;
 
 /// The resource kinds that the routing checks need.
 pub(super) const ROUTING_KINDS: &[Kind] = &[
@@ -91,17 +90,16 @@ fn route_finding(
     defect: &NetworkDefect<'_>,
 ) -> Finding {
     let packet = evaluator.witness(&route.packets);
-    let about = format!("{}/{}", routes.key.role, route.destination);
-    let key = ResourceKey::new(Kind::Route, about.clone());
-    let changed = lookup.repair_step(&key).is_some();
-    // A more specific route may mask a missing default route, so the fix creates that too.
+    let role = format!("{}/{}", routes.key.role, route.destination);
+    let key = ResourceKey::new(Kind::Route, role.clone());
+    // A more specific route may mask a missing default route. If it has no repair step, the default one is created.
     let default = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
-    let keys = if changed || lookup.repair_step(&default).is_none() { vec![key] } else { vec![default] };
+    let repaired = [key, default].into_iter().find(|key| lookup.repair_step(key).is_some());
     Finding {
         witness: packet.map(|packet| Witness::of(packet, can_target_forward(lookup, route))),
         because: vec![route.id.clone()],
-        desired: keys.into_iter().filter(|key| lookup.repair_step(key).is_some()).collect(),
-        ..check.finding(FindingSubject::of(routes.found), &[about], defect)
+        desired: Vec::from_iter(repaired),
+        ..check.finding(FindingSubject::of(routes.found), &[role], defect)
     }
 }
 
@@ -114,7 +112,7 @@ pub(super) fn check_default_routes(check: &Check, context: &CheckContext<'_>) ->
         let defect = NetworkDefect::NoRoute { subnet: &routes.key.role, packet };
         let key = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
         findings.push(Finding {
-            witness: Some(Witness::of(packet, false)),
+            witness: Some(Witness::blocked(packet)),
             because: vec![routes.found.id.clone()],
             desired: vec![key],
             ..check.finding(FindingSubject::of(routes.found), &[&routes.key.role], &defect)
@@ -153,71 +151,74 @@ fn wrong_table_finding(
     check: &Check,
     context: &CheckContext<'_>,
     lookup: &ResourceIndex<'_>,
-    own: &str,
-    used: &str,
+    own_role: &str,
+    used_table: &str,
     strays: &[SubnetWithWrongTable<'_>],
 ) -> Option<Finding> {
-    let resource = context.resource(Kind::RouteTable, own)?;
+    let resource = context.resource(Kind::RouteTable, own_role)?;
     let first = strays.first()?;
 
     // These subnets all use the same wrong table, so the first one stands for the rest.
-    let (severity, evidence) = assess_wrong_table(check, context, lookup, first);
+    let (severity, witness) = assess_wrong_table(check, context, lookup, first);
     let roles: Vec<String> = strays.iter().map(|stray| stray.side.subnet_role(stray.zone)).collect();
 
     let table = lookup.by_key(&resource.key);
     let mut keys: Vec<ResourceKey> = Vec::new();
     if table.is_none() {
         let missing_table = Reference::Key(resource.key.clone());
-        let inside = lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with(&format!("{own}/")));
+        let route_steps =
+            lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with(&format!("{own_role}/")));
         keys.push(resource.key.clone());
-        keys.extend(inside.map(|step| step.key.clone()));
+        keys.extend(route_steps.map(|step| step.key.clone()));
         // The gateway endpoint has lost the table too, which no other finding covers.
-        let names = |step: &&PlanStep| {
+        let refers_to_table = |step: &&PlanStep| {
             matches!(&step.action, StepAction::Create { resource } | StepAction::Update { resource, .. }
             if resource.spec.references().contains(&missing_table))
         };
-        keys.extend(lookup.repair_steps(Kind::GatewayEndpoint).filter(names).map(|step| step.key.clone()));
+        keys.extend(lookup.repair_steps(Kind::GatewayEndpoint).filter(refers_to_table).map(|step| step.key.clone()));
     }
     let associations = roles.iter().map(|role| ResourceKey::new(Kind::RouteTableAssociation, role.clone()));
     keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
 
-    let defect = NetworkDefect::OtherTable { subnets: &roles, table: used, desired: &resource.name };
+    let defect = NetworkDefect::OtherTable { subnets: &roles, table: used_table, desired: &resource.name };
     let subject = if table.is_none() { FindingSubject::missing(resource) } else { FindingSubject::of(first.found) };
     Some(Finding {
         severity,
-        witness: evidence.map(|(packet, passes)| Witness::of(packet, passes)),
+        witness,
         because: strays.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
         desired: keys,
         ..check.finding(subject, &roles, &defect)
     })
 }
 
-/// Returns the severity of using the wrong table, a misrouted packet, and whether that packet is forwarded.
+/// Returns the severity of using the wrong table, and a misrouted packet.
 fn assess_wrong_table(
     check: &Check,
     context: &CheckContext<'_>,
     lookup: &ResourceIndex<'_>,
     stray: &SubnetWithWrongTable<'_>,
-) -> (Severity, Option<(Packet, bool)>) {
+) -> (Severity, Option<Witness>) {
     let evaluator = RouteEvaluator { context, lookup, side: stray.side, zone: stray.zone };
     let routing = effective_route_table(context, lookup, stray.found);
 
-    let mut worst = (Severity::Info, None);
+    let mut worst = Severity::Info;
+    let mut witness = None;
     for route in routing.routes.iter().filter(|route| !route.packets.is_empty()) {
         let severity = match evaluator.classify(route) {
             RouteClass::Intended => continue,
             RouteClass::Internet => Severity::Critical,
             _ => check.severity,
         };
-        if severity > worst.0 {
-            worst =
-                (severity, evaluator.witness(&route.packets).map(|packet| (packet, can_target_forward(lookup, route))));
+        if severity > worst {
+            worst = severity;
+            witness =
+                evaluator.witness(&route.packets).map(|packet| Witness::of(packet, can_target_forward(lookup, route)));
         }
     }
 
     // A packet without any route becomes the witness only if no route is wrong.
     match evaluator.witness(&evaluator.unrouted_packets(&routing)) {
-        Some(packet) if worst.0 < check.severity => (check.severity, Some((packet, false))),
-        _ => worst,
+        Some(packet) if worst < check.severity => (check.severity, Some(Witness::blocked(packet))),
+        _ => (worst, witness),
     }
 }

@@ -84,43 +84,54 @@ fn check_cluster_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
 /// never fixes the first, because only the user can choose between two engines.
 fn check_manager_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let owned = |owner| owner == DriftOwner::Check(check.id);
-    let of = |kept| owned_changes(context, kept, &owned).first().map(|change| (kept, change.from.as_str()));
-    let mismatched: Vec<(&MatchedResource<'_>, &str)> = context.compared.kept.values().filter_map(of).collect();
-    let (untagged, other): (Vec<_>, Vec<_>) =
-        mismatched.into_iter().partition(|(kept, _)| !kept.found.tags.contains_key(MANAGED_BY));
-    let total = context.compared.kept.len();
-    let of_cluster = |all: &[(&MatchedResource<'_>, &str)], what: &str, defect: &ResourceDefect<'_>| {
-        let (first, _) = all.first()?;
-        let item = format!("{}/{what}", context.network.cluster());
-        let because = all.iter().map(|(kept, _)| kept.found.id.clone()).collect();
+    let mut untagged = Vec::new();
+    let mut managed_by_others = Vec::new();
+    let mut other_managers = BTreeSet::new();
+    for kept in context.compared.kept.values() {
+        let Some(change) = owned_changes(context, kept, &owned).first().copied() else { continue };
+        if kept.found.tags.contains_key(MANAGED_BY) {
+            managed_by_others.push(kept);
+            other_managers.insert(change.from.as_str());
+        } else {
+            untagged.push(kept);
+        }
+    }
+
+    let shared_finding = |resources: &[&MatchedResource<'_>], label: &str, defect: &ResourceDefect<'_>| {
+        let first = resources.first()?;
+        let item = format!("{}/{label}", context.network.cluster());
+        let because = resources.iter().map(|kept| kept.found.id.clone()).collect();
         Some(Finding { because, ..check.finding(FindingSubject::kept(first), &[item], defect) })
     };
-    let names: BTreeSet<&str> = other.iter().map(|(_, manager)| *manager).collect();
-    let defect = ResourceDefect::OtherManagers { count: other.len(), total, managers: names.into_iter().collect() };
-    let mut all: Vec<Finding> = of_cluster(&other, "writers", &defect).into_iter().collect();
+    let total = context.compared.kept.len();
+
+    let managers = other_managers.into_iter().collect();
+    let defect = ResourceDefect::OtherManagers { count: managed_by_others.len(), total, managers };
+    let mut findings = Vec::from_iter(shared_finding(&managed_by_others, "writers", &defect));
+
     let defect = ResourceDefect::NoManager { count: untagged.len(), total };
-    all.extend(of_cluster(&untagged, "no-writer", &defect).map(|finding| {
-        let desired = untagged.iter().map(|(kept, _)| kept.resource.key.clone()).collect();
-        Finding { desired, severity: Severity::Low, ..finding }
-    }));
-    all
+    if let Some(finding) = shared_finding(&untagged, "no-writer", &defect) {
+        let desired = untagged.iter().map(|kept| kept.resource.key.clone()).collect();
+        findings.push(Finding { desired, severity: Severity::Low, ..finding });
+    }
+    findings
 }
 
 /// Reports duplicates of the resource that the planner keeps, which is the one in use. Rules that allow the same
 /// traffic twice do not count.
 fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let keys = keys_by_id(context);
-    let owned = |second: &&DuplicateResource<'_>| {
-        owners::duplicate_resource_owner(second.found.kind()) == DriftOwner::Check(check.id)
+    let owned = |duplicate: &&DuplicateResource<'_>| {
+        owners::duplicate_resource_owner(duplicate.found.kind()) == DriftOwner::Check(check.id)
     };
-    let reported = |second: &DuplicateResource<'_>| {
-        let kind = second.found.kind();
-        let found = second.found;
-        let kept = second.kept;
+    let to_finding = |duplicate: &DuplicateResource<'_>| {
+        let kind = duplicate.found.kind();
+        let found = duplicate.found;
+        let kept = duplicate.kept;
         let key = keys.get(&(kind, kept.id.as_str()))?;
         let defect = ResourceDefect::Duplicate { found, kept };
         let subject = FindingSubject::named(found, &kept.name);
         Some(Finding { because: vec![found.id.clone()], ..check.finding(subject, &[format!("{key}/second")], &defect) })
     };
-    context.compared.seconds.iter().filter(owned).filter_map(reported).collect()
+    context.compared.seconds.iter().filter(owned).filter_map(to_finding).collect()
 }

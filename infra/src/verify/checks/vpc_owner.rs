@@ -48,16 +48,20 @@ pub(in crate::verify) fn is_check_applicable(check: &Check, network: &Network) -
     match check.topic {
         Topic::FlowLogs => network.has_flow_log(),
         _ if network.vpc_id().is_none() || is_vpc_owner_check(check) => true,
+        // The default security group, and other instances in the subnets, are the owner's business too.
         topic => !is_network_topic(topic) && !["KV-SG-011", "KV-EC2-011"].contains(&check.id),
     }
 }
 
 fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let all = find_traffic_obstacles(context.network, &context.snapshot.observed.found).into_iter();
-    let finding = |one: TrafficObstacle| {
-        let subject = FindingSubject { kind: None, id: one.by.clone(), name: String::new() };
-        let witness = one.packet.filter(|_| one.is_blocked).map(|packet| Witness::of(packet, false));
-        Finding { witness, ..check.finding(subject, &[one.flow.replace(' ', "-")], &one) }
+    let obstacles = find_traffic_obstacles(context.network, &context.snapshot.observed.found).into_iter();
+    let finding = |obstacle: TrafficObstacle| {
+        let subject = FindingSubject { kind: None, id: obstacle.by.clone(), name: String::new() };
+        let witness = if obstacle.is_blocked { obstacle.packet.map(Witness::blocked) } else { None };
+        Finding { witness, ..check.finding(subject, &[obstacle.flow.replace(' ', "-")], &obstacle) }
     };
-    all.filter(|one| one.is_blocked == (check.severity > Severity::Info)).map(finding).collect()
+
+    // The informational check reports the untraceable paths, and the other one the blocked paths.
+    let reports_blocked = check.severity > Severity::Info;
+    obstacles.filter(|obstacle| obstacle.is_blocked == reports_blocked).map(finding).collect()
 }

@@ -81,13 +81,13 @@ fn describe_change(kept: &MatchedResource<'_>, change: &FieldDifference) -> Stri
 
 fn describe_policy_changes(found: &BTreeMap<String, String>, desired: &BTreeMap<String, String>) -> String {
     let names: BTreeSet<&String> = found.keys().chain(desired.keys()).collect();
-    let reported = names.into_iter().filter_map(|name| match (found.get(name), desired.get(name)) {
+    let descriptions = names.into_iter().filter_map(|name| match (found.get(name), desired.get(name)) {
         (Some(_), None) => Some(format!("policy {} is not intended", truncate(name))),
         (None, Some(_)) => Some(format!("policy {name} is missing")),
-        (Some(one), Some(other)) if one != other => Some(format!("policy {name} allows something else")),
+        (Some(actual), Some(expected)) if actual != expected => Some(format!("policy {name} allows something else")),
         _ => None,
     });
-    reported.collect::<Vec<_>>().join(", ")
+    descriptions.collect::<Vec<_>>().join(", ")
 }
 
 fn truncate(text: &str) -> String {

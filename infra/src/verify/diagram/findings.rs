@@ -84,15 +84,19 @@ impl NumberedFinding<'_> {
 
 fn has_port(entry: &TrafficEntry, packet: &Packet) -> bool {
     let traffic = entry.traffic.as_ref();
-    traffic.is_some_and(|one| one.protocols.contains(&packet.protocol) && one.ports.contains(&packet.destination_port))
+    traffic.is_some_and(|traffic| {
+        traffic.protocols.contains(&packet.protocol) && traffic.ports.contains(&packet.destination_port)
+    })
 }
 
 impl PacketPath {
     fn of(witness: &Witness, network: &Network, matrix: &TrafficMatrix) -> Option<Self> {
         let packet = witness.packet?;
         let is_request = |packet: &Packet| {
-            let mut intended =
-                matrix.entries.iter().filter(|one| matches!(one.state, TrafficState::Allowed | TrafficState::Blocked));
+            let mut intended = matrix
+                .entries
+                .iter()
+                .filter(|entry| matches!(entry.state, TrafficState::Allowed | TrafficState::Blocked));
             intended.any(|entry| has_port(entry, packet))
         };
         let is_reply = !witness.passes && !is_request(&packet) && is_request(&packet.reply());
@@ -150,7 +154,13 @@ fn receiver(address: IpAddr, network: &Network, matrix: &TrafficMatrix) -> Optio
     }
     network.zones().iter().find_map(|zone| {
         let is_in = |block| IpNet::V4(block).contains(&address);
-        if is_in(zone.private) { Some(Role::Nodes) } else { is_in(zone.public).then_some(Role::LoadBalancer) }
+        if is_in(zone.private) {
+            Some(Role::Nodes)
+        } else if is_in(zone.public) {
+            Some(Role::LoadBalancer)
+        } else {
+            None
+        }
     })
 }
 
@@ -162,7 +172,7 @@ pub(super) fn add(
     report: Option<&VerifyDocument>,
 ) {
     for NumberedFinding { finding, number, tone, is_placed, .. } in findings {
-        if let Some(key) = resource_key(finding, inventory).filter(|_| !is_placed) {
+        if !is_placed && let Some(key) = resource_key(finding, inventory) {
             for part in parts_of(scene, inventory.network, key).into_iter().filter(|part| part.finding.is_none()) {
                 part.tone = *tone;
                 part.finding = Some(*number);
@@ -192,7 +202,8 @@ pub(super) fn add(
 fn resource_key<'a>(finding: &Finding, inventory: &Inventory<'a>) -> Option<&'a ResourceKey> {
     let subject = &finding.resource;
     let kind = subject.kind?;
-    let named = inventory.seen.desired.iter().find(|one| one.key.kind == kind && one.name == subject.name);
+    let named =
+        inventory.seen.desired.iter().find(|resource| resource.key.kind == kind && resource.name == subject.name);
     inventory.lookup.key_of(kind, &subject.id).or(named.map(|resource| &resource.key))
 }
 

@@ -60,7 +60,9 @@ impl<'a> Inventory<'a> {
             scene.services = Some(self.resource("S3 endpoint", Kind::GatewayEndpoint, "s3"));
         }
 
-        scene.internet = scene.internet_gateway.is_some().then(|| self.part("Internet", &[]));
+        if scene.internet_gateway.is_some() {
+            scene.internet = Some(self.part("Internet", &[]));
+        }
         scene
     }
 
@@ -118,7 +120,9 @@ impl<'a> Inventory<'a> {
 
         if let Some((private, public)) = self.network.subnet_ids(zone) {
             drawn.private = self.existing_subnet(SubnetTier::Private, zone, private);
-            drawn.public = (public != private).then(|| self.existing_subnet(SubnetTier::Public, zone, public));
+            if public != private {
+                drawn.public = Some(self.existing_subnet(SubnetTier::Public, zone, public));
+            }
             return drawn;
         }
 
@@ -127,8 +131,9 @@ impl<'a> Inventory<'a> {
         if self.network.is_offline() {
             drawn.gateway = Some(self.endpoints());
         } else {
-            let is_host = self.network.gateway_zone(zone) == zone;
-            drawn.gateway = is_host.then(|| self.resource("NAT gateway", Kind::NatGateway, zone.name.as_str()));
+            if self.network.gateway_zone(zone) == zone {
+                drawn.gateway = Some(self.resource("NAT gateway", Kind::NatGateway, zone.name.as_str()));
+            }
             drawn.gateway_zone = self.nat_zone(zone).or(self.network.single_gateway()).unwrap_or(index);
         }
         drawn
@@ -153,8 +158,11 @@ impl<'a> Inventory<'a> {
             SubnetTier::Public if self.network.is_internal() => "Load balancer's subnet",
             SubnetTier::Public => "Public subnet",
         };
-        let block = self.network.is_placed().then(|| tier.block(zone).to_string());
-        self.part(title, &Vec::from_iter(block.into_iter().chain([id.to_owned()])))
+        if self.network.is_placed() {
+            self.part(title, &[tier.block(zone).to_string(), id.to_owned()])
+        } else {
+            self.part(title, &[id.to_owned()])
+        }
     }
 
     fn endpoints(&self) -> Part {

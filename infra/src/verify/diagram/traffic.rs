@@ -61,14 +61,14 @@ fn label(entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) -> Label {
 
     // A finding has one packet, but a defect can block several flows. The others belong to some blocking finding.
     let is_blocked = entry.state == TrafficState::Blocked;
-    let has_cause = is_blocked && findings.iter().any(|one| one.tone == Tone::Bad && one.may_block());
+    let has_cause = is_blocked && findings.iter().any(|finding| finding.tone == Tone::Bad && finding.may_block());
     label.tone = if has_cause { Tone::Bad } else { Tone::Warning };
 
-    let about = findings.iter_mut().filter(|one| one.path.as_ref().is_some_and(|path| path.is_about(entry)));
-    let mut about: Vec<&mut NumberedFinding<'_>> = about.collect();
+    let related = findings.iter_mut().filter(|finding| finding.path.as_ref().is_some_and(|path| path.is_about(entry)));
+    let mut related: Vec<&mut NumberedFinding<'_>> = related.collect();
     // Two findings about the same ports each get the label that has their own packet.
-    about.sort_by_key(|one| !one.path.as_ref().is_some_and(|path| entry.packets.contains(&path.request)));
-    if let Some(finding) = about.first_mut() {
+    related.sort_by_key(|finding| !finding.path.as_ref().is_some_and(|path| entry.packets.contains(&path.request)));
+    if let Some(finding) = related.first_mut() {
         finding.is_placed = true;
         label.tone = finding.tone.max(Tone::Warning);
         label.finding = Some(finding.number);
@@ -89,13 +89,13 @@ fn surrounds(outer: &Source, inner: &Source) -> bool {
     let [block] = outer.addresses.as_slice() else { return false };
     outer.kind <= SourceKind::Vpc
         && !inner.addresses.is_empty()
-        && inner.addresses.iter().all(|one| block.contains(one))
+        && inner.addresses.iter().all(|address| block.contains(address))
 }
 
 impl Wiring<'_> {
     fn is_worth_showing(&self, entry: &TrafficEntry) -> bool {
         let source = &self.matrix.sources[entry.source];
-        let is = |ports| entry.traffic == Some(RuleTraffic::of_packets(ports, Vec::new()));
+        let is_exactly = |ports| entry.traffic == Some(RuleTraffic::of_packets(ports, Vec::new()));
         let api = self.inventory.network.ports().api;
         let is_api = entry.traffic.as_ref().is_some_and(|traffic| traffic.ports == (api..=api));
         if entry.to == Role::Outbound || (source.kind == SourceKind::Balancer && is_api) {
@@ -105,15 +105,17 @@ impl Wiring<'_> {
         if !entry.state.is_violation() {
             let is_idle_internet = source.kind == SourceKind::Internet && entry.state == TrafficState::Unrouted;
             let is_own_client = source.kind == SourceKind::Nodes && entry.to == Role::LoadBalancer;
-            if is(ProtocolPorts::TOO_LARGE) || is_idle_internet || is_own_client {
+            if is_exactly(ProtocolPorts::TOO_LARGE) || is_idle_internet || is_own_client {
                 return false;
             }
         }
+
+        // What a wider source already shows is not repeated.
         !self.matrix.entries.iter().any(|other| {
-            let says_it = other.state == entry.state
+            let implies_state = other.state == entry.state
                 || (entry.state == TrafficState::Filtered && other.state == TrafficState::Open);
             let is_wider = other.source != entry.source && surrounds(&self.matrix.sources[other.source], source);
-            other.to == entry.to && other.traffic == entry.traffic && says_it && is_wider
+            other.to == entry.to && other.traffic == entry.traffic && implies_state && is_wider
         })
     }
 
@@ -163,7 +165,11 @@ impl Wiring<'_> {
 
     /// Draws the packet of a finding that no entry shows. Returns whether the picture has its path.
     fn add_packet(&mut self, finding: &NumberedFinding<'_>) -> bool {
-        let Some(path) = finding.path.as_ref().filter(|_| finding.tone > Tone::Normal) else { return false };
+        let Some(path) = &finding.path else { return false };
+        if finding.tone <= Tone::Normal {
+            return false;
+        }
+
         let PacketPath { request, source, to, is_dropped, .. } = *path;
         let label =
             Label { text: ports_label(&path.traffic()), tone: finding.tone, is_dropped, finding: Some(finding.number) };
@@ -179,9 +185,13 @@ impl Wiring<'_> {
             (Role::Nodes, SourceKind::Balancer) => zone_of(request.destination).map(Link::Forward),
             (Role::Nodes, SourceKind::Nodes) => Some(Link::Peers),
             (Role::Nodes, _) => Some(Link::ToNodes(origin(kind))),
-            (Role::LoadBalancer, _) => self.scene.balancer.is_some().then_some(Link::ToBalancer(origin(kind))),
+            (Role::LoadBalancer, _) if self.scene.balancer.is_none() => None,
+            (Role::LoadBalancer, _) => Some(Link::ToBalancer(origin(kind))),
         };
-        link.inspect(|link| self.add_from(source, *link, label)).is_some()
+        let Some(link) = link else { return false };
+
+        self.add_from(source, link, label);
+        true
     }
 
     fn add_from(&mut self, source: usize, link: Link, label: Label) {
@@ -244,11 +254,11 @@ impl Wiring<'_> {
             }
             let receiver = if matches!(link, Link::ToBalancer(_)) { "the load balancer" } else { "the nodes" };
             for (source, ports) in senders {
-                let way = match link {
+                let heading = match link {
                     Link::Peers => "Between the nodes".to_owned(),
                     _ => format!("From {} to {receiver}", self.matrix.sources[*source].name),
                 };
-                notes.push(format!("{way}: {}", ports.join(", ")));
+                notes.push(format!("{heading}: {}", ports.join(", ")));
             }
         }
 

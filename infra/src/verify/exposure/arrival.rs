@@ -10,13 +10,13 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use packets::PacketSet;
+use packets::{Packet, PacketSet};
 
 use super::forwarding::ForwardedPath;
 use super::index::InventoryIndex;
-use super::inventory::{GroupMember, InventoryGroup, InventorySubnet};
+use super::inventory::{Addressing, GroupMember, InventoryGroup, InventorySubnet};
 use super::opening::SERVICE_PORTS;
-use super::sets::{family, from_sources};
+use super::sets::{IpFamily, from_sources};
 use crate::resource::{Direction, RouteTarget};
 use crate::verify::finding::Witness;
 use crate::verify::layers::acls::AccessList;
@@ -56,6 +56,41 @@ pub(super) enum Arrival<'a> {
     Unused,
 }
 
+/// How likely it is that the packets arrive, most likely first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ArrivalRank {
+    Certain,
+    Possible,
+    Unknown,
+    Stopped,
+}
+
+impl Arrival<'_> {
+    const fn rank(&self) -> ArrivalRank {
+        match self {
+            Self::Arrives { .. } | Self::Forwarded { .. } => ArrivalRank::Certain,
+            Self::MayArrive { .. } | Self::MayBeForwarded { .. } => ArrivalRank::Possible,
+            Self::Unknown => ArrivalRank::Unknown,
+            Self::DroppedByAcl { .. } | Self::NoRoute { .. } | Self::NoPublicAddress { .. } | Self::Unused => {
+                ArrivalRank::Stopped
+            }
+        }
+    }
+
+    /// Describes a packet that the group admits and that has this fate.
+    fn witness(&self, packet: Packet) -> Witness {
+        let admitted = Witness::passing(packet);
+        match *self {
+            Self::Arrives { .. } | Self::Forwarded { .. } => Witness { arrives: Some(true), ..admitted },
+            Self::MayArrive { .. } | Self::MayBeForwarded { .. } | Self::Unknown => admitted,
+            Self::DroppedByAcl { acl: blocker, .. } | Self::NoRoute { table: blocker, .. } => {
+                Witness { arrives: Some(false), stopped_by: Some(blocker.to_owned()), ..admitted }
+            }
+            Self::NoPublicAddress { .. } | Self::Unused => Witness { arrives: Some(false), ..admitted },
+        }
+    }
+}
+
 impl fmt::Display for Arrival<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -85,8 +120,9 @@ struct RoutedSenders {
 impl RoutedSenders {
     fn of(table: &str, routes: &BTreeMap<String, RouteTarget>) -> Self {
         let resolved = routes::resolve_routes(table, routes);
-        let senders = |counts: fn(&NextHop) -> bool| {
-            PacketSet::union_of(resolved.iter().filter(|one| counts(&one.target)).map(|one| &one.packets)).replies()
+        let senders = |is_via: fn(&NextHop) -> bool| {
+            PacketSet::union_of(resolved.iter().filter(|route| is_via(&route.target)).map(|route| &route.packets))
+                .replies()
         };
         let certain = senders(|target| matches!(target, NextHop::InternetGateway(_)));
         // A route to a prefix list may hold any sender, unless it leads to a NAT gateway or a gateway endpoint.
@@ -113,11 +149,19 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    fn union_of(all: &[Self]) -> Self {
-        let certain = PacketSet::union_of(all.iter().map(|one| &one.certain));
-        let possible = PacketSet::union_of(all.iter().map(|one| &one.possible));
+    fn union_of(reaches: &[Self]) -> Self {
+        let certain = PacketSet::union_of(reaches.iter().map(|reach| &reach.certain));
+        let possible = PacketSet::union_of(reaches.iter().map(|reach| &reach.possible));
         Self { certain, possible }
     }
+}
+
+/// Selects the members that count as having a public address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PublicMembers {
+    Known,
+    /// Also those for which the input does not say.
+    Possible,
 }
 
 /// Follows packets to the members of groups. Each route table and network ACL is evaluated once.
@@ -141,30 +185,33 @@ impl<'a> ArrivalTracer<'a> {
                 acls.entry(id.as_str()).or_insert_with(|| AccessList::of_entries(id, entries).admitted(Direction::In));
             }
         }
+
         let tracer = Self { index, tables, acls, reaching_unassigned: PacketSet::none() };
         let mut reaching = Vec::new();
         for member in distinct_members(index.inventory.members.iter().filter(|member| member.groups.is_none())) {
-            for is_v4 in [true, false] {
-                let (packets, arrival) = tracer.follow(member, from_sources(family(is_v4)), is_v4);
-                reaching.extend((arrival == Arrival::Unknown).then_some(packets));
+            for family in IpFamily::BOTH {
+                let (packets, arrival) = tracer.follow(member, from_sources(family.addresses()), family);
+                if arrival == Arrival::Unknown {
+                    reaching.push(packets);
+                }
             }
         }
         Self { reaching_unassigned: PacketSet::union_of(&reaching), ..tracer }
     }
 
-    /// The packets that reach any of these members. With `only_public`, a public address must be known.
-    pub(super) fn reach(&self, members: &[&'a GroupMember], only_public: bool) -> Reach {
-        Reach::union_of(&[self.direct_reach(members, only_public), self.forwarded_reach(members, None)])
+    /// The packets that reach any of these members.
+    pub(super) fn reach(&self, members: &[&'a GroupMember], public: PublicMembers) -> Reach {
+        Reach::union_of(&[self.direct_reach(members, public), self.forwarded_reach(members, None)])
     }
 
     /// The packets that load balancers forward to any of these members, through one listener or through all.
     pub(super) fn forwarded_reach(&self, members: &[&'a GroupMember], listener: Option<&str>) -> Reach {
-        let mut all = Vec::new();
+        let mut reaches = Vec::new();
         for member in members {
             let paths = self.paths_to(member).filter(|path| listener.is_none_or(|place| place == path.listener.place));
-            all.extend(paths.map(|path| self.follow_path(path, member)));
+            reaches.extend(paths.map(|path| self.follow_path(path, member)));
         }
-        Reach::union_of(&all)
+        Reach::union_of(&reaches)
     }
 
     fn paths_to(&self, member: &GroupMember) -> impl Iterator<Item = &'a ForwardedPath<'a>> + use<'a> {
@@ -172,14 +219,16 @@ impl<'a> ArrivalTracer<'a> {
     }
 
     fn follow_path(&self, path: &ForwardedPath<'a>, target: &GroupMember) -> Reach {
-        let sent = path.forward(&self.direct_reach(&path.balancer, false));
+        let sent = path.forward(&self.direct_reach(&path.balancer, PublicMembers::Possible));
         if !path.preserves_client_address {
             return sent;
         }
 
         // The target's network ACL sees the client's address too.
-        match self.subnet(target).and_then(|one| self.acls.get(one.acl.as_ref()?.0.as_str())) {
-            Some(acl) => Reach { certain: sent.certain.intersection(acl), possible: sent.possible.intersection(acl) },
+        match self.acl_of(target) {
+            Some((_, acl)) => {
+                Reach { certain: sent.certain.intersection(acl), possible: sent.possible.intersection(acl) }
+            }
             None => Reach { certain: PacketSet::none(), ..sent },
         }
     }
@@ -187,37 +236,50 @@ impl<'a> ArrivalTracer<'a> {
     /// The packets of `set` that each listener may forward to a member.
     fn follow_forwarded(&self, member: &'a GroupMember, set: &PacketSet) -> Vec<(PacketSet, Arrival<'a>)> {
         let at = member.place.as_str();
-        let mut all = Vec::new();
+        let mut outcomes = Vec::new();
         for path in self.paths_to(member) {
             let listener = path.listener.place.as_str();
             let reach = self.follow_path(path, member);
             if set.overlaps(&reach.certain) && member.groups.is_some() {
-                all.push((set.intersection(&reach.certain), Arrival::Forwarded { at, listener }));
+                outcomes.push((set.intersection(&reach.certain), Arrival::Forwarded { at, listener }));
             } else if set.overlaps(&reach.possible) && at == listener {
-                all.push((set.intersection(&reach.possible), Arrival::Unknown));
+                // This member only stands for the listener's unknown targets.
+                outcomes.push((set.intersection(&reach.possible), Arrival::Unknown));
             } else if set.overlaps(&reach.possible) {
-                all.push((set.intersection(&reach.possible), Arrival::MayBeForwarded { at, listener }));
+                outcomes.push((set.intersection(&reach.possible), Arrival::MayBeForwarded { at, listener }));
             }
         }
-        all
+        outcomes
     }
 
     /// The packets that reach any of these members at its own public address.
-    pub(super) fn direct_reach(&self, members: &[&'a GroupMember], only_public: bool) -> Reach {
+    pub(super) fn direct_reach(&self, members: &[&'a GroupMember], public: PublicMembers) -> Reach {
         let mut certain = Vec::new();
         let mut possible = Vec::new();
         for member in distinct_members(members.iter().copied()) {
-            for (is_v4, is_public) in [(true, member.has_public_ipv4), (false, member.has_public_ipv6)] {
-                if !is_public.unwrap_or(!only_public) {
+            let routes = self.routes_of(member);
+            let acl = self.acl_of(member);
+            for family in IpFamily::BOTH {
+                let addressing = addressing_of(member, family);
+                if addressing == Addressing::Private
+                    || (addressing == Addressing::Unknown && public == PublicMembers::Known)
+                {
                     continue;
                 }
-                let subnet = self.subnet(member);
-                let routes = subnet.and_then(|one| self.tables.get(one.routes.as_ref()?.0.as_str()));
-                let acl = subnet.and_then(|one| self.acls.get(one.acl.as_ref()?.0.as_str()));
-                let layers = routes.map(|routes| &routes.possible).into_iter().chain(acl);
-                let unstopped = layers.fold(from_sources(family(is_v4)), |set, layer| set.intersection(layer));
-                if let (Some(true), Some(routes), Some(_)) = (is_public, routes, acl) {
-                    certain.push(unstopped.intersection(&routes.certain));
+
+                let mut unstopped = from_sources(family.addresses());
+                if let Some((_, senders)) = routes {
+                    unstopped = unstopped.intersection(&senders.possible);
+                }
+                if let Some((_, admitted)) = acl {
+                    unstopped = unstopped.intersection(admitted);
+                }
+
+                if addressing == Addressing::Public
+                    && acl.is_some()
+                    && let Some((_, senders)) = routes
+                {
+                    certain.push(unstopped.intersection(&senders.certain));
                 }
                 possible.push(unstopped);
             }
@@ -231,27 +293,23 @@ impl<'a> ArrivalTracer<'a> {
         group: &InventoryGroup,
         members: &[&'a GroupMember],
         set: &PacketSet,
-        is_v4: bool,
+        family: IpFamily,
     ) -> (Option<Witness>, Arrival<'a>) {
         let forwarded = members.iter().flat_map(|&member| {
             self.follow_forwarded(member, set).into_iter().map(move |outcome| (Some(member), outcome))
         });
         let members = distinct_members(members.iter().copied());
-        let tried = forwarded.chain(members.map(|member| (Some(member), self.follow(member, set.clone(), is_v4))));
+        let tried = forwarded.chain(members.map(|member| (Some(member), self.follow(member, set.clone(), family))));
 
-        let rank = |arrival: &Arrival<'_>| match arrival {
-            Arrival::Arrives { .. } | Arrival::Forwarded { .. } => 0,
-            Arrival::MayArrive { .. } | Arrival::MayBeForwarded { .. } => 1,
-            Arrival::Unknown => 2,
-            _ => 3,
-        };
         let has_all_members = self.index.inventory.has_all_members;
         let without_members = if has_all_members { Arrival::Unused } else { Arrival::Unknown };
-        let best = tried.min_by_key(|(_, (_, arrival))| rank(arrival));
+        let best = tried.min_by_key(|(_, (_, arrival))| arrival.rank());
         let (member, (mut packets, mut arrival)) = best.unwrap_or_else(|| (None, (set.clone(), without_members)));
 
         // The packets count as stopped only if no unknown resource may use the group and receive them.
-        if rank(&arrival) == 3 && (!(has_all_members || group.is_new) || set.overlaps(&self.reaching_unassigned)) {
+        let may_have_other_members = !has_all_members && !group.is_new;
+        if arrival.rank() == ArrivalRank::Stopped && (may_have_other_members || set.overlaps(&self.reaching_unassigned))
+        {
             arrival = Arrival::Unknown;
         }
 
@@ -259,67 +317,79 @@ impl<'a> ArrivalTracer<'a> {
         if packets.overlaps(&SERVICE_PORTS) {
             packets = packets.intersection(&SERVICE_PORTS);
         }
-        if let Some(address) = member.and_then(|member| member_address(member, self.subnet(member), is_v4)) {
+        if let Some(address) = member.and_then(|member| member_address(member, self.subnet(member), family)) {
             packets = packets.intersection(&routes::packets_to(vec![address.into()]));
         }
 
-        let (arrives, stopped_by) = match arrival {
-            Arrival::Arrives { .. } | Arrival::Forwarded { .. } => (Some(true), None),
-            Arrival::MayArrive { .. } | Arrival::MayBeForwarded { .. } | Arrival::Unknown => (None, None),
-            Arrival::DroppedByAcl { acl: by, .. } | Arrival::NoRoute { table: by, .. } => {
-                (Some(false), Some(by.to_owned()))
-            }
-            Arrival::NoPublicAddress { .. } | Arrival::Unused => (Some(false), None),
-        };
-        (packets.witness().map(|packet| Witness { arrives, stopped_by, ..Witness::of(packet, true) }), arrival)
+        (packets.witness().map(|packet| arrival.witness(packet)), arrival)
     }
 
     fn subnet(&self, member: &GroupMember) -> Option<&'a InventorySubnet> {
         self.index.inventory.subnets.get(member.subnet.as_ref()?)
     }
 
+    /// The id of a member's route table and the senders that it can answer, if the table is known.
+    fn routes_of(&self, member: &GroupMember) -> Option<(&'a str, &RoutedSenders)> {
+        let (id, _) = self.subnet(member)?.routes.as_ref()?;
+        Some((id.as_str(), self.tables.get(id.as_str())?))
+    }
+
+    /// The id of a member's network ACL and the packets that it admits, if the ACL is known.
+    fn acl_of(&self, member: &GroupMember) -> Option<(&'a str, &PacketSet)> {
+        let (id, _) = self.subnet(member)?.acl.as_ref()?;
+        Some((id.as_str(), self.acls.get(id.as_str())?))
+    }
+
     /// Returns the packets that get furthest towards a member, and where they end.
-    fn follow(&self, member: &'a GroupMember, mut set: PacketSet, is_v4: bool) -> (PacketSet, Arrival<'a>) {
+    fn follow(&self, member: &'a GroupMember, mut set: PacketSet, family: IpFamily) -> (PacketSet, Arrival<'a>) {
         let at = member.place.as_str();
-        let subnet = self.subnet(member);
-        let is_public = if is_v4 { member.has_public_ipv4 } else { member.has_public_ipv6 };
-        if is_public == Some(false) {
+        let addressing = addressing_of(member, family);
+        if addressing == Addressing::Private {
             return (set, Arrival::NoPublicAddress { at });
         }
 
-        let routes = subnet.and_then(|one| self.tables.get_key_value(one.routes.as_ref()?.0.as_str()));
-        if let Some((&table, senders)) = routes {
+        let routes = self.routes_of(member);
+        if let Some((table, senders)) = routes {
             if !set.overlaps(&senders.possible) {
                 return (set, Arrival::NoRoute { at, table });
             }
             set = set.intersection(&senders.possible);
         }
 
-        let acl = subnet.and_then(|one| self.acls.get_key_value(one.acl.as_ref()?.0.as_str()));
-        if let Some((&acl, admitted)) = acl {
+        let acl = self.acl_of(member);
+        if let Some((acl, admitted)) = acl {
             if !set.overlaps(admitted) {
                 return (set, Arrival::DroppedByAcl { at, acl });
             }
             set = set.intersection(admitted);
         }
 
-        let is_known = is_public.is_some() && acl.is_some() && member.groups.is_some();
+        if addressing == Addressing::Unknown || member.groups.is_none() {
+            return (set, Arrival::Unknown);
+        }
         match routes.map(|(_, senders)| set.intersection(&senders.certain)) {
-            Some(routed) if is_known && !routed.is_empty() => (routed, Arrival::Arrives { at }),
-            _ if is_public.is_some() && member.groups.is_some() => (set, Arrival::MayArrive { at }),
-            _ => (set, Arrival::Unknown),
+            Some(routed) if acl.is_some() && !routed.is_empty() => (routed, Arrival::Arrives { at }),
+            _ => (set, Arrival::MayArrive { at }),
         }
     }
+}
+
+fn addressing_of(member: &GroupMember, family: IpFamily) -> Addressing {
+    let is_public = match family {
+        IpFamily::V4 => member.has_public_ipv4,
+        IpFamily::V6 => member.has_public_ipv6,
+    };
+    is_public.map_or(Addressing::Unknown, Addressing::public_if)
 }
 
 /// Keeps the first of the members that the same packets reach.
 fn distinct_members<'a>(members: impl Iterator<Item = &'a GroupMember>) -> impl Iterator<Item = &'a GroupMember> {
     let mut seen = BTreeSet::new();
-    members.filter(move |&one| seen.insert((&one.subnet, one.has_public_ipv4, one.has_public_ipv6)))
+    members.filter(move |&member| seen.insert((&member.subnet, member.has_public_ipv4, member.has_public_ipv6)))
 }
 
 /// The member's address, or one that it could get in its subnet.
-fn member_address(member: &GroupMember, subnet: Option<&InventorySubnet>, is_v4: bool) -> Option<IpAddr> {
+fn member_address(member: &GroupMember, subnet: Option<&InventorySubnet>, family: IpFamily) -> Option<IpAddr> {
     let block: Option<&IpNet> = subnet.and_then(|subnet| subnet.block.as_ref());
-    member.addresses.iter().copied().chain(block.map(first_host)).find(|address| address.is_ipv4() == is_v4)
+    member.addresses.iter().copied().chain(block.map(first_host)).find(|address| IpFamily::of(*address) == family)
 }

@@ -56,23 +56,36 @@ struct DescribedPeer {
 #[doc(hidden)]
 pub fn read_described_groups(text: &str) -> Result<Inventory, serde_json::Error> {
     let DescribedGroups { security_groups, next_token } = serde_json::from_str(text)?;
-    let mut uses: BTreeMap<String, usize> = BTreeMap::new();
-    security_groups.iter().for_each(|one| *uses.entry(one.group_name.clone()).or_default() += 1);
+    let mut name_counts: BTreeMap<String, usize> = BTreeMap::new();
+    for group in &security_groups {
+        *name_counts.entry(group.group_name.clone()).or_default() += 1;
+    }
+
     let group = |DescribedGroup { group_id: id, group_name: name, vpc_id, ip_permissions }| {
-        let is_shared = uses.get(&name).is_some_and(|count| *count > 1);
+        let is_shared = name_counts.get(&name).is_some_and(|count| *count > 1);
         let label = if is_shared { format!("{vpc_id}/{name}") } else { name.clone() };
-        let rules =
-            ip_permissions.into_iter().enumerate().flat_map(|(at, one)| permission_rules(&id, at, one)).collect();
+        let rules = ip_permissions
+            .into_iter()
+            .enumerate()
+            .flat_map(|(number, permission)| permission_rules(&id, number, permission))
+            .collect();
         InventoryGroup { id, name, label, rules, ..InventoryGroup::default() }
     };
-    let gap = next_token.map(|_| InputGap::OnePage).or(security_groups.is_empty().then_some(InputGap::Empty));
+
+    let gap = if next_token.is_some() {
+        Some(InputGap::OnePage)
+    } else if security_groups.is_empty() {
+        Some(InputGap::Empty)
+    } else {
+        None
+    };
     Ok(Inventory { groups: security_groups.into_iter().map(group).collect(), gap, ..Inventory::default() })
 }
 
 fn permission_rules(group: &str, number: usize, permission: IpPermission) -> Vec<(String, SecurityGroupRule)> {
-    let blocks = permission.ip_ranges.into_iter().chain(permission.ipv6_ranges).map(|one| Peer::Cidr(one.value));
-    let lists = permission.prefix_list_ids.into_iter().map(|one| Peer::PrefixList(one.value));
-    let groups = permission.user_id_group_pairs.into_iter().map(|one| Peer::Group(Reference::Id(one.value)));
+    let blocks = permission.ip_ranges.into_iter().chain(permission.ipv6_ranges).map(|peer| Peer::Cidr(peer.value));
+    let lists = permission.prefix_list_ids.into_iter().map(|peer| Peer::PrefixList(peer.value));
+    let groups = permission.user_id_group_pairs.into_iter().map(|peer| Peer::Group(Reference::Id(peer.value)));
     let rule = |peer| SecurityGroupRule {
         group: Reference::Id(group.to_owned()),
         direction: Direction::In,

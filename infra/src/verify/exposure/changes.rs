@@ -13,7 +13,7 @@ use super::index::InventoryIndex;
 use super::inventory::{Inventory, InventoryGroup, SENSITIVE};
 use super::opening;
 use super::rules::{ParsedRule, Redaction, RulePeer, parse_rules, subtract};
-use super::sets::{NON_PUBLIC, describe_sources, family, from_sources, to_rows, to_set, with_sources};
+use super::sets::{IpFamily, NON_PUBLIC, describe_sources, from_sources, to_rows, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::finding::{ChangedTraffic, GroupChange};
 use crate::verify::layers::groups::RuleTraffic;
@@ -60,7 +60,7 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
         }
     }
 
-    changes.sort_by(|one, other| one.group.cmp(&other.group));
+    changes.sort_by(|left, right| left.group.cmp(&right.group));
     changes
 }
 
@@ -90,24 +90,36 @@ fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut G
         rules
     });
 
-    for (rules, others, rows) in [(&after, &before, &mut change.opens), (&before, &after, &mut change.closes)] {
-        // An unknown rule on the other side may admit the same packets.
-        let doubtful = to_set(others.iter().filter(|rule| !rule.is_certain()).map(|rule| &rule.form));
-        let difference = subtract(rules, others);
-        let mut by_peer: BTreeMap<&str, Vec<&ParsedRule<'_>>> = BTreeMap::new();
-        difference.iter().for_each(|rule| by_peer.entry(rule.peer.name()).or_default().push(rule));
+    describe_surplus(&after, &before, direction, &redaction, &mut change.opens);
+    describe_surplus(&before, &after, direction, &redaction, &mut change.closes);
+}
 
-        for (peer, rules) in by_peer {
-            let maybe_admitted = ports_that_may_admit(&rules[0].peer, others);
-            let certain = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));
-            let certain = certain.difference(&doubtful).difference(&maybe_admitted);
-            let possible = packets_of(rules.into_iter()).difference(&certain);
-            for (set, is_certain) in [(certain, true), (possible, false)] {
-                rows.extend(to_rows(&set).iter().map(|row| describe(row, peer, direction, is_certain, &redaction)));
-            }
-        }
-        rows.dedup();
+/// Appends rows for the traffic that `rules` admit and `others` do not.
+fn describe_surplus<'a>(
+    rules: &[ParsedRule<'a>],
+    others: &[ParsedRule<'a>],
+    direction: Direction,
+    redaction: &Redaction,
+    rows: &mut Vec<ChangedTraffic>,
+) {
+    // An unknown rule on the other side may admit the same packets.
+    let doubtful = to_set(others.iter().filter(|rule| !rule.is_certain()).map(|rule| &rule.form));
+    let surplus = subtract(rules, others);
+    let mut by_peer: BTreeMap<&str, Vec<&ParsedRule<'_>>> = BTreeMap::new();
+    for rule in &surplus {
+        by_peer.entry(rule.peer.name()).or_default().push(rule);
     }
+
+    for (peer, rules) in by_peer {
+        let maybe_admitted = ports_that_may_admit(&rules[0].peer, others);
+        let certain = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));
+        let certain = certain.difference(&doubtful).difference(&maybe_admitted);
+        let possible = packets_of(rules.into_iter()).difference(&certain);
+        for (set, is_certain) in [(certain, true), (possible, false)] {
+            rows.extend(to_rows(&set).iter().map(|row| describe(row, peer, direction, is_certain, redaction)));
+        }
+    }
+    rows.dedup();
 }
 
 /// The ports on which `others` admit a large block, in which AWS may assign the address of `peer`.
@@ -119,14 +131,14 @@ fn ports_that_may_admit(peer: &RulePeer, others: &[ParsedRule<'_>]) -> PacketSet
     let may_hold =
         |block: &IpNet| block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && has_that_kind(block);
     let large = others.iter().filter(|rule| rule.has_known_addresses() && rule.form.remotes.iter().any(may_hold));
-    to_set(&large.map(|rule| with_sources(&rule.form, family(true))).collect::<Vec<_>>())
+    to_set(&large.map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect::<Vec<_>>())
 }
 
 /// The address family of a named peer is not shown, so it must not split rows.
 fn packets_of<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>) -> PacketSet {
     let form = |rule: &ParsedRule<'_>| match rule.peer {
         RulePeer::Addresses => rule.form.clone(),
-        _ => with_sources(&rule.form, family(true)),
+        _ => with_sources(&rule.form, IpFamily::V4.addresses()),
     };
     to_set(&rules.map(form).collect::<Vec<_>>())
 }
@@ -148,8 +160,8 @@ fn describe(
     ChangedTraffic {
         summary: format!("{} {preposition} {shown}", redaction.ports(ports)),
         direction,
-        protocols: (!redaction.hides_ports).then(|| row.protocols.clone().into_inner()),
-        ports: (!redaction.hides_ports).then(|| row.ports.clone().into_inner()),
+        protocols: if redaction.hides_ports { None } else { Some(row.protocols.clone().into_inner()) },
+        ports: if redaction.hides_ports { None } else { Some(row.ports.clone().into_inner()) },
         peers,
         certain,
         member: None,

@@ -12,10 +12,13 @@ use super::checks::{DENIED, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::inventory::SENSITIVE;
 use super::masks::{mask_name, select_masked};
 use super::opening::PORT_CLASSES;
-use super::sets::{all_traffic, family, from_sources, to_set, with_sources};
+use super::sets::{IpFamily, all_traffic, from_sources, to_set, with_sources};
 use crate::network::Waiver;
 use crate::verify::finding::{Finding, FindingStatus, Severity, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
+
+/// The peer name that stands for known addresses.
+const ADDRESSES: &str = "";
 
 /// Packets that a waiver or a baseline entry accepts.
 pub(in crate::verify) struct Grant<'a> {
@@ -60,12 +63,14 @@ impl Grant<'_> {
                 is_used |= self.check == finding.id || part.severity > Severity::Info;
             }
         }
-        let left = traffic.parts.iter().filter(|part| !part.packets.is_empty()).map(|part| part.severity).max();
+
+        let remaining_severity =
+            traffic.parts.iter().filter(|part| !part.packets.is_empty()).map(|part| part.severity).max();
         // An unknown of any severity fails the run, so its info ports need no waiver beside the severe ones.
         let counts_info = finding.severity == Severity::Info || finding.status == FindingStatus::Fail;
-        let left = left.filter(|left| *left > Severity::Info || counts_info);
-        finding.severity = left.unwrap_or(finding.severity);
-        GrantEffect { is_used, accepts: is_touched && left.is_none() }
+        let remaining_severity = remaining_severity.filter(|severity| *severity > Severity::Info || counts_info);
+        finding.severity = remaining_severity.unwrap_or(finding.severity);
+        GrantEffect { is_used, accepts: is_touched && remaining_severity.is_none() }
     }
 
     /// A port that may be open to the internet may also be open to fewer addresses.
@@ -80,8 +85,9 @@ impl Grant<'_> {
             GrantedPeers::Few if part.severity > Severity::Info => None,
             GrantedPeers::Named(name) if *name != part.peer => None,
             GrantedPeers::Masked(masks) if part.peer.is_empty() || !masks.contains(mask_name(&part.peer).as_str()) => {
+                // No mask names the peer, so only the addresses within a masked block are granted.
                 let granted = self.packets.intersection(&from_sources(select_masked(sources, masks)));
-                granted.overlaps(&part.packets).then_some(granted)
+                if granted.overlaps(&part.packets) { Some(granted) } else { None }
             }
             _ => Some(self.packets.clone()),
         }
@@ -116,10 +122,12 @@ fn range_packets(check: &str, range: &RuleTraffic) -> PacketSet {
 /// Splits `GROUP/PORTS` or `GROUP/PORTS/ipv6`. A label may contain slashes, so there can be two readings.
 fn split_ports(text: &str, default_sources: Vec<IpNet>) -> Vec<(&str, RuleTraffic)> {
     let (text, sources) = match (text.strip_suffix("/ipv6"), text.strip_suffix("/own")) {
-        (Some(rest), _) => (rest, family(false)),
+        (Some(rest), _) => (rest, IpFamily::V6.addresses()),
         (_, Some(rest)) => (rest, all_addresses()),
         _ => (text, default_sources),
     };
+
+    // The ports are the last segment, as in `all`, or the last two, as in `tcp/22`.
     let starts = text.rmatch_indices('/').map(|(at, _)| at + 1).chain([0]).take(2);
     let reading = |start: usize| {
         let ports = match &text[start..] {
@@ -149,15 +157,14 @@ impl<'a> WaiverGrants<'a> {
         let resource = resource.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or(resource);
         let mut grants = vec![(resource, within_class(check, PacketSet::all()))];
         // The ports in a fingerprint of a `denied` row identify the row, and hidden ports identify nothing.
-        if check != DENIED.id && !resource.contains(SENSITIVE) {
+        // A bare `all` is a fingerprint segment or a group's name, not every packet of every group.
+        if check != DENIED.id && !resource.contains(SENSITIVE) && resource != "all" {
             let ranges = split_ports(resource, all_addresses()).into_iter();
-            // A bare `all` is a fingerprint segment or a group's name, not every packet of every group.
-            let ranges = ranges.filter(|_| resource != "all");
             grants.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
         }
 
         let (peers, sources) = match sources {
-            Some(blocks) => (GrantedPeers::Named(""), from_sources(blocks)),
+            Some(blocks) => (GrantedPeers::Named(ADDRESSES), from_sources(blocks)),
             None if check == LIMITED_SOURCES.id => (GrantedPeers::Few, PacketSet::all()),
             None => (GrantedPeers::Any, PacketSet::all()),
         };
@@ -169,9 +176,10 @@ impl<'a> WaiverGrants<'a> {
     /// The grants that name the finding's group.
     pub(in crate::verify) fn matching(&self, finding: &Finding) -> Vec<&Grant<'a>> {
         let Some(traffic) = &finding.traffic else { return Vec::new() };
-        let names =
-            |group: &str| group.is_empty() || traffic.name == group || traffic.labels.iter().any(|one| one == group);
-        self.0.iter().filter(|(group, _)| names(group)).map(|(_, grant)| grant).collect()
+        let names_group = |group: &str| {
+            group.is_empty() || traffic.name == group || traffic.labels.iter().any(|label| label == group)
+        };
+        self.0.iter().filter(|(group, _)| names_group(group)).map(|(_, grant)| grant).collect()
     }
 }
 
@@ -184,13 +192,13 @@ impl<'a> BaselineGrants<'a> {
         fingerprints: &'a BTreeSet<String>,
         records: &'a BTreeMap<String, BTreeSet<String>>,
     ) -> Self {
-        let mut all: BTreeMap<&str, Vec<(&str, Grant<'_>)>> = BTreeMap::new();
+        let mut by_key: BTreeMap<&str, Vec<(&str, Grant<'_>)>> = BTreeMap::new();
         for fingerprint in fingerprints {
             let Some((check, item)) = fingerprint.split_once('/') else { continue };
             let readings = if check == DENIED.id {
                 vec![(fingerprint.as_str(), all_traffic(all_addresses()))]
             } else {
-                split_ports(item, family(true))
+                split_ports(item, IpFamily::V4.addresses())
             };
             for (key, range) in readings {
                 let grants = match records.get(fingerprint) {
@@ -198,10 +206,10 @@ impl<'a> BaselineGrants<'a> {
                     None if item.contains(SENSITIVE) => Vec::new(),
                     None => vec![Grant { check, peers: GrantedPeers::Any, packets: range_packets(check, &range) }],
                 };
-                all.entry(key).or_default().extend(grants.into_iter().map(|grant| (fingerprint.as_str(), grant)));
+                by_key.entry(key).or_default().extend(grants.into_iter().map(|grant| (fingerprint.as_str(), grant)));
             }
         }
-        Self(all)
+        Self(by_key)
     }
 
     /// The grants for the finding's group, those of its own entry first.
@@ -226,7 +234,8 @@ fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: 
 
         // A record for a whole address family also covers named peers, but a smaller block covers only addresses.
         let (peer, remotes) = match peer.parse::<IpNet>() {
-            Ok(block) => ((block.prefix_len() > 0).then_some(""), vec![block]),
+            Ok(block) if block.prefix_len() == 0 => (None, vec![block]),
+            Ok(block) => (Some(ADDRESSES), vec![block]),
             Err(_) => (Some(peer), families.to_vec()),
         };
         let form = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));

@@ -13,7 +13,7 @@ use super::findings::GroupReview;
 use super::index::InventoryIndex;
 use super::inventory::UNKNOWN_GROUP;
 use super::rules::{ParsedRule, RulePeer};
-use super::sets::{NON_PUBLIC, clip, family, from_sources, sources_of, to_rows, to_set, with_sources};
+use super::sets::{IpFamily, NON_PUBLIC, clip, from_sources, sources_of, to_rows, to_set, with_sources};
 use crate::network::{DeniedRow, DeniedSource, GroupNames};
 use crate::verify::defects::{ExposureDefect, list_truncated};
 use crate::verify::finding::{Finding, FindingSubject, TrafficPart, Witness};
@@ -26,6 +26,28 @@ struct Violations<'a> {
     parts: Vec<TrafficPart>,
 }
 
+/// The part of a rule that violates a row, or may.
+struct RuleViolation<'a> {
+    /// The rule, clipped to the row's ports.
+    rule: ParsedRule<'a>,
+    forbidden: PacketSet,
+    is_certain: bool,
+}
+
+/// Whether a rule admits a sender that a row names. The result for several senders is the greatest of theirs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SourceMatch {
+    No,
+    Unknown,
+    Yes,
+}
+
+impl SourceMatch {
+    const fn known(matches: bool) -> Self {
+        if matches { Self::Yes } else { Self::No }
+    }
+}
+
 /// For each row, one finding for the examined rules that violate it, and one for those that may.
 pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Finding> {
     let group = review.group;
@@ -36,17 +58,19 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
     for row in rows.iter().filter(|row| group.matches_name(&row.to) || (group.is_unidentified && may_be_here(&row.to)))
     {
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
-        let mut sure = Violations::default();
+        let mut certain = Violations::default();
         let mut possible = Violations::default();
 
         // Certain rules come first: beside them, only an unknown value adds something, which a baseline must not hide.
         let mut judged: Vec<_> = review.examined.iter().filter_map(|rule| judge(review, rule, row, &ports)).collect();
-        judged.sort_by_key(|(_, _, is_certain)| !is_certain);
-        for (rule, packets, is_certain) in judged {
-            let list = match is_certain {
-                true => &mut sure,
-                false if sure.rules.is_empty() || rule.unknown.is_some() => &mut possible,
-                false => continue,
+        judged.sort_by_key(|violation| !violation.is_certain);
+        for RuleViolation { rule, forbidden: packets, is_certain } in judged {
+            let list = if is_certain {
+                &mut certain
+            } else if certain.rules.is_empty() || rule.unknown.is_some() {
+                &mut possible
+            } else {
+                continue;
             };
             let peer = rule.peer.name().to_owned();
             list.parts.push(TrafficPart { check: DENIED.id, severity: DENIED.severity, peer, packets });
@@ -54,13 +78,16 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
         }
 
         let item = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
-        if !sure.rules.is_empty() {
-            let shown =
-                if row.except.is_empty() { ports.to_string() } else { review.redaction.ports(ports_of(&sure.parts)) };
+        if !certain.rules.is_empty() {
+            let shown = if row.except.is_empty() {
+                ports.to_string()
+            } else {
+                review.redaction.ports(ports_of(&certain.parts))
+            };
             let defect = ExposureDefect::Denied { group: &group.label, ports: &shown, row };
-            let witness = witness(&sure.parts, row).filter(|_| !review.redaction.hides_witness(&ports));
+            let witness = if review.redaction.hides_witness(&ports) { None } else { witness(&certain.parts, row) };
             let finding = Finding { witness, ..DENIED.finding(group.subject(), &item, &defect) };
-            findings.push(review.with_evidence(finding, &sure.rules, sure.parts));
+            findings.push(review.with_evidence(finding, &certain.rules, certain.parts));
         }
 
         if let Some(rule) = possible.rules.first() {
@@ -73,13 +100,13 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
     findings
 }
 
-/// If a rule may violate the row: its part on the row's ports, the forbidden packets, and whether that is certain.
+/// Returns `None` if the rule cannot violate the row.
 fn judge<'a>(
     review: &GroupReview<'_>,
     rule: &ParsedRule<'a>,
     row: &DeniedRow,
     ports: &RuleTraffic,
-) -> Option<(ParsedRule<'a>, PacketSet, bool)> {
+) -> Option<RuleViolation<'a>> {
     if !rule.form.overlaps_ports(ports) {
         return None;
     }
@@ -114,7 +141,7 @@ fn judge<'a>(
 
     let remaining = ParsedRule { form: with_sources(&rule.form, sources_of(&packets)), ..rule.clone() };
     let allows_source = allows_denied_source(review.index, &remaining, row);
-    if allows_source == Some(false) {
+    if allows_source == SourceMatch::No {
         return None;
     }
 
@@ -127,11 +154,11 @@ fn judge<'a>(
     if matches!(rule.peer, RulePeer::Own { .. }) {
         unavoidable = unavoidable.difference(&on_same_ports(&admitted.difference(&unavoidable)));
     }
-    let is_certain = allows_source.is_some()
+    let is_certain = allows_source == SourceMatch::Yes
         && rule.unknown.is_none()
         && review.group.matches_name(&row.to)
         && !unavoidable.is_empty();
-    Some((clipped, packets, is_certain))
+    Some(RuleViolation { rule: clipped, forbidden: packets, is_certain })
 }
 
 /// The packets from every address that AWS may assign to `name`. A private one lies in its resource's subnet.
@@ -154,53 +181,52 @@ fn on_same_ports(set: &PacketSet) -> PacketSet {
 /// Lists the ports that no exception covers.
 fn ports_of(parts: &[TrafficPart]) -> String {
     let rows = parts.iter().flat_map(|part| to_rows(&part.packets));
-    let ports: Vec<RuleTraffic> = rows.map(|row| with_sources(&row, family(true))).collect();
+    let ports: Vec<RuleTraffic> = rows.map(|row| with_sources(&row, IpFamily::V4.addresses())).collect();
     list_truncated(&to_rows(&to_set(&ports)).iter().map(RuleTraffic::to_string).collect::<Vec<_>>())
 }
 
-/// Whether the rule admits a sender that the row names; none if that is not known.
-fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: &DeniedRow) -> Option<bool> {
+fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: &DeniedRow) -> SourceMatch {
     let remotes = &rule.form.remotes;
     let overlaps = |denied: &IpNet| remotes.iter().any(|block| block.contains(denied) || denied.contains(block));
     match (&row.from, &rule.peer) {
-        // Before the word had this meaning, it could only name a group.
+        // In older policies, `internet` could only be the name of a group.
         (DeniedSource::Internet, RulePeer::Group { id, .. }) => {
-            Some(index.group(id).is_some_and(|peer| peer.name == "internet"))
+            SourceMatch::known(index.group(id).is_some_and(|peer| peer.name == "internet"))
         }
-        (DeniedSource::Internet, _) => Some(true),
-        (DeniedSource::Addresses(denied), RulePeer::Addresses | RulePeer::UnreadList(_)) => Some(overlaps(denied)),
-        (DeniedSource::Addresses(denied), _) if denied.prefix_len() == 0 && overlaps(denied) => Some(true),
+        (DeniedSource::Internet, _) => SourceMatch::Yes,
+        (DeniedSource::Addresses(denied), RulePeer::Addresses | RulePeer::UnreadList(_)) => {
+            SourceMatch::known(overlaps(denied))
+        }
+        (DeniedSource::Addresses(denied), _) if denied.prefix_len() == 0 && overlaps(denied) => SourceMatch::Yes,
         (DeniedSource::Addresses(denied), RulePeer::Group { id, .. }) => has_member_in_cidrs(index, id, &[*denied]),
-        (DeniedSource::Addresses(_), RulePeer::Own { .. }) => Some(true),
+        (DeniedSource::Addresses(_), RulePeer::Own { .. }) => SourceMatch::Yes,
         (DeniedSource::Group(name), RulePeer::Group { id, .. }) => {
-            (id.starts_with("sg-") || index.group(id).is_some()).then(|| index.is_named(id, name))
+            let is_identified = id.starts_with("sg-") || index.group(id).is_some();
+            if is_identified { SourceMatch::known(index.is_named(id, name)) } else { SourceMatch::Unknown }
         }
-        (DeniedSource::Group(_), RulePeer::Own { .. }) => None,
-        (DeniedSource::Group(_), _) if remotes.iter().any(|block| block.prefix_len() == 0) => Some(true),
+        (DeniedSource::Group(_), RulePeer::Own { .. }) => SourceMatch::Unknown,
+        (DeniedSource::Group(_), _) if remotes.iter().any(|block| block.prefix_len() == 0) => SourceMatch::Yes,
         (DeniedSource::Group(name), _) => {
-            any_or_unknown(index.named(name).iter().map(|group| has_member_in_cidrs(index, &group.id, remotes)))
+            let per_group = index.named(name).iter().map(|group| has_member_in_cidrs(index, &group.id, remotes));
+            per_group.max().unwrap_or(SourceMatch::No)
         }
     }
 }
 
 /// Whether a member of the group has an address in the blocks, or is in a subnet that overlaps them.
-fn has_member_in_cidrs(index: &InventoryIndex<'_>, group: &str, blocks: &[IpNet]) -> Option<bool> {
+fn has_member_in_cidrs(index: &InventoryIndex<'_>, group: &str, blocks: &[IpNet]) -> SourceMatch {
     let inventory = index.inventory;
-    let members = index.members(group).iter();
-    let inside = members.map(|member| {
+    let overlaps = |cidr: IpNet| blocks.iter().any(|block| block.contains(&cidr) || cidr.contains(block));
+    let per_member = index.members(group).iter().map(|member| {
+        if !member.addresses.is_empty() {
+            return SourceMatch::known(member.addresses.iter().any(|address| overlaps(IpNet::from(*address))));
+        }
         let subnet = member.subnet.as_ref().and_then(|id| inventory.subnets.get(id)?.block);
-        let own: Vec<IpNet> = member.addresses.iter().copied().map(IpNet::from).collect();
-        let own = if own.is_empty() { vec![subnet?] } else { own };
-        Some(own.iter().any(|own| blocks.iter().any(|block| block.contains(own) || own.contains(block))))
+        subnet.map_or(SourceMatch::Unknown, |subnet| SourceMatch::known(overlaps(subnet)))
     });
-    let mut inside = inside.peekable();
-    if inside.peek().is_none() { inventory.has_all_members.then_some(false) } else { any_or_unknown(inside) }
-}
 
-/// True if one is true; otherwise unknown if one is unknown.
-fn any_or_unknown(all: impl Iterator<Item = Option<bool>>) -> Option<bool> {
-    let all: Vec<Option<bool>> = all.collect();
-    if all.contains(&Some(true)) { Some(true) } else { (!all.contains(&None)).then_some(false) }
+    let without_members = if inventory.has_all_members { SourceMatch::No } else { SourceMatch::Unknown };
+    per_member.max().unwrap_or(without_members)
 }
 
 fn witness(parts: &[TrafficPart], row: &DeniedRow) -> Option<Witness> {
@@ -208,7 +234,7 @@ fn witness(parts: &[TrafficPart], row: &DeniedRow) -> Option<Witness> {
         return None;
     }
     let from_addresses = parts.iter().filter(|part| part.peer.is_empty()).map(|part| &part.packets);
-    Some(Witness::of(PacketSet::union_of(from_addresses).witness()?, true))
+    PacketSet::union_of(from_addresses).witness().map(Witness::passing)
 }
 
 /// The words of the rows that name no group of the inventory. Such a row could never fail.

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use packets::PacketSet;
 
-use super::arrival::{ArrivalTracer, Reach};
+use super::arrival::{ArrivalTracer, PublicMembers, Reach};
 use super::index::InventoryIndex;
 use super::inventory::{GroupMember, InventoryGroup};
 use super::opening::SERVICE_PORTS;
 use super::rules::{ParsedRule, Redaction, parse_rules, subtract};
-use super::sets::{NON_PUBLIC, family, to_rows, to_set, with_sources};
+use super::sets::{IpFamily, NON_PUBLIC, to_rows, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
 
@@ -111,36 +111,39 @@ impl<'a> MemberComparison<'a> {
         let is_rerouted = |id: &String| self.index.inventory.subnets.get(id) != self.prior.inventory.subnets.get(id);
 
         after != before
-            || after.iter().filter_map(|one| one.subnet.as_ref()).any(is_rerouted)
+            || after.iter().filter_map(|interface| interface.subnet.as_ref()).any(is_rerouted)
             || self.tracer.forwarded_reach(after, None) != self.prior_tracer.forwarded_reach(before, None)
     }
 
+    /// Records the rules to which the plan newly exposes the member at `place`.
     fn compare(&mut self, place: &'a str) {
         let Self { index, prior, .. } = *self;
         let before = prior.interfaces(place);
         let after = index.interfaces(place);
-        let reach = self.tracer.reach(after, false);
+        let reach = self.tracer.reach(after, PublicMembers::Possible);
         if reach.possible.is_empty() {
             return;
         }
 
-        let reached = reached_before(before, &self.prior_tracer.reach(before, false), after, &reach);
+        let reached = reached_before(before, &self.prior_tracer.reach(before, PublicMembers::Possible), after, &reach);
         let old_groups: Vec<&InventoryGroup> = group_ids(before).iter().filter_map(|id| prior.group(id)).collect();
         let old_rules: Vec<ParsedRule<'a>> =
             old_groups.iter().flat_map(|old| parse_rules(prior, old, Direction::In)).collect();
-        let admitted = to_set(old_rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
+        let admitted_before = to_set(old_rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
 
         for MemberGroup { group, was_attached, reach } in self.groups_of(place, &reach) {
             let rules = parse_rules(index, group, Direction::In);
-            let mut settled = if was_attached { reached.clone() } else { reached.intersection(&admitted) };
-            if group.label != place {
+            // Packets are settled if they got through before, or if they are reported for the group itself.
+            let mut settled = if was_attached { reached.clone() } else { reached.intersection(&admitted_before) };
+            let stands_for_unseen_groups = group.label == place;
+            if !stands_for_unseen_groups {
                 settled = settled.union(&newly_admitted(prior, group, &rules));
             }
 
             let mut parts = Vec::new();
             for rule in rules.iter().filter(|rule| rule.has_addresses()) {
                 // A relayed rule admits only the packets of its own listener.
-                let is_relayed = index.relayed.get(group.id.as_str()).is_some_and(|all| all.contains(rule));
+                let is_relayed = index.relayed.get(group.id.as_str()).is_some_and(|relayed| relayed.contains(rule));
                 let reach = if is_relayed { &self.tracer.forwarded_reach(after, Some(rule.place)) } else { &reach };
                 parts.extend(exposed_parts(place, rule, reach, &settled));
             }
@@ -148,8 +151,8 @@ impl<'a> MemberComparison<'a> {
                 continue;
             }
 
-            let new = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
-            let exposure = self.exposures.entry(&group.label).or_insert_with(new);
+            let new_exposure = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
+            let exposure = self.exposures.entry(&group.label).or_insert_with(new_exposure);
             exposure.redaction.add(group, &exposure.rules);
             // A difference of sets reveals the rules that were subtracted.
             old_groups.iter().for_each(|old| exposure.redaction.add(old, &old_rules));
@@ -161,34 +164,34 @@ impl<'a> MemberComparison<'a> {
         let after = self.index.interfaces(place);
         let ids = group_ids(after);
         let old_ids = group_ids(self.prior.interfaces(place));
-        let has_known_groups = after.iter().any(|one| one.groups.is_some());
+        let has_known_groups = after.iter().any(|interface| interface.groups.is_some());
         let member_group = |group: &'a InventoryGroup, reach: &Reach| {
             let was_attached = self.prior.counterpart(group).is_some_and(|old| old_ids.contains(&&old.id));
             MemberGroup { group, was_attached, reach: reach.clone() }
         };
 
         let known = ids.iter().filter_map(|id| self.index.group(id));
-        let mut all: Vec<MemberGroup<'a>> = known.map(|group| member_group(group, reach)).collect();
+        let mut groups: Vec<MemberGroup<'a>> = known.map(|group| member_group(group, reach)).collect();
         if let Some(group) = self.unseen.get(place) {
             let was_attached =
                 has_known_groups && ids.iter().all(|id| !self.index.is_unseen(id) || old_ids.contains(id));
-            all.push(MemberGroup { group, was_attached, reach: reach.clone() });
+            groups.push(MemberGroup { group, was_attached, reach: reach.clone() });
         } else if !has_known_groups {
             // Any group of the plan may be among the unknown ones. A load balancer's unknown targets are mostly in
             // another stack, so only their most dangerous ports count.
             let forwarded = self.tracer.forwarded_reach(after, None).possible.intersection(&SERVICE_PORTS);
-            let possible = self.tracer.direct_reach(after, true).possible.union(&forwarded);
+            let possible = self.tracer.direct_reach(after, PublicMembers::Known).possible.union(&forwarded);
             if !possible.is_empty() {
                 let reach = Reach { certain: PacketSet::none(), possible };
-                all.extend(self.index.inventory.groups.iter().map(|group| member_group(group, &reach)));
+                groups.extend(self.index.inventory.groups.iter().map(|group| member_group(group, &reach)));
             }
         }
-        all
+        groups
     }
 }
 
 fn group_ids<'a>(interfaces: &[&'a GroupMember]) -> Vec<&'a String> {
-    let mut ids: Vec<&String> = interfaces.iter().flat_map(|one| one.groups.iter().flatten()).collect();
+    let mut ids: Vec<&String> = interfaces.iter().flat_map(|interface| interface.groups.iter().flatten()).collect();
     ids.sort();
     ids.dedup();
     ids
@@ -215,10 +218,10 @@ fn newly_admitted(prior: &InventoryIndex<'_>, group: &InventoryGroup, rules: &[P
 
 /// The parts of a rule whose public packets reach the member and are not `settled`.
 fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, settled: &PacketSet) -> Vec<ParsedRule<'a>> {
-    let whole = to_set([&rule.form]);
-    let private = whole.intersection(&NON_PUBLIC);
-    let new = whole.difference(&private).difference(settled).intersection(&reach.possible);
-    let certain = new.intersection(&reach.certain);
+    let admitted = to_set([&rule.form]);
+    let private = admitted.intersection(&NON_PUBLIC);
+    let exposed = admitted.difference(&private).difference(settled).intersection(&reach.possible);
+    let certain = exposed.intersection(&reach.certain);
 
     let mut doubtful = rule.clone();
     if rule.unknown.is_none() {
@@ -227,17 +230,17 @@ fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, settled:
     }
 
     let mut parts = Vec::new();
-    for (packets, rule) in [(new.difference(&certain), &doubtful), (certain, rule)] {
+    for (packets, rule) in [(exposed.difference(&certain), &doubtful), (certain, rule)] {
         // The private blocks are put back on the exposed ports, where they would only be holes in the sources.
         let ports: Vec<_> = to_rows(&packets).iter().map(|row| with_sources(row, families_of(row))).collect();
         let shown = packets.union(&private.intersection(&to_set(&ports)));
-        let rows = if shown == whole { vec![rule.form.clone()] } else { to_rows(&shown) };
+        let rows = if shown == admitted { vec![rule.form.clone()] } else { to_rows(&shown) };
         parts.extend(rows.into_iter().map(|form| ParsedRule { form, ..rule.clone() }));
     }
     parts
 }
 
 fn families_of(row: &RuleTraffic) -> Vec<IpNet> {
-    let has = |is_v4: &bool| row.remotes.iter().any(|block| block.addr().is_ipv4() == *is_v4);
-    [true, false].into_iter().filter(has).flat_map(family).collect()
+    let is_used = |family: &IpFamily| row.remotes.iter().any(|block| IpFamily::of(block.addr()) == *family);
+    IpFamily::BOTH.into_iter().filter(is_used).flat_map(IpFamily::addresses).collect()
 }

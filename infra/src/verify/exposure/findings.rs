@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipnet::IpNet;
 use packets::PacketSet;
 
-use super::arrival::ArrivalTracer;
+use super::arrival::{ArrivalTracer, PublicMembers};
 use super::checks::{DATABASE, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::index::InventoryIndex;
 use super::inventory::{GroupMember, InventoryGroup, unidentified_label};
 use super::masks::{mask_block, mask_name};
 use super::opening::{Opening, find_openings, is_public};
 use super::rules::{AdmittedTraffic, ParsedRule, Redaction, RulePeer};
-use super::sets::{clip, describe_sources, family, to_rows, to_set, with_sources};
+use super::sets::{IpFamily, clip, describe_sources, to_rows, to_set, with_sources};
 use crate::verify::defects::ExposureDefect;
 use crate::verify::finding::{Finding, FindingTraffic, Severity, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
@@ -42,7 +42,11 @@ impl<'a> GroupReview<'a> {
         let mut examined = self.examined.clone();
         for rule in examined.iter_mut().filter(|rule| rule.has_unknown_path) {
             let packets = to_set([&rule.form]);
-            if openings.iter().flat_map(|one| one.parts_within(&packets)).all(|part| part.severity == Severity::Info) {
+            if openings
+                .iter()
+                .flat_map(|opening| opening.parts_within(&packets))
+                .all(|part| part.severity == Severity::Info)
+            {
                 rule.unknown = None;
             }
         }
@@ -55,12 +59,14 @@ impl<'a> GroupReview<'a> {
     pub(super) fn with_evidence(&self, finding: Finding, rules: &[ParsedRule<'_>], parts: Vec<TrafficPart>) -> Finding {
         let places: BTreeSet<&str> = rules.iter().map(|rule| rule.place).collect();
         let members: BTreeSet<&str> = self.exposed.iter().map(|member| member.place.as_str()).collect();
+
         let locations = &self.index.inventory.locations;
         // The rule with the largest block is the one to change.
         let widest = rules.iter().min_by_key(|rule| rule.form.remotes.iter().map(IpNet::prefix_len).min());
         let mut candidates =
             members.iter().copied().chain(widest.map(|rule| rule.place)).chain([self.group.label.as_str()]);
         let location = candidates.find_map(|place| locations.get(place));
+
         let mut labels = vec![self.group.label.clone(), self.group.id.clone()];
         // Waivers and baselines that were written without the source name the group after its rule.
         labels.extend(places.iter().map(|place| unidentified_label(place)));
@@ -80,10 +86,10 @@ impl<'a> GroupReview<'a> {
     }
 
     /// Makes the packets to database ports critical if nothing is known to stop them before a public member.
-    fn raise_databases(&self, mut parts: Vec<TrafficPart>, only_public: bool) -> Vec<TrafficPart> {
+    fn raise_databases(&self, mut parts: Vec<TrafficPart>, public: PublicMembers) -> Vec<TrafficPart> {
         let mut raised = Vec::new();
         for part in parts.iter_mut().filter(|part| part.check == DATABASE.id) {
-            let packets = part.packets.intersection(&self.tracer.reach(self.members(), only_public).possible);
+            let packets = part.packets.intersection(&self.tracer.reach(self.members(), public).possible);
             part.packets = part.packets.difference(&packets);
             raised.push(TrafficPart { severity: Severity::Critical, packets, ..part.clone() });
         }
@@ -102,24 +108,26 @@ impl<'a> GroupReview<'a> {
     }
 
     fn opening_finding(&self, opening: &Opening<'_>, examined: &[ParsedRule<'a>]) -> Option<Finding> {
-        let Opening { range, is_v4, .. } = opening;
+        let Opening { range, family, .. } = opening;
         let candidates = examined.iter().filter(|rule| {
             rule.form.overlaps_ports(range) && rule.has_known_addresses() && opening.places.contains(rule.place)
         });
         let narrowed = candidates.map(|rule| {
             let mut form = clip(&rule.form, range);
-            form.remotes.retain(|block| block.addr().is_ipv4() == *is_v4);
+            form.remotes.retain(|block| IpFamily::of(block.addr()) == *family);
             ParsedRule { form, ..rule.clone() }
         });
         let rules: Vec<ParsedRule<'_>> =
             narrowed.filter(|rule| !opening.parts_within(&to_set([&rule.form])).is_empty()).collect();
 
-        let parts = self.raise_databases(opening.parts_within(&to_set(rules.iter().map(|rule| &rule.form))), true);
+        let admitted = to_set(rules.iter().map(|rule| &rule.form));
+        let parts = self.raise_databases(opening.parts_within(&admitted), PublicMembers::Known);
         let worst = parts.iter().max_by_key(|part| part.severity)?;
-        let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *is_v4);
+        let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *family);
 
         // All rules get the same source here, so that their ports merge into ranges.
-        let ports: Vec<RuleTraffic> = rules.iter().map(|rule| with_sources(&rule.form, family(true))).collect();
+        let ports: Vec<RuleTraffic> =
+            rules.iter().map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect();
         let ports = if ports.len() == 1 { ports } else { to_rows(&to_set(&ports)) };
         let defect = ExposureDefect::Open {
             sources: &self.public_sources(&rules, range),
@@ -131,9 +139,9 @@ impl<'a> GroupReview<'a> {
             is_wide: opening.check.id == LIMITED_SOURCES.id && worst.severity > Severity::Info,
         };
 
-        let suffix = if *is_v4 { "" } else { "/ipv6" };
+        let suffix = if *family == IpFamily::V4 { "" } else { "/ipv6" };
         let item = format!("{}/{}{suffix}", self.group.label, self.redaction.ports(range.ports_label()));
-        let witness = witness.filter(|_| !self.redaction.hides_witness(range));
+        let witness = if self.redaction.hides_witness(range) { None } else { witness };
         let finding = Finding { witness, ..opening.check.finding(self.group.subject(), &[item], &defect) };
         Some(self.with_evidence(finding, &rules, parts))
     }
@@ -197,15 +205,22 @@ impl<'a> GroupReview<'a> {
 
         let finding = |(what, rules): (&str, Vec<ParsedRule<'a>>)| {
             let packets: PacketSet = to_set(rules.iter().filter(has_addresses).map(|rule| &rule.form));
-            let near =
-                worst_openings.iter().filter(|one| rules.iter().any(|rule| rule.form.overlaps_ports(&one.range)));
-            let own = rules.iter().filter(|rule| matches!(rule.peer, RulePeer::Own { is_public: true, .. }));
-            let parts: Vec<TrafficPart> =
-                near.flat_map(|opening| opening.parts_within(&packets)).chain(own.map(own_address_part)).collect();
-            let parts = self.raise_databases(parts, false);
+            let overlapping = worst_openings
+                .iter()
+                .filter(|opening| rules.iter().any(|rule| rule.form.overlaps_ports(&opening.range)));
+            let own_addresses = rules.iter().filter(|rule| matches!(rule.peer, RulePeer::Own { is_public: true, .. }));
+            let parts: Vec<TrafficPart> = overlapping
+                .flat_map(|opening| opening.parts_within(&packets))
+                .chain(own_addresses.map(own_address_part))
+                .collect();
+            let parts = self.raise_databases(parts, PublicMembers::Possible);
+            if parts.is_empty() {
+                return None;
+            }
+
             let item = format!("{}/{what}", self.group.label);
             let finding = RULES_ARE_KNOWN.finding(self.group.subject(), &[item], &ExposureDefect::Unknown { what });
-            (!parts.is_empty()).then(|| self.with_evidence(finding, &rules, parts))
+            Some(self.with_evidence(finding, &rules, parts))
         };
         by_cause.into_iter().filter_map(finding).collect()
     }

@@ -14,7 +14,7 @@ use super::index::InventoryIndex;
 use super::inventory::{Forwarding, GroupMember, Listener, TargetGroup};
 use super::opening::{SERVICE_PORTS, is_public};
 use super::rules::{ParsedRule, RulePeer, parse_rules};
-use super::sets::{ALL_PORTS, family, from_sources, sources_of, to_set, with_sources};
+use super::sets::{ALL_PORTS, IpFamily, from_sources, sources_of, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
 
@@ -94,7 +94,7 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
     for id in ids {
         let settings = forwarding.target_groups.get(id).copied().unwrap_or(assumed);
         let count_before = targets.len();
-        for registration in forwarding.registrations.iter().filter(|one| one.target_group == *id) {
+        for registration in forwarding.registrations.iter().filter(|registration| registration.target_group == *id) {
             let place = registration.target.as_ref().and_then(|target| forwarding.places.get(target));
             let port = registration.own_port.or(settings.port);
             targets.push(Target { place: place.map(String::as_str), settings: TargetGroup { port, ..settings } });
@@ -108,7 +108,8 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
 
 /// A network load balancer without groups admits everything.
 fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> Reach {
-    let everyone = from_sources(if balancer.has_public_ipv6 == Some(true) { all_addresses() } else { family(true) });
+    let everyone =
+        from_sources(if balancer.has_public_ipv6 == Some(true) { all_addresses() } else { IpFamily::V4.addresses() });
     let Some(ids) = &balancer.groups else { return Reach { certain: PacketSet::none(), possible: everyone } };
     if ids.is_empty() {
         return Reach { certain: everyone.clone(), possible: everyone };
@@ -145,7 +146,7 @@ pub(super) fn relayed_rules<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str,
     let mut relayed: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
     for (place, paths) in &index.forwarded {
         let ids: BTreeSet<&String> =
-            index.interfaces(place).iter().flat_map(|one| one.groups.iter().flatten()).collect();
+            index.interfaces(place).iter().flat_map(|interface| interface.groups.iter().flatten()).collect();
         for group in ids.into_iter().filter_map(|id| index.group(id)) {
             let rules = parse_rules(index, group, Direction::In);
             for rule in paths.iter().filter_map(|path| relayed_rule(index, path, &rules)) {

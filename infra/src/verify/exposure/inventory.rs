@@ -170,6 +170,35 @@ pub struct GroupMember {
     pub has_public_ipv6: Option<bool>,
 }
 
+/// Whether a resource has, or will get, a public address of one family.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Addressing {
+    Public,
+    Private,
+    /// The input does not say.
+    Unknown,
+}
+
+impl Addressing {
+    pub(crate) const fn public_if(is_public: bool) -> Self {
+        if is_public { Self::Public } else { Self::Private }
+    }
+
+    /// Falls back to another source of information if this one does not say.
+    pub(crate) fn or(self, fallback: Self) -> Self {
+        if self == Self::Unknown { fallback } else { self }
+    }
+
+    /// Converts to the form of the released fields of [`GroupMember`].
+    pub(crate) const fn is_public(self) -> Option<bool> {
+        match self {
+            Self::Public => Some(true),
+            Self::Private => Some(false),
+            Self::Unknown => None,
+        }
+    }
+}
+
 /// The listeners and targets of network load balancers. They refer to each other by id, also across stacks.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -43,6 +43,14 @@ use super::finding::{
 use crate::network::DeniedRow;
 use crate::resource::Direction;
 
+/// Selects the traffic about which findings are reported.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReviewScope {
+    AllRules,
+    /// Only what a plan newly admits or exposes.
+    Changes,
+}
+
 /// Returns the explanations of all exposure checks.
 pub(super) fn explanations() -> impl Iterator<Item = Explanation> {
     ALL.into_iter()
@@ -51,14 +59,14 @@ pub(super) fn explanations() -> impl Iterator<Item = Explanation> {
 /// Runs the exposure checks on every security group.
 #[must_use]
 pub fn verify(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport {
-    run_checks(inventory, rows, false)
+    run_checks(inventory, rows, ReviewScope::AllRules)
 }
 
 /// Runs the exposure checks on the packets that a plan admits and its prior state does not.
 #[doc(hidden)]
 #[must_use]
 pub fn verify_changes(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport {
-    run_checks(inventory, rows, true)
+    run_checks(inventory, rows, ReviewScope::Changes)
 }
 
 /// Describes what the checks leave out because the inventory tolerates groups of other stacks.
@@ -101,7 +109,8 @@ pub(super) fn is_waivable_unknown(finding: &Finding) -> bool {
     finding.traffic.is_some() || (finding.id == INPUT_IS_COMPLETE.id && finding.resource.id != InputGap::Errored.name())
 }
 
-fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> VerifyReport {
+fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> VerifyReport {
+    let only_changes = scope == ReviewScope::Changes;
     let mut findings = Vec::from_iter(inventory.gap.map(gap_finding));
     if let Some(refused) = &inventory.refused {
         let resource = FindingSubject { kind: None, id: refused.action.clone(), name: String::new() };
@@ -144,31 +153,44 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> 
 
     // Unchanged rules are examined too, for the members that the plan newly exposes to them.
     for GroupExposure { group, rules, members, redaction } in exposures {
-        let exposed = members.iter().flat_map(|one| one.interfaces.clone()).collect();
-        let examined = members.into_iter().flat_map(|one| one.rules).collect();
+        let exposed = members.iter().flat_map(|member| member.interfaces.clone()).collect();
+        let examined = members.into_iter().flat_map(|member| member.rules).collect();
         examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
     }
 
     // This is decided before unmatched names are added, so that they do not make the other checks undetermined.
-    let is_complete = findings.iter().all(|one| one.status != FindingStatus::Unknown);
+    let is_complete = findings.iter().all(|finding| finding.status != FindingStatus::Unknown);
     if has_examined_rules || !only_changes {
-        // A row for a group that the plan deletes has done its job, unless a new group may be taking its place.
-        let is_new = |group: &InventoryGroup| prior.counterpart(group).is_none();
-        let excuses_deleted = only_changes && !inventory.groups.iter().any(is_new);
-        for name in denied::unmatched_names(&index, rows) {
-            let is_deleted = !prior.named(name).is_empty();
-            let is_excused = if is_deleted { excuses_deleted } else { inventory.tolerates_unseen_groups };
-            if !is_excused {
-                findings.push(denied::unmatched_name_finding(name));
-            }
-        }
+        findings.extend(unmatched_name_findings(&index, &prior, rows, scope));
     }
 
-    let checked = |check: &Explanation| check_result(check, &findings, is_complete, !rows.is_empty());
+    let checked = |check: &Explanation| check_result(check, &findings, is_complete, rows);
     let mut report =
         VerifyReport { verdict: VerifyVerdict::Unknown, checks: ALL.iter().map(checked).collect(), findings };
     report.sort_and_update_verdict();
     report
+}
+
+/// Reports the names in `denied` rows that match no group, unless the group's absence is expected.
+fn unmatched_name_findings(
+    index: &InventoryIndex<'_>,
+    prior: &InventoryIndex<'_>,
+    rows: &[DeniedRow],
+    scope: ReviewScope,
+) -> Vec<Finding> {
+    // A row for a group that the plan deletes has done its job, unless a new group may be taking its place.
+    let is_new = |group: &InventoryGroup| prior.counterpart(group).is_none();
+    let excuses_deleted = scope == ReviewScope::Changes && !index.inventory.groups.iter().any(is_new);
+
+    let mut findings = Vec::new();
+    for name in denied::unmatched_names(index, rows) {
+        let is_deleted = !prior.named(name).is_empty();
+        let is_excused = if is_deleted { excuses_deleted } else { index.inventory.tolerates_unseen_groups };
+        if !is_excused {
+            findings.push(denied::unmatched_name_finding(name));
+        }
+    }
+    findings
 }
 
 fn gap_finding(gap: InputGap) -> Finding {
@@ -189,16 +211,17 @@ fn gap_finding(gap: InputGap) -> Finding {
 }
 
 /// While any rule is unknown, no check can pass.
-fn check_result(check: &Explanation, findings: &[Finding], is_complete: bool, has_rows: bool) -> CheckResult {
-    let own: Vec<&Finding> = findings.iter().filter(|one| one.id == check.id).collect();
-    let outcome = if own.iter().any(|one| one.status == FindingStatus::Fail && one.severity > Severity::Info) {
-        CheckOutcome::Fail
-    } else if check.id == checks::DENIED.id && !has_rows {
-        CheckOutcome::Skipped
-    } else if !is_complete || own.iter().any(|one| one.status == FindingStatus::Unknown) {
-        CheckOutcome::Unknown
-    } else {
-        CheckOutcome::Pass
-    };
+fn check_result(check: &Explanation, findings: &[Finding], is_complete: bool, rows: &[DeniedRow]) -> CheckResult {
+    let own: Vec<&Finding> = findings.iter().filter(|finding| finding.id == check.id).collect();
+    let outcome =
+        if own.iter().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info) {
+            CheckOutcome::Fail
+        } else if check.id == checks::DENIED.id && rows.is_empty() {
+            CheckOutcome::Skipped
+        } else if !is_complete || own.iter().any(|finding| finding.status == FindingStatus::Unknown) {
+            CheckOutcome::Unknown
+        } else {
+            CheckOutcome::Pass
+        };
     CheckResult { id: check.id.to_owned(), title: check.title.to_owned(), outcome, findings: own.len() }
 }

@@ -13,7 +13,7 @@ use packets::{ICMP, ICMP_V6, PacketSet, TCP, UDP, all_addresses};
 use super::checks::{ADMINISTRATION, DATABASE, LIMITED_SOURCES, OTHER_PORT, WEB};
 use super::rules::ParsedRule;
 use super::sets::{
-    ALL_PORTS, ALL_PROTOCOLS, NON_PUBLIC, all_traffic, family, port_pieces, push_merged, to_set, with_sources,
+    ALL_PORTS, ALL_PROTOCOLS, IpFamily, NON_PUBLIC, all_traffic, port_pieces, push_merged, to_set, with_sources,
 };
 use crate::network::non_public_cidrs;
 use crate::verify::explanation::Explanation;
@@ -87,7 +87,7 @@ pub(super) struct Opening<'a> {
     pub(super) check: Explanation,
     /// The whole range, which may also hold ports of other checks.
     pub(super) range: RuleTraffic,
-    pub(super) is_v4: bool,
+    pub(super) family: IpFamily,
     /// The rules that open the range.
     pub(super) places: BTreeSet<&'a str>,
     packets: Vec<(Severity, PacketSet)>,
@@ -104,34 +104,39 @@ pub(super) fn is_public(block: &IpNet) -> bool {
 /// Returns what the rules open to public addresses.
 pub(super) fn find_openings<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>) -> Vec<Opening<'a>> {
     let rules: Vec<&ParsedRule<'a>> = rules.collect();
-    let mut found = Vec::new();
-    for is_v4 in [true, false] {
-        let narrowed = |rule: &ParsedRule<'a>| {
-            let remotes = rule.form.remotes.iter().filter(|block| block.addr().is_ipv4() == is_v4 && is_public(block));
-            let form = with_sources(&rule.form, remotes.copied().collect());
-            (!form.remotes.is_empty()).then_some((rule.place, form))
-        };
-        let public: Vec<PublicRule<'a>> = rules.iter().copied().filter_map(narrowed).collect();
+    let mut openings = Vec::new();
+    for family in IpFamily::BOTH {
+        let mut public: Vec<PublicRule<'a>> = Vec::new();
+        for rule in &rules {
+            let mut form = rule.form.clone();
+            form.remotes.retain(|block| IpFamily::of(block.addr()) == family && is_public(block));
+            if !form.remotes.is_empty() {
+                public.push((rule.place, form));
+            }
+        }
 
-        let open = open_ranges(&public, is_v4, LARGEST_ALLOCATION);
+        let open = open_ranges(&public, family, LARGEST_ALLOCATION);
         for range in &open {
             let (places, packets) = public_packets(public.iter().filter(|(_, form)| form.overlaps_ports(range)));
             let packets = packets.intersection(&to_set([range]));
             for (check, ports) in PORT_CLASSES.iter() {
                 let packets = packets.intersection(ports);
                 if !packets.is_empty() {
-                    let range = range.clone();
-                    let places = places.clone();
-                    let packets = vec![(check.severity, packets)];
-                    found.push(Opening { check: *check, range, is_v4, places, packets });
+                    openings.push(Opening {
+                        check: *check,
+                        range: range.clone(),
+                        family,
+                        places: places.clone(),
+                        packets: vec![(check.severity, packets)],
+                    });
                 }
             }
         }
 
-        found.extend(limited_openings(&public, &open, is_v4));
+        openings.extend(limited_openings(&public, &open, family));
     }
 
-    found
+    openings
 }
 
 fn public_packets<'r, 'a: 'r>(rules: impl Iterator<Item = &'r PublicRule<'a>>) -> (BTreeSet<&'a str>, PacketSet) {
@@ -140,29 +145,40 @@ fn public_packets<'r, 'a: 'r>(rules: impl Iterator<Item = &'r PublicRule<'a>>) -
 }
 
 /// The openings on ports that are not `open` to the internet. Their severity grows with the number of sources.
-fn limited_openings<'a>(rules: &[PublicRule<'a>], open: &[RuleTraffic], is_v4: bool) -> Vec<Opening<'a>> {
+fn limited_openings<'a>(rules: &[PublicRule<'a>], open: &[RuleTraffic], family: IpFamily) -> Vec<Opening<'a>> {
     let mut by_ports: BTreeMap<String, Vec<&PublicRule<'a>>> = BTreeMap::new();
     for rule in rules.iter().filter(|(_, form)| !open.iter().any(|range| covers(range, form))) {
-        by_ports.entry(rule.1.ports_label()).or_default().push(rule);
+        let (_, form) = rule;
+        by_ports.entry(form.ports_label()).or_default().push(rule);
     }
     if by_ports.is_empty() {
         return Vec::new();
     }
-    let [provider, site] = [PROVIDER_BLOCK, SITE_BLOCK].map(|size| to_set(&open_ranges(rules, is_v4, size)));
-    let high = provider.intersection(&SERVICE_PORTS);
-    let raised = provider.intersection(&PORT_CLASSES[2].1).union(&site.intersection(&SERVICE_PORTS));
-    let medium = raised.difference(&high);
-    let info = PacketSet::all().difference(&raised);
-    let levels = [(Severity::High, high), (Severity::Medium, medium), (Severity::Info, info)];
+
+    let levels = packets_by_severity(rules, family);
     let open = to_set(open);
-    let opening = |same: Vec<&PublicRule<'a>>| {
-        let range = with_sources(&same.first()?.1, family(is_v4));
-        let (places, packets) = public_packets(same.into_iter());
+    let opening = |on_same_ports: Vec<&PublicRule<'a>>| {
+        let (_, form) = on_same_ports.first()?;
+        let range = with_sources(form, family.addresses());
+        let (places, packets) = public_packets(on_same_ports.into_iter());
         let packets = packets.difference(&open);
         let packets = levels.iter().map(|(severity, ports)| (*severity, packets.intersection(ports))).collect();
-        Some(Opening { check: LIMITED_SOURCES, range, is_v4, places, packets })
+        Some(Opening { check: LIMITED_SOURCES, range, family, places, packets })
     };
     by_ports.into_values().filter_map(opening).collect()
+}
+
+/// Partitions all packets by how severe it is that the rules open their port to as many sources as they do.
+fn packets_by_severity(rules: &[PublicRule<'_>], family: IpFamily) -> [(Severity, PacketSet); 3] {
+    let [_administration, _database, (_, other_ports), _web] = &*PORT_CLASSES;
+    let wider_than_provider = to_set(&open_ranges(rules, family, PROVIDER_BLOCK));
+    let wider_than_site = to_set(&open_ranges(rules, family, SITE_BLOCK));
+
+    let high = wider_than_provider.intersection(&SERVICE_PORTS);
+    let above_info = wider_than_provider.intersection(other_ports).union(&wider_than_site.intersection(&SERVICE_PORTS));
+    let medium = above_info.difference(&high);
+    let info = PacketSet::all().difference(&above_info);
+    [(Severity::High, high), (Severity::Medium, medium), (Severity::Info, info)]
 }
 
 fn covers(outer: &RuleTraffic, inner: &RuleTraffic) -> bool {
@@ -171,21 +187,22 @@ fn covers(outer: &RuleTraffic, inner: &RuleTraffic) -> bool {
 }
 
 /// The longest port ranges that more public addresses can reach than a block of this size holds.
-fn open_ranges(rules: &[PublicRule<'_>], is_v4: bool, size: PrefixLengths) -> Vec<RuleTraffic> {
+fn open_ranges(rules: &[PublicRule<'_>], family: IpFamily, size: PrefixLengths) -> Vec<RuleTraffic> {
     let is_open = |range: &RuleTraffic| {
         let covering = rules.iter().filter(|(_, form)| covers(form, range));
         let sources: Vec<IpNet> = covering.flat_map(|(_, form)| form.remotes.iter().copied()).collect();
         sources.iter().any(|block| block.prefix_len() == 0) || exceeds_block(&sources, &NON_PUBLIC_BLOCKS, size)
     };
-    let everything = all_traffic(family(is_v4));
+    let everything = all_traffic(family.addresses());
     if is_open(&everything) {
         return vec![everything];
     }
-    let single = rules.iter().filter(|(_, form)| form.protocols != ALL_PROTOCOLS);
+
+    let single_protocol_rules = rules.iter().filter(|(_, form)| form.protocols != ALL_PROTOCOLS);
     let mut ranges = Vec::new();
-    for protocol in single.map(|(_, form)| *form.protocols.start()).collect::<BTreeSet<u8>>() {
+    for protocol in single_protocol_rules.map(|(_, form)| *form.protocols.start()).collect::<BTreeSet<u8>>() {
         for ports in port_pieces(rules.iter().map(|(_, form)| &form.ports)) {
-            let piece = RuleTraffic { protocols: protocol..=protocol, ports, remotes: family(is_v4) };
+            let piece = RuleTraffic { protocols: protocol..=protocol, ports, remotes: family.addresses() };
             if is_open(&piece) {
                 push_merged(&mut ranges, piece);
             }
@@ -208,15 +225,24 @@ impl Opening<'_> {
 
     /// Names the services among `ports` that this opening is about.
     pub(super) fn services(&self, ports: &[RuleTraffic]) -> Vec<&'static str> {
-        for ((check, class), name) in PORT_CLASSES[2..].iter().zip(["other ports", "web or ICMP"]) {
+        // These two classes have no list of services. The class is named if the ports go beyond it.
+        let [_administration, _database, other, web] = &*PORT_CLASSES;
+        for ((check, class), name) in [(other, "other ports"), (web, "web or ICMP")] {
             if check.id == self.check.id {
                 return if to_set(ports).is_subset_of(class) { Vec::new() } else { vec![name] };
             }
         }
-        let administration = ADMINISTRATION_PORTS.iter().filter(|_| self.check.id != DATABASE.id);
-        let known = administration.chain(DATABASE_PORTS.iter().filter(|_| self.check.id != ADMINISTRATION.id));
-        let is_open = |port| ports.iter().any(|one| one.protocols.contains(&TCP) && one.ports.contains(&port));
-        let mut names: Vec<&str> = known.filter(|(port, _)| is_open(*port)).map(|(_, name)| *name).collect();
+
+        let mut known = Vec::new();
+        if self.check.id != DATABASE.id {
+            known.extend_from_slice(&ADMINISTRATION_PORTS);
+        }
+        if self.check.id != ADMINISTRATION.id {
+            known.extend_from_slice(&DATABASE_PORTS);
+        }
+
+        let is_open = |port| ports.iter().any(|range| range.protocols.contains(&TCP) && range.ports.contains(&port));
+        let mut names: Vec<&str> = known.iter().filter(|(port, _)| is_open(*port)).map(|(_, name)| *name).collect();
         names.dedup();
         names
     }

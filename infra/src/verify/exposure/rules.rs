@@ -10,7 +10,7 @@ use packets::{PacketSet, all_addresses};
 
 use super::index::InventoryIndex;
 use super::inventory::{InventoryGroup, SENSITIVE, UNKNOWN_GROUP};
-use super::sets::{all_traffic, family, to_rows, to_set, with_sources};
+use super::sets::{IpFamily, all_traffic, to_rows, to_set, with_sources};
 use crate::resource::{Direction, Peer, SecurityGroupRule};
 use crate::verify::layers::groups::RuleTraffic;
 
@@ -84,7 +84,7 @@ pub(super) fn parse_rules<'a>(
     direction: Direction,
 ) -> Vec<ParsedRule<'a>> {
     let known = group.rules.iter().map(|(place, rule)| (place, rule, None));
-    let possible = group.possible_rules.iter().map(|one| (&one.place, &one.worst_case, Some(one.unknown.clone())));
+    let possible = group.possible_rules.iter().map(|rule| (&rule.place, &rule.worst_case, Some(rule.unknown.clone())));
 
     let mut rules: Vec<ParsedRule<'a>> = Vec::new();
     for (place, rule, unknown) in known.chain(possible).filter(|(_, rule, _)| rule.direction == direction) {
@@ -100,8 +100,12 @@ pub(super) fn parse_rules<'a>(
         }
     }
 
+    if direction == Direction::Out {
+        return rules;
+    }
+
     // An inbound rule about which nothing is known may admit every packet.
-    rules.extend(group.unknown.iter().filter(|_| direction == Direction::In).map(|what| ParsedRule {
+    rules.extend(group.unknown.iter().map(|what| ParsedRule {
         place: what,
         form: all_traffic(all_addresses()),
         peer: RulePeer::Addresses,
@@ -111,9 +115,7 @@ pub(super) fn parse_rules<'a>(
     }));
 
     // A group that admits a public network load balancer also admits the traffic that it forwards.
-    if direction == Direction::In {
-        rules.extend(index.relayed.get(group.id.as_str()).into_iter().flatten().cloned());
-    }
+    rules.extend(index.relayed.get(group.id.as_str()).into_iter().flatten().cloned());
     rules
 }
 
@@ -132,7 +134,10 @@ fn parse_rule<'a>(
     let (peer, remotes) = match &rule.peer {
         Peer::Cidr(text) => match (text.parse::<IpNet>(), index.inventory.own_addresses.get(text)) {
             (Ok(block), _) => (RulePeer::Addresses, vec![block.trunc()]),
-            (_, Some(own)) => (RulePeer::Own { name: text.clone(), is_public: own.is_public }, family(own.is_v4)),
+            (_, Some(own)) => {
+                let family = if own.is_v4 { IpFamily::V4 } else { IpFamily::V6 };
+                (RulePeer::Own { name: text.clone(), is_public: own.is_public }, family.addresses())
+            }
             _ => {
                 unknown.get_or_insert_with(|| format!("the source in {place}"));
                 (RulePeer::Addresses, all_addresses())
@@ -151,7 +156,7 @@ fn parse_rule<'a>(
             let id = other.to_string();
             has_sensitive_peer |= index.group(&id).is_some_and(|group| group.has_sensitive_id);
             let known = index.group(&id).filter(|group| !group.has_sensitive_id);
-            (RulePeer::Group { label: known.map_or(&id, |group| &group.label).clone(), id }, family(true))
+            (RulePeer::Group { label: known.map_or(&id, |group| &group.label).clone(), id }, IpFamily::V4.addresses())
         }
     };
 
@@ -180,25 +185,27 @@ impl AdmittedTraffic {
         }
         let by_peer: BTreeMap<String, PacketSet> =
             forms.into_iter().map(|(name, forms)| (name.to_owned(), to_set(forms))).collect();
+
+        // Known addresses have the empty name. A port is open to everyone unless it is closed to one of them.
         let Some(addresses) = by_peer.get("") else { return Self { by_peer, to_everyone: PacketSet::none() } };
-        let closed_to_some = PacketSet::all().difference(addresses).boxes().map(|one| {
-            let remotes = family(one.sources.start().is_ipv4());
-            RuleTraffic { protocols: one.protocols, ports: one.destination_ports, remotes }
+        let closed_to_some = PacketSet::all().difference(addresses).boxes().map(|closed| {
+            let remotes = IpFamily::of(*closed.sources.start()).addresses();
+            RuleTraffic { protocols: closed.protocols, ports: closed.destination_ports, remotes }
         });
         Self { to_everyone: addresses.difference(&to_set(&closed_to_some.collect::<Vec<_>>())), by_peer }
     }
 
     /// The parts of a rule that this traffic does not include.
     pub(super) fn remainder<'a>(&self, rule: &ParsedRule<'a>) -> Vec<ParsedRule<'a>> {
-        let whole = to_set([&rule.form]);
-        let mut left = whole.difference(&self.to_everyone);
+        let packets = to_set([&rule.form]);
+        let mut remaining = packets.difference(&self.to_everyone);
         if let Some(admitted) = self.by_peer.get(rule.peer.name()) {
-            left = left.difference(admitted);
+            remaining = remaining.difference(admitted);
         }
-        if left == whole {
+        if remaining == packets {
             return vec![rule.clone()];
         }
-        to_rows(&left).into_iter().map(|form| ParsedRule { form, ..rule.clone() }).collect()
+        to_rows(&remaining).into_iter().map(|form| ParsedRule { form, ..rule.clone() }).collect()
     }
 }
 
@@ -231,7 +238,7 @@ impl Redaction {
     }
 
     pub(super) fn hides_peers(&self, ports: &RuleTraffic) -> bool {
-        self.ports_with_sensitive_peers.iter().any(|one| one.overlaps_ports(ports))
+        self.ports_with_sensitive_peers.iter().any(|sensitive| sensitive.overlaps_ports(ports))
     }
 
     /// Whether an example packet on these ports would reveal a sensitive value.

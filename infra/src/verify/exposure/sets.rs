@@ -4,6 +4,7 @@
 //! [`to_rows`] depends only on the packets of a set, so rules with the same effect get the same description.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
@@ -25,9 +26,23 @@ pub(super) const fn all_traffic(remotes: Vec<IpNet>) -> RuleTraffic {
     RuleTraffic { protocols: ALL_PROTOCOLS, ports: ALL_PORTS, remotes }
 }
 
-/// The block that holds a whole address family.
-pub(super) fn family(is_v4: bool) -> Vec<IpNet> {
-    all_addresses().into_iter().filter(|block| block.addr().is_ipv4() == is_v4).collect()
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IpFamily {
+    V4,
+    V6,
+}
+
+impl IpFamily {
+    pub(super) const BOTH: [Self; 2] = [Self::V4, Self::V6];
+
+    pub(super) const fn of(address: IpAddr) -> Self {
+        if address.is_ipv4() { Self::V4 } else { Self::V6 }
+    }
+
+    /// The block that holds the whole family.
+    pub(super) fn addresses(self) -> Vec<IpNet> {
+        all_addresses().into_iter().filter(|block| Self::of(block.addr()) == self).collect()
+    }
 }
 
 /// The protocols and ports of `form`, from other sources.
@@ -37,8 +52,8 @@ pub(super) fn with_sources(form: &RuleTraffic, remotes: Vec<IpNet>) -> RuleTraff
 
 /// The part of `form` that lies within the protocols and ports of `range`.
 pub(super) fn clip(form: &RuleTraffic, range: &RuleTraffic) -> RuleTraffic {
-    fn overlap<T: Ord + Copy>(one: &RangeInclusive<T>, other: &RangeInclusive<T>) -> RangeInclusive<T> {
-        *one.start().max(other.start())..=*one.end().min(other.end())
+    fn overlap<T: Ord + Copy>(left: &RangeInclusive<T>, right: &RangeInclusive<T>) -> RangeInclusive<T> {
+        *left.start().max(right.start())..=*left.end().min(right.end())
     }
     let protocols = overlap(&form.protocols, &range.protocols);
     let ports = overlap(&form.ports, &range.ports);
@@ -56,7 +71,8 @@ pub(super) fn from_sources(blocks: Vec<IpNet>) -> PacketSet {
 
 /// The fewest CIDR blocks that hold the sources of a set.
 pub(super) fn sources_of(set: &PacketSet) -> Vec<IpNet> {
-    let blocks = |set: &PacketSet| set.boxes().flat_map(|one| one.block().sources).collect();
+    let blocks = |set: &PacketSet| set.boxes().flat_map(|packet_box| packet_box.block().sources).collect();
+    // The second pass merges the blocks that only their ports kept apart.
     blocks(&from_sources(blocks(set)))
 }
 
@@ -72,11 +88,17 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
     if set.is_empty() {
         return Vec::new();
     }
-    let unrestricted = set.difference(&from_sources(sources_of(&PacketSet::all().difference(set))));
-    let mut rows = Vec::from_iter((!unrestricted.is_empty()).then(|| all_traffic(sources_of(&unrestricted))));
+
+    let restricted_sources = sources_of(&PacketSet::all().difference(set));
+    let unrestricted = set.difference(&from_sources(restricted_sources));
+    let mut rows = Vec::new();
+    if !unrestricted.is_empty() {
+        rows.push(all_traffic(sources_of(&unrestricted)));
+    }
+
     let mut by_protocols: BTreeMap<(u8, u8), Vec<PacketBlock>> = BTreeMap::new();
-    for one in set.difference(&unrestricted).boxes() {
-        by_protocols.entry(one.protocols.clone().into_inner()).or_default().push(one.block());
+    for packet_box in set.difference(&unrestricted).boxes() {
+        by_protocols.entry(packet_box.protocols.clone().into_inner()).or_default().push(packet_box.block());
     }
     for ((first, last), blocks) in by_protocols {
         for ports in port_pieces(blocks.iter().map(|block| &block.destination_ports)) {

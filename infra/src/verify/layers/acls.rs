@@ -35,7 +35,7 @@ impl AccessList {
     pub(crate) fn observed(snapshot: &Snapshot, id: &str) -> Option<Self> {
         let own = Reference::Id(id.to_owned());
         let mut list = Self::default();
-        let mut known = snapshot.observed.of(Kind::NetworkAcl).any(|found| found.id == id);
+        let mut is_observed = snapshot.observed.of(Kind::NetworkAcl).any(|found| found.id == id);
         for found in snapshot.observed.of(Kind::NetworkAclEntry) {
             if let Spec::NetworkAclEntry(entry) = &found.spec
                 && entry.acl == own
@@ -45,11 +45,11 @@ impl AccessList {
         }
         let neighbours = snapshot.surroundings.neighbours.as_ref();
         if let Some(entries) = neighbours.and_then(|neighbours| neighbours.lists.get(id)) {
-            known = true;
+            is_observed = true;
             list.add_all(id, entries);
         }
         list.sort();
-        known.then_some(list)
+        if is_observed { Some(list) } else { None }
     }
 
     /// Builds a network ACL from snapshot entries.
@@ -86,18 +86,18 @@ impl AccessList {
 
     fn add(&mut self, id: &str, direction: Direction, matcher: &EntryMatcher<'_>) {
         let Some(packets) = matcher.packets(direction) else { return };
-        let line = ResolvedAclEntry { id: id.to_owned(), number: matcher.number, allow: matcher.allow, packets };
+        let entry = ResolvedAclEntry { id: id.to_owned(), number: matcher.number, allow: matcher.allow, packets };
         match direction {
-            Direction::In => self.incoming.push(line),
-            Direction::Out => self.outgoing.push(line),
+            Direction::In => self.incoming.push(entry),
+            Direction::Out => self.outgoing.push(entry),
         }
     }
 
     fn sort(&mut self) {
-        for lines in [&mut self.incoming, &mut self.outgoing] {
-            lines.sort_by(|one, other| (one.number, &one.id).cmp(&(other.number, &other.id)));
+        for entries in [&mut self.incoming, &mut self.outgoing] {
+            entries.sort_by(|left, right| (left.number, &left.id).cmp(&(right.number, &right.id)));
             // One entry may have been seen in two queries.
-            lines.dedup_by(|one, other| one.number == other.number && one.packets == other.packets);
+            entries.dedup_by(|left, right| left.number == right.number && left.packets == right.packets);
         }
     }
 
@@ -112,21 +112,21 @@ impl AccessList {
     /// Returns each entry with the packets that it matches and no earlier entry does.
     pub(crate) fn effective_matches(&self, direction: Direction) -> Vec<(&ResolvedAclEntry, PacketSet)> {
         let mut earlier = PacketSet::none();
-        let mut all = Vec::new();
-        for line in self.entries(direction) {
-            all.push((line, line.packets.difference(&earlier)));
-            earlier = earlier.union(&line.packets);
+        let mut matches = Vec::new();
+        for entry in self.entries(direction) {
+            matches.push((entry, entry.packets.difference(&earlier)));
+            earlier = earlier.union(&entry.packets);
         }
-        all
+        matches
     }
 
     /// Returns the allowed packets. Entries are applied from last to first, each overriding the result so far. Adjacent
     /// entries with the same action are merged.
     pub(crate) fn admitted(&self, direction: Direction) -> PacketSet {
         let mut admitted = PacketSet::none();
-        for lines in self.entries(direction).chunk_by(|one, other| one.allow == other.allow).rev() {
-            let matched = PacketSet::union_of(lines.iter().map(|line| &line.packets));
-            let allow = lines.first().is_some_and(|line| line.allow);
+        for run in self.entries(direction).chunk_by(|left, right| left.allow == right.allow).rev() {
+            let matched = PacketSet::union_of(run.iter().map(|entry| &entry.packets));
+            let allow = run.first().is_some_and(|entry| entry.allow);
             admitted = if allow { admitted.union(&matched) } else { admitted.difference(&matched) };
         }
         admitted
@@ -134,7 +134,7 @@ impl AccessList {
 
     /// Returns the first entry that matches the packet.
     pub(crate) fn first_match(&self, direction: Direction, packet: &Packet) -> Option<&ResolvedAclEntry> {
-        self.entries(direction).iter().find(|line| line.packets.contains(packet))
+        self.entries(direction).iter().find(|entry| entry.packets.contains(packet))
     }
 }
 
@@ -173,10 +173,10 @@ impl<'a> EntryMatcher<'a> {
     /// Returns the matched packets, or `None` for an unparsable entry, which matches nothing.
     fn packets(&self, direction: Direction) -> Option<PacketSet> {
         let protocols = parse_protocols(self.protocol)?;
-        let one = (protocols.start() == protocols.end()).then_some(*protocols.start());
-        let destination_ports = match (one, self.ports) {
-            (Some(TCP | UDP), Some(ports)) if ports.from >= 0 => to_port_number(ports.from)..=to_port_number(ports.to),
-            (Some(ICMP | ICMP_V6), Some(ports)) => icmp_range(ports),
+        let destination_ports = match (*protocols.start(), self.ports) {
+            _ if protocols.start() != protocols.end() => 0..=u16::MAX,
+            (TCP | UDP, Some(ports)) if ports.from >= 0 => to_port_number(ports.from)..=to_port_number(ports.to),
+            (ICMP | ICMP_V6, Some(ports)) => icmp_range(ports),
             _ => 0..=u16::MAX,
         };
         let (sources, destinations) = match direction {
@@ -193,7 +193,7 @@ impl<'a> EntryMatcher<'a> {
 
 /// The numbers that a protocol's name or number stands for.
 fn parse_protocols(text: &str) -> Option<RangeInclusive<u8>> {
-    let one = match text {
+    let protocol = match text {
         "-1" | "all" => return Some(0..=255),
         "tcp" => TCP,
         "udp" => UDP,
@@ -201,7 +201,7 @@ fn parse_protocols(text: &str) -> Option<RangeInclusive<u8>> {
         "icmpv6" => ICMP_V6,
         number => number.parse().ok()?,
     };
-    Some(one..=one)
+    Some(protocol..=protocol)
 }
 
 fn to_port_number(number: i32) -> u16 {
@@ -210,8 +210,8 @@ fn to_port_number(number: i32) -> u16 {
 
 /// Encodes an ICMP type (`from`) and code (`to`) as a port range. -1 means any.
 fn icmp_range(ports: PortRange) -> RangeInclusive<u16> {
-    let (Ok(kind), code) = (u8::try_from(ports.from), u8::try_from(ports.to)) else { return 0..=u16::MAX };
-    match code {
+    let Ok(kind) = u8::try_from(ports.from) else { return 0..=u16::MAX };
+    match u8::try_from(ports.to) {
         Ok(code) => u16::from_be_bytes([kind, code])..=u16::from_be_bytes([kind, code]),
         Err(_) => u16::from_be_bytes([kind, 0])..=u16::from_be_bytes([kind, u8::MAX]),
     }

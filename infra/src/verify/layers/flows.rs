@@ -13,9 +13,10 @@ use packets::{PacketBlock, TCP, UDP};
 
 /// The ephemeral ports of load balancers, NAT gateways and clients.
 const HIGH_PORTS: RangeInclusive<u16> = 1024..=65535;
+const HTTPS_PORT: u16 = 443;
 /// The outbound access that every node needs: AWS services and packages, NTP and DNS.
 const OUTBOUND_SERVICES: [(u8, u16, &str); 4] =
-    [(TCP, 443, "services and packages"), (UDP, 123, "the time"), (UDP, 53, "names"), (TCP, 53, "names")];
+    [(TCP, HTTPS_PORT, "services and packages"), (UDP, 123, "the time"), (UDP, 53, "names"), (TCP, 53, "names")];
 
 /// Selects one of a zone's two subnets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,15 +133,13 @@ impl IntendedFlow {
 
 /// Derives every intended flow from the network specification.
 pub(crate) fn intended_flows(network: &Network) -> Vec<IntendedFlow> {
-    let reference = network.rules().len() - network.extra_rules().len();
     let rules = network.rules().iter().enumerate();
-    let mut flows: Vec<IntendedFlow> =
-        rules.flat_map(|(number, rule)| rule_flows(network, rule, number, number >= reference)).collect();
+    let mut flows: Vec<IntendedFlow> = rules.flat_map(|(number, rule)| rule_flows(network, rule, number)).collect();
     flows.extend(outbound_flows(network));
     flows
 }
 
-fn rule_flows(network: &Network, rule: &TrafficRule, number: usize, extra: bool) -> Vec<IntendedFlow> {
+fn rule_flows(network: &Network, rule: &TrafficRule, number: usize) -> Vec<IntendedFlow> {
     let (protocol, ports) = match rule.packets {
         // `outbound_flows` lists the flows behind the allow-all egress rule. ICMP opens no connections.
         ProtocolPorts::All | ProtocolPorts::Icmp(_) => return Vec::new(),
@@ -151,36 +150,36 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize, extra: bool)
     let ports = port(ports.from)..=port(ports.to);
 
     let gossip = network.ports().gossip;
-    let others = match rule.other {
+    let peers = match rule.other {
         RulePeer::Cidr(cidr) => split_into_endpoints(network, cidr),
         RulePeer::Group(group) => member_endpoints(network, group),
         // The members of a foreign group are not known here, so the whole VPC stands for them.
         RulePeer::Foreign(_) => split_into_endpoints(network, network.vpc()),
     };
-    let incidental = extra && matches!(rule.other, RulePeer::Cidr(cidr) if !network.vpc().contains(&cidr));
+    // The extra rules come after the built-in ones.
+    let is_extra = number >= network.rules().len() - network.extra_rules().len();
+    let incidental = is_extra && matches!(rule.other, RulePeer::Cidr(cidr) if !network.vpc().contains(&cidr));
 
     let mut flows = Vec::new();
-    for own in member_endpoints(network, rule.group) {
-        for other in &others {
+    for member in member_endpoints(network, rule.group) {
+        for peer in &peers {
             let (from, to) = match rule.direction {
-                Direction::In => (other.clone(), own.clone()),
-                Direction::Out => (own.clone(), other.clone()),
+                Direction::In => (peer.clone(), member.clone()),
+                Direction::Out => (member.clone(), peer.clone()),
             };
 
             // Gossip datagrams have the same source and destination port.
-            let between_nodes = protocol == UDP && ports == (gossip..=gossip);
-            let chosen = if between_nodes { ports.clone() } else { ephemeral_ports_of(&from) };
-            let first = packet_block(protocol, &from, chosen, &to, &ports);
+            let is_gossip = protocol == UDP && ports == (gossip..=gossip);
+            let source_ports = if is_gossip { ports.clone() } else { ephemeral_ports_of(&from) };
+            let request = packet_block(protocol, &from, source_ports, &to, &ports);
 
-            let reason = rule.description.clone();
-            let only = extra.then_some(rule.direction);
             flows.push(IntendedFlow {
-                reason,
+                reason: rule.description.clone(),
                 rule: Some(number),
                 from,
                 to,
-                request: first,
-                only_direction: only,
+                request,
+                only_direction: if is_extra { Some(rule.direction) } else { None },
                 incidental,
             });
         }
@@ -199,38 +198,32 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
 
     let mut flows = Vec::new();
     for node in member_endpoints(network, ClusterGroup::Nodes) {
-        // Without NAT gateways that is only HTTPS: to S3 through its gateway endpoint, and to the interface endpoints,
-        // which share the load balancer's subnets.
-        for endpoint in
-            member_endpoints(network, ClusterGroup::LoadBalancer).into_iter().filter(|_| network.is_offline())
-        {
-            let first = packet_block(TCP, &node, ephemeral_ports_of(&node), &endpoint, &(443..=443));
-            let to = FlowEndpoint { group: None, ..endpoint };
-            flows.push(IntendedFlow {
-                reason: "nodes call the VPC endpoints".to_owned(),
-                rule: None,
-                from: node.clone(),
-                to,
-                request: first,
-                only_direction: None,
-                incidental: false,
-            });
-        }
-
-        for (protocol, port, what) in
-            OUTBOUND_SERVICES.into_iter().filter(|(_, port, _)| *port == 443 || !network.is_offline())
-        {
-            let first = packet_block(protocol, &node, ephemeral_ports_of(&node), &world, &(port..=port));
-            let reason = format!("nodes ask the world for {what}");
-            flows.push(IntendedFlow {
+        let flow_to = |to: FlowEndpoint, protocol: u8, port: u16, reason: String| {
+            let request = packet_block(protocol, &node, ephemeral_ports_of(&node), &to, &(port..=port));
+            IntendedFlow {
                 reason,
                 rule: None,
                 from: node.clone(),
-                to: world.clone(),
-                request: first,
+                to,
+                request,
                 only_direction: None,
                 incidental: false,
-            });
+            }
+        };
+
+        // The interface endpoints share the load balancer's subnets.
+        if network.is_offline() {
+            for subnet in member_endpoints(network, ClusterGroup::LoadBalancer) {
+                let endpoints = FlowEndpoint { group: None, ..subnet };
+                flows.push(flow_to(endpoints, TCP, HTTPS_PORT, "nodes call the VPC endpoints".to_owned()));
+            }
+        }
+
+        // Without NAT gateways only HTTPS leaves the VPC, to S3 through its gateway endpoint.
+        for (protocol, port, purpose) in OUTBOUND_SERVICES {
+            if port == HTTPS_PORT || !network.is_offline() {
+                flows.push(flow_to(world.clone(), protocol, port, format!("nodes ask the world for {purpose}")));
+            }
         }
     }
 
@@ -240,7 +233,7 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
 fn packet_block(
     protocol: u8,
     from: &FlowEndpoint,
-    chosen: RangeInclusive<u16>,
+    source_ports: RangeInclusive<u16>,
     to: &FlowEndpoint,
     ports: &RangeInclusive<u16>,
 ) -> PacketBlock {
@@ -248,7 +241,7 @@ fn packet_block(
         protocols: protocol..=protocol,
         sources: from.addresses.clone(),
         destinations: to.addresses.clone(),
-        source_ports: chosen,
+        source_ports,
         destination_ports: ports.clone(),
     }
 }
@@ -284,7 +277,7 @@ fn member_endpoints(network: &Network, group: ClusterGroup) -> Vec<FlowEndpoint>
 
 /// Splits a CIDR block into one endpoint per location that it overlaps.
 fn split_into_endpoints(network: &Network, cidr: Ipv4Net) -> Vec<FlowEndpoint> {
-    let mut ends = Vec::new();
+    let mut endpoints = Vec::new();
     let mut subnets = Vec::new();
     for (index, zone) in network.zones().iter().enumerate() {
         for side in SubnetTier::BOTH {
@@ -292,32 +285,38 @@ fn split_into_endpoints(network: &Network, cidr: Ipv4Net) -> Vec<FlowEndpoint> {
             subnets.push(block);
             if let Some(common) = intersect_cidrs(cidr, block) {
                 let addresses = vec![IpNet::V4(common)];
-                ends.push(FlowEndpoint { place: FlowLocation::Subnet(side, index), group: None, addresses });
+                endpoints.push(FlowEndpoint { place: FlowLocation::Subnet(side, index), group: None, addresses });
             }
         }
     }
 
     if let Some(inside) = intersect_cidrs(cidr, network.vpc()) {
-        ends.push(FlowEndpoint {
+        endpoints.push(FlowEndpoint {
             place: FlowLocation::Elsewhere,
             group: None,
             addresses: subtract_cidrs(inside, &subnets),
         });
     }
 
-    ends.push(FlowEndpoint {
+    endpoints.push(FlowEndpoint {
         place: FlowLocation::Outside,
         group: None,
         addresses: subtract_cidrs(cidr, &[network.vpc()]),
     });
 
-    ends.retain(|end| !end.addresses.is_empty());
-    ends
+    endpoints.retain(|endpoint| !endpoint.addresses.is_empty());
+    endpoints
 }
 
 /// The smaller of two blocks if one holds the other.
-fn intersect_cidrs(one: Ipv4Net, other: Ipv4Net) -> Option<Ipv4Net> {
-    if one.contains(&other) { Some(other) } else { other.contains(&one).then_some(one) }
+fn intersect_cidrs(left: Ipv4Net, right: Ipv4Net) -> Option<Ipv4Net> {
+    if left.contains(&right) {
+        Some(right)
+    } else if right.contains(&left) {
+        Some(left)
+    } else {
+        None
+    }
 }
 
 /// Subtracts `others` from `block`, and returns the fewest CIDR blocks that cover the rest.

@@ -96,9 +96,9 @@ impl AttachedGroups<'_> {
     /// Like [`Self::local_addresses`], with a member of each subnet, because their routes and ACLs may differ.
     pub(crate) fn addresses_in_each_subnet(&self, network: &Network) -> Vec<IpNet> {
         let subnets = network.zones().iter().flat_map(|zone| [zone.private, zone.public]);
-        let members = subnets.filter_map(|block| self.samples.iter().find(|one| IpNet::V4(block).contains(*one)));
-        let all: BTreeSet<IpNet> = members.copied().map(IpNet::from).chain(self.local_addresses()).collect();
-        all.into_iter().collect()
+        let members = subnets.filter_map(|block| self.samples.iter().find(|sample| IpNet::V4(block).contains(*sample)));
+        let addresses: BTreeSet<IpNet> = members.copied().map(IpNet::from).chain(self.local_addresses()).collect();
+        addresses.into_iter().collect()
     }
 }
 
@@ -117,6 +117,12 @@ pub(crate) struct ResolvedGroups<'a> {
     ids: BTreeMap<ClusterGroup, &'a str>,
     members: BTreeMap<&'a str, Vec<IpNet>>,
     rules: Vec<GroupRule<'a>>,
+}
+
+/// A security group that exists and is not desired.
+struct UndesiredGroup<'a> {
+    name: &'a str,
+    is_in_cluster_vpc: bool,
 }
 
 /// Selects the addresses to which a group reference resolves.
@@ -161,14 +167,16 @@ impl<'a> ResolvedGroups<'a> {
             }
         }
 
-        let found = snapshot.observed.of(Kind::SecurityGroupRule).filter(|one| one.condition != ResourceStatus::Gone);
-        let found = found.filter_map(|one| match &one.spec {
-            Spec::SecurityGroupRule(rule) => Some((one.id.as_str(), rule)),
+        let cluster_rules =
+            snapshot.observed.of(Kind::SecurityGroupRule).filter(|resource| resource.condition != ResourceStatus::Gone);
+        let cluster_rules = cluster_rules.filter_map(|resource| match &resource.spec {
+            Spec::SecurityGroupRule(rule) => Some((resource.id.as_str(), rule)),
             _ => None,
         });
-        let around = snapshot.surroundings.groups.iter().flatten();
-        let around = around.flat_map(|(_, neighbour)| neighbour.rules.iter().map(|(id, rule)| (id.as_str(), rule)));
-        groups.rules = found.chain(around).map(|(id, rule)| groups.resolve_rule(id, rule)).collect();
+        let foreign_rules = snapshot.surroundings.groups.iter().flatten();
+        let foreign_rules =
+            foreign_rules.flat_map(|(_, neighbour)| neighbour.rules.iter().map(|(id, rule)| (id.as_str(), rule)));
+        groups.rules = cluster_rules.chain(foreign_rules).map(|(id, rule)| groups.resolve_rule(id, rule)).collect();
         groups.rules.sort_by_key(|rule| rule.id);
         groups.rules.dedup_by_key(|rule| rule.id);
 
@@ -188,12 +196,15 @@ impl<'a> ResolvedGroups<'a> {
 
     /// Returns the rules of the given security groups in one direction.
     pub(crate) fn rules_of(&self, ids: &[&str], direction: Direction) -> Vec<&GroupRule<'a>> {
-        self.rules.iter().filter(|one| one.rule.direction == direction && ids.contains(&one.group)).collect()
+        self.rules
+            .iter()
+            .filter(|resolved| resolved.rule.direction == direction && ids.contains(&resolved.group))
+            .collect()
     }
 
     /// Returns the traffic that the readable rules of these groups allow for the interfaces at `locals`.
     pub(crate) fn admitted(&self, ids: &[&str], direction: Direction, locals: &[IpNet]) -> PacketSet {
-        let forms = self.rules_of(ids, direction).into_iter().filter_map(|one| one.form.as_ref().ok());
+        let forms = self.rules_of(ids, direction).into_iter().filter_map(|rule| rule.form.as_ref().ok());
         PacketSet::of(&forms.map(|form| form.block(direction, locals)).collect::<Vec<_>>())
     }
 
@@ -229,11 +240,11 @@ impl<'a> ResolvedGroups<'a> {
                 Spec::LoadBalancer(balancer) => &balancer.groups,
                 _ => continue,
             };
-            let _new = sets.insert(groups.iter().filter_map(|group| group_by_role(&group.key()?.role)).collect());
+            sets.insert(groups.iter().filter_map(|group| group_by_role(&group.key()?.role)).collect());
         }
         for group in ClusterGroup::ALL {
             if !sets.iter().any(|set| set.contains(&group)) {
-                let _new = sets.insert(BTreeSet::from([group]));
+                sets.insert(BTreeSet::from([group]));
             }
         }
         sets.into_iter().filter(|set| !set.is_empty()).map(|set| self.unit(&set)).collect()
@@ -242,11 +253,15 @@ impl<'a> ResolvedGroups<'a> {
     fn unit(&self, set: &BTreeSet<ClusterGroup>) -> AttachedGroups<'a> {
         let ids: Vec<(ClusterGroup, &'a str)> =
             set.iter().filter_map(|group| Some((*group, self.id(*group)?))).collect();
-        let mut all: Vec<Vec<IpNet>> = ids.iter().map(|(_, id)| self.members_of(id)).collect();
-        let common = |one: &IpNet| all.iter().all(|members| members.contains(one));
-        let mut samples: Vec<IpNet> = all.first().into_iter().flatten().copied().filter(common).collect();
+
+        // The samples are the members of all these groups, or else those of the last one, or else a placeholder.
+        let mut members_per_group: Vec<Vec<IpNet>> = ids.iter().map(|(_, id)| self.members_of(id)).collect();
+        let is_in_every_group = |address: &IpNet| members_per_group.iter().all(|members| members.contains(address));
+        let mut samples: Vec<IpNet> =
+            members_per_group.first().into_iter().flatten().copied().filter(is_in_every_group).collect();
         if samples.is_empty() {
-            samples = all.pop().unwrap_or_else(|| vec![IpAddr::V4(reserved_address(self.network, 0)).into()]);
+            samples =
+                members_per_group.pop().unwrap_or_else(|| vec![IpAddr::V4(reserved_address(self.network, 0)).into()]);
         }
         samples.sort_unstable();
         AttachedGroups { groups: set.iter().copied().collect(), ids, samples: samples.iter().map(first_host).collect() }
@@ -264,8 +279,10 @@ impl<'a> ResolvedGroups<'a> {
             (Some(index), _) if members.is_empty() => {
                 members.push(IpAddr::V4(reserved_address(self.network, index)).into());
             }
-            (None, Some((_, true))) => members.push(IpAddr::V4(self.network.vpc().broadcast()).into()),
-            (None, Some((_, false))) => members.push(IpAddr::V4(OTHER_VPC_PLACEHOLDER).into()),
+            (None, Some(group)) if group.is_in_cluster_vpc => {
+                members.push(IpAddr::V4(self.network.vpc().broadcast()).into());
+            }
+            (None, Some(_)) => members.push(IpAddr::V4(OTHER_VPC_PLACEHOLDER).into()),
             // Foreign groups were not queried, so this one may exist.
             (None, None) if self.snapshot.surroundings.groups.is_none() => {
                 members.push(IpAddr::V4(OTHER_VPC_PLACEHOLDER).into());
@@ -287,23 +304,25 @@ impl<'a> ResolvedGroups<'a> {
 
     /// Returns all placeholders for future members. No host has these addresses, so they cannot serve as witnesses.
     pub(crate) fn placeholder_addresses(&self) -> Vec<IpNet> {
-        let places = 0..ClusterGroup::ALL.len();
-        let all = places
+        let group_indexes = 0..ClusterGroup::ALL.len();
+        let per_group = group_indexes
             .map(|index| reserved_address(self.network, index))
-            .chain(self.declared_foreign_groups().map(|(_, one)| one));
-        all.chain([self.network.vpc().broadcast(), OTHER_VPC_PLACEHOLDER]).map(|one| IpAddr::V4(one).into()).collect()
+            .chain(self.declared_foreign_groups().map(|(_, address)| address));
+        per_group
+            .chain([self.network.vpc().broadcast(), OTHER_VPC_PLACEHOLDER])
+            .map(|address| IpAddr::V4(address).into())
+            .collect()
     }
 
-    /// Name of a group that exists and is not desired, and whether it is in the cluster's network.
-    fn foreign(&self, id: &str) -> Option<(&'a str, bool)> {
-        let observed = self.snapshot.observed.of(Kind::SecurityGroup).find(|one| one.id == id);
+    fn foreign(&self, id: &str) -> Option<UndesiredGroup<'a>> {
+        let observed = self.snapshot.observed.of(Kind::SecurityGroup).find(|group| group.id == id);
         if let Some(found) = observed {
-            return Some((found.name.as_str(), true));
+            return Some(UndesiredGroup { name: &found.name, is_in_cluster_vpc: true });
         }
         let neighbours = self.snapshot.surroundings.groups.as_ref()?;
         let neighbour = neighbours.get(id)?;
-        let ours = self.snapshot.observed.of(Kind::Vpc).any(|vpc| vpc.id == neighbour.vpc);
-        Some((neighbour.name.as_str(), ours))
+        let is_in_cluster_vpc = self.snapshot.observed.of(Kind::Vpc).any(|vpc| vpc.id == neighbour.vpc);
+        Some(UndesiredGroup { name: &neighbour.name, is_in_cluster_vpc })
     }
 
     fn resolve_rule(&self, id: &'a str, rule: &'a SecurityGroupRule) -> GroupRule<'a> {
@@ -323,7 +342,7 @@ impl<'a> ResolvedGroups<'a> {
             return RulePeerKind::Own(*group);
         }
         match self.foreign(id) {
-            Some((name, _)) => RulePeerKind::Foreign(name),
+            Some(group) => RulePeerKind::Foreign(group.name),
             None if self.snapshot.surroundings.groups.is_none() => RulePeerKind::Foreign(id),
             None => RulePeerKind::Gone,
         }
@@ -367,14 +386,14 @@ pub(crate) fn first_host(block: &IpNet) -> IpAddr {
 /// Returns the member addresses by group id: from the interfaces if they were observed, and otherwise from the
 /// instances and the load balancer's subnets.
 fn member_addresses_by_group(snapshot: &Snapshot) -> BTreeMap<&str, Vec<IpNet>> {
-    let mut all: BTreeMap<&str, Vec<IpNet>> = BTreeMap::new();
+    let mut members: BTreeMap<&str, Vec<IpNet>> = BTreeMap::new();
     if let Some(interfaces) = &snapshot.surroundings.interfaces {
-        for one in interfaces {
-            for group in &one.groups {
-                all.entry(group).or_default().extend(one.addresses.iter().copied().map(IpNet::from));
+        for interface in interfaces {
+            for group in &interface.groups {
+                members.entry(group).or_default().extend(interface.addresses.iter().copied().map(IpNet::from));
             }
         }
-        return all;
+        return members;
     }
     for found in &snapshot.observed.found {
         let (groups, addresses) = match &found.spec {
@@ -384,11 +403,11 @@ fn member_addresses_by_group(snapshot: &Snapshot) -> BTreeMap<&str, Vec<IpNet>> 
         };
         for group in groups {
             if let Reference::Id(id) = group {
-                all.entry(id).or_default().extend(addresses.iter().copied());
+                members.entry(id).or_default().extend(addresses.iter().copied());
             }
         }
     }
-    all
+    members
 }
 
 fn subnet_cidrs(snapshot: &Snapshot, subnets: &BTreeSet<Reference>) -> Vec<IpNet> {

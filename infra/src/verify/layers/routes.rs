@@ -73,10 +73,11 @@ pub(crate) fn resolve_subnet_routes(snapshot: &Snapshot, local: IpNet, subnet: &
     if snapshot.observed.of(Kind::RouteTable).any(|found| found.id == table) {
         return resolve_table_routes(snapshot, local, &table);
     }
+
     let routes = neighbours.and_then(|neighbours| {
-        let other = neighbours.tables.get(subnet).or_else(|| neighbours.tables.get(&table));
+        let foreign_routes = neighbours.tables.get(subnet).or_else(|| neighbours.tables.get(&table));
         let uses_main = associated.is_none() || Some(table.as_str()) == main;
-        other.or_else(|| uses_main.then_some(&neighbours.main_routes))
+        if foreign_routes.is_none() && uses_main { Some(&neighbours.main_routes) } else { foreign_routes }
     });
     let routes = routes.into_iter().flatten();
     let resolved =
@@ -132,9 +133,9 @@ fn sort_by_longest_prefix(mut resolved: Vec<ResolvedRoute>) -> Vec<ResolvedRoute
     resolved.sort_by_key(|route| (Reverse(route.destination.prefix_len()), route.destination));
     let mut taken = PacketSet::none();
     for route in &mut resolved {
-        let all = packets_to(vec![route.destination]);
-        route.packets = all.difference(&taken);
-        taken = taken.union(&all);
+        let matching = packets_to(vec![route.destination]);
+        route.packets = matching.difference(&taken);
+        taken = taken.union(&matching);
     }
     resolved
 }

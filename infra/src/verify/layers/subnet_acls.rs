@@ -51,9 +51,9 @@ impl SubnetAcl<'_> {
         effects(&self.observed) == effects(&self.desired)
     }
 
-    /// Returns the packets in `of` that the desired ACL allows and this one blocks.
-    pub(crate) fn wrongly_blocked(&self, direction: Direction, of: &PacketSet) -> PacketSet {
-        let needed = of.intersection(&self.desired.admitted(direction));
+    /// Returns the `candidates` that the desired ACL allows and this one blocks.
+    pub(crate) fn wrongly_blocked(&self, direction: Direction, candidates: &PacketSet) -> PacketSet {
+        let needed = candidates.intersection(&self.desired.admitted(direction));
         if needed.is_empty() { needed } else { needed.difference(&self.observed.admitted(direction)) }
     }
 
@@ -70,10 +70,11 @@ impl SubnetAcl<'_> {
         direction: Direction,
         packets: &PacketSet,
     ) -> Vec<ResourceKey> {
-        let lines = self.desired.entries(direction);
-        let helps =
-            |role: &str| lines.iter().any(|line| line.id == role && !line.packets.intersection(packets).is_empty());
-        let steps = lookup.repair_steps(Kind::NetworkAclEntry).filter(|step| helps(&step.key.role));
+        let entries = self.desired.entries(direction);
+        let matches_packets = |role: &str| {
+            entries.iter().any(|entry| entry.id == role && !entry.packets.intersection(packets).is_empty())
+        };
+        let steps = lookup.repair_steps(Kind::NetworkAclEntry).filter(|step| matches_packets(&step.key.role));
         steps.map(|step| step.key.clone()).collect()
     }
 
@@ -91,9 +92,12 @@ impl SubnetAcl<'_> {
 
 /// Returns a representative address of a subnet: its first node's, or the address that one would have.
 pub(crate) fn sample_subnet_address(network: &Network, side: SubnetTier, zone: &AwsZone) -> Ipv4Addr {
-    let node = network.nodes().iter().find(|node| node.zone == zone.name).filter(|_| side == SubnetTier::Private);
-    let first = u32::from(side.block(zone).network()).saturating_add(FIRST_NODE_ADDRESS + 1);
-    node.map_or_else(|| Ipv4Addr::from(first), |node| node.address)
+    if side == SubnetTier::Private
+        && let Some(node) = network.nodes().iter().find(|node| node.zone == zone.name)
+    {
+        return node.address;
+    }
+    Ipv4Addr::from(u32::from(side.block(zone).network()).saturating_add(FIRST_NODE_ADDRESS + 1))
 }
 
 /// Returns a witness, preferably between familiar addresses: nodes, gateways and the sample internet host.
@@ -103,9 +107,9 @@ pub(crate) fn familiar_witness(network: &Network, packets: &PacketSet) -> Option
     let known = network.nodes().iter().map(|node| node.address).chain(gateways).chain([SAMPLE_INTERNET_HOST]);
     let known: Vec<IpNet> = known.map(|address| host_cidr(IpAddr::V4(address))).collect();
     // Exclude packets from a host to itself.
-    let to_others = |one: &IpNet| {
-        let others = known.iter().copied().filter(|other| other != one).collect();
-        PacketBlock::between(vec![*one], others)
+    let to_others = |host: &IpNet| {
+        let others = known.iter().copied().filter(|other| other != host).collect();
+        PacketBlock::between(vec![*host], others)
     };
     let between = PacketSet::of(&known.iter().map(to_others).collect::<Vec<_>>());
     packets.intersection(&between).witness().or_else(|| packets.witness())
@@ -118,12 +122,12 @@ pub(crate) fn crossing_packets(network: &Network, side: SubnetTier, direction: D
         .iter()
         .map(|zone| {
             let own = IpAddr::V4(sample_subnet_address(network, side, zone));
-            let mut others = subtract_cidrs(ipnet::Ipv4Net::default(), &[side.block(zone)]);
-            others.push(IpNet::V6(ipnet::Ipv6Net::default()));
-            let here = vec![host_cidr(own), IpNet::V6(ipnet::Ipv6Net::default())];
+            let mut remotes = subtract_cidrs(ipnet::Ipv4Net::default(), &[side.block(zone)]);
+            remotes.push(IpNet::V6(ipnet::Ipv6Net::default()));
+            let locals = vec![host_cidr(own), IpNet::V6(ipnet::Ipv6Net::default())];
             match direction {
-                Direction::In => PacketBlock::between(others, here),
-                Direction::Out => PacketBlock::between(here, others),
+                Direction::In => PacketBlock::between(remotes, locals),
+                Direction::Out => PacketBlock::between(locals, remotes),
             }
         })
         .collect();
@@ -139,35 +143,37 @@ pub(crate) struct RequiredTraffic {
 
 /// Returns the traffic that the ACL of `side` must allow in this direction.
 pub(crate) fn required_traffic(network: &Network, side: SubnetTier, direction: Direction) -> RequiredTraffic {
-    let mut first = Vec::new();
+    let mut requests = Vec::new();
     let mut replies = Vec::new();
     for flow in flows::intended_flows(network).iter().filter(|flow| flow.from.place != flow.to.place) {
-        for (crossing, packets, reply) in acl_crossings(network, flow, side) {
-            if crossing == direction {
-                if reply { &mut replies } else { &mut first }.push(packets);
+        for crossing in acl_crossings(network, flow, side) {
+            if crossing.direction == direction {
+                requests.push(crossing.request);
+            } else {
+                replies.push(reply_block(&crossing.request));
             }
         }
     }
-    RequiredTraffic { requests: PacketSet::of(&first), replies: PacketSet::of(&replies) }
+    RequiredTraffic { requests: PacketSet::of(&requests), replies: PacketSet::of(&replies) }
 }
 
-/// Returns (direction, packets, is a reply) for each time that a flow crosses the ACL of `side`.
-pub(crate) fn acl_crossings(
-    network: &Network,
-    flow: &IntendedFlow,
-    side: SubnetTier,
-) -> Vec<(Direction, PacketBlock, bool)> {
-    let on = |place: FlowLocation| matches!(place, FlowLocation::Subnet(of, _) if of == side);
-    let mut hops = Vec::new();
+/// Requests that cross an ACL in one direction. Their replies cross it in the other.
+pub(crate) struct AclCrossing {
+    direction: Direction,
+    pub(crate) request: PacketBlock,
+}
+
+/// Lists each time that a flow crosses the ACL of `side`.
+pub(crate) fn acl_crossings(network: &Network, flow: &IntendedFlow, side: SubnetTier) -> Vec<AclCrossing> {
+    let is_behind_acl = |place: FlowLocation| matches!(place, FlowLocation::Subnet(tier, _) if tier == side);
+    let mut crossings = Vec::new();
 
     // An extra rule opens only its own direction, so the ACL on the peer's side need not allow the flow.
-    if on(flow.from.place) && flow.only_direction != Some(Direction::In) {
-        hops.push((Direction::Out, flow.request.clone(), false));
-        hops.push((Direction::In, reply_block(&flow.request), true));
+    if is_behind_acl(flow.from.place) && flow.only_direction != Some(Direction::In) {
+        crossings.push(AclCrossing { direction: Direction::Out, request: flow.request.clone() });
     }
-    if on(flow.to.place) && flow.only_direction != Some(Direction::Out) {
-        hops.push((Direction::In, flow.request.clone(), false));
-        hops.push((Direction::Out, reply_block(&flow.request), true));
+    if is_behind_acl(flow.to.place) && flow.only_direction != Some(Direction::Out) {
+        crossings.push(AclCrossing { direction: Direction::In, request: flow.request.clone() });
     }
 
     // Traffic to the internet enters and leaves the public subnet through the NAT gateway.
@@ -175,12 +181,9 @@ pub(crate) fn acl_crossings(
         && flow.only_direction.is_none()
         && let Some(zone) = flow.nat_zone(network).and_then(|zone| network.zones().get(zone))
     {
-        let translated = flow.after_nat(zone);
-        hops.push((Direction::In, flow.request.clone(), false));
-        hops.push((Direction::Out, reply_block(&flow.request), true));
-        hops.push((Direction::Out, translated.clone(), false));
-        hops.push((Direction::In, reply_block(&translated), true));
+        crossings.push(AclCrossing { direction: Direction::In, request: flow.request.clone() });
+        crossings.push(AclCrossing { direction: Direction::Out, request: flow.after_nat(zone) });
     }
 
-    hops
+    crossings
 }

@@ -168,9 +168,9 @@ impl RouteEvaluator<'_, '_> {
     /// Classifies a route to a NAT gateway that is foreign or was deleted.
     fn classify_unknown_gateway(&self, id: &str) -> RouteClass {
         let interfaces = self.context.snapshot.surroundings.interfaces.iter().flatten();
-        let mut gateways = interfaces.filter(|one| one.kind == "nat_gateway");
-        let going = self.context.snapshot.observed.of(Kind::NatGateway).any(|one| one.id == id);
-        if !going && gateways.any(|one| one.description.contains(id)) {
+        let mut gateways = interfaces.filter(|gateway| gateway.kind == "nat_gateway");
+        let is_being_deleted = self.context.snapshot.observed.of(Kind::NatGateway).any(|gateway| gateway.id == id);
+        if !is_being_deleted && gateways.any(|gateway| gateway.description.contains(id)) {
             RouteClass::Unintended(id.to_owned())
         } else if self.own_gateway().is_none() {
             RouteClass::GatewayMissing
@@ -181,29 +181,32 @@ impl RouteEvaluator<'_, '_> {
 
     /// Returns the internet-bound packets that no route matches, unless a missing gateway explains them.
     pub(crate) fn unrouted_packets(&self, routing: &ResolvedRouteTable) -> PacketSet {
-        let explained = match self.side {
+        let lacks_gateway = match self.side {
             SubnetTier::Private => self.own_gateway().is_none(),
             SubnetTier::Public => self.lookup.by_role(Kind::InternetGateway, "main").is_none(),
         };
-        if explained {
+        if lacks_gateway {
             return PacketSet::none();
         }
         let outside = subtract_cidrs(Ipv4Net::default(), &[self.context.network.vpc()]);
-        routing.routes.iter().fold(packets_to(outside), |left, resolved| left.difference(&resolved.packets))
+        routing.routes.iter().fold(packets_to(outside), |unrouted, resolved| unrouted.difference(&resolved.packets))
     }
 
     /// Returns an HTTPS witness from this subnet, preferably to the sample internet host.
-    pub(crate) fn witness(&self, of: &PacketSet) -> Option<Packet> {
-        let here = IpAddr::V4(sample_subnet_address(self.context.network, self.side, self.zone));
-        let six = self.context.snapshot.surroundings.vpc_ipv6.first().map(|block| host_cidr(block.addr()));
-        let from = vec![host_cidr(here), six.unwrap_or_else(|| host_cidr(IpAddr::V6(SAMPLE_IPV6_HOST)))];
-        let tcp = |destinations: Vec<IpNet>| PacketBlock {
+    pub(crate) fn witness(&self, candidates: &PacketSet) -> Option<Packet> {
+        let ipv4 = IpAddr::V4(sample_subnet_address(self.context.network, self.side, self.zone));
+        let ipv6 = self.context.snapshot.surroundings.vpc_ipv6.first().map(|block| host_cidr(block.addr()));
+        let sources = vec![host_cidr(ipv4), ipv6.unwrap_or_else(|| host_cidr(IpAddr::V6(SAMPLE_IPV6_HOST)))];
+        let https_to = |destinations: Vec<IpNet>| PacketBlock {
             protocols: TCP..=TCP,
             destination_ports: 443..=443,
-            ..PacketBlock::between(from.clone(), destinations)
+            ..PacketBlock::between(sources.clone(), destinations)
         };
-        let best = PacketSet::of(&[tcp(vec![host_cidr(IpAddr::V4(SAMPLE_INTERNET_HOST))])]).intersection(of);
-        best.witness().or_else(|| PacketSet::of(&[tcp(packets::all_addresses())]).intersection(of).witness())
+        let preferred =
+            PacketSet::of(&[https_to(vec![host_cidr(IpAddr::V4(SAMPLE_INTERNET_HOST))])]).intersection(candidates);
+        preferred
+            .witness()
+            .or_else(|| PacketSet::of(&[https_to(packets::all_addresses())]).intersection(candidates).witness())
     }
 }
 

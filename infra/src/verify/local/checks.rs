@@ -165,11 +165,12 @@ fn check_socket_owners(
     machine: &LocalMachineSnapshot,
     sockets: &[BoundSocket],
 ) -> Vec<Finding> {
-    let mut found = Vec::new();
+    let mut findings = Vec::new();
     for node in &machine.nodes {
         for (service, address) in &node.sockets {
-            let at = |socket: &&BoundSocket| socket.is_at(*address) && socket.receives(*address, service.is_udp());
-            for socket in sockets.iter().filter(at) {
+            let is_bound_there =
+                |socket: &&BoundSocket| socket.is_at(*address) && socket.receives(*address, service.is_udp());
+            for socket in sockets.iter().filter(is_bound_there) {
                 let holder = socket.process.as_ref().map(|(pid, _)| *pid);
                 if holder.is_some() && holder == node.pid {
                     continue;
@@ -182,13 +183,13 @@ fn check_socket_owners(
                     None if node.pid.is_some() => MachineDefect::HolderUnknown { place: &place },
                     _ => MachineDefect::Held { node: &node.name, place: &place, socket },
                 };
-                let one = finding(explanation, &subject, &defect);
-                found.push(Finding { because: vec![place], ..one });
+                let base = finding(explanation, &subject, &defect);
+                findings.push(Finding { because: vec![place], ..base });
             }
         }
     }
 
-    found
+    findings
 }
 
 fn check_foreign_listeners(
@@ -198,10 +199,10 @@ fn check_foreign_listeners(
 ) -> Vec<Finding> {
     let desired: Vec<_> = machine.nodes.iter().flat_map(|node| &node.sockets).collect();
     let find = |socket: &BoundSocket| {
-        let ours = desired.iter().any(|(_, address)| socket.is_at(*address));
-        let expected = desired.iter().any(|(service, address)| socket.receives(*address, service.is_udp()));
-        let beside = socket.process.as_ref().is_some_and(|(_, program)| program == DAEMON_PROCESS_NAME);
-        if !ours || expected || beside {
+        let is_on_node_address = desired.iter().any(|(_, address)| socket.is_at(*address));
+        let is_on_node_port = desired.iter().any(|(service, address)| socket.receives(*address, service.is_udp()));
+        let is_kvnode = socket.process.as_ref().is_some_and(|(_, program)| program == DAEMON_PROCESS_NAME);
+        if !is_on_node_address || is_on_node_port || is_kvnode {
             return None;
         }
         let place = format!("{} {}", socket.protocol(), socket.address);
@@ -234,9 +235,9 @@ fn check_wildcard_listeners(
 
 /// Returns a packet from this machine that the socket would receive.
 fn witness(socket: &BoundSocket, destination: String) -> Witness {
-    let family = as_ipv4(socket.address.ip()).map_or("::1", |_| "127.0.0.1");
     // An IPv6 wildcard socket also receives IPv4.
-    let source = if destination.contains(':') { family } else { "127.0.0.1" };
+    let is_ipv6 = destination.contains(':') && as_ipv4(socket.address.ip()).is_none();
+    let source = if is_ipv6 { "::1" } else { "127.0.0.1" };
     Witness {
         protocol: socket.protocol().to_owned(),
         source: source.to_owned(),
@@ -261,12 +262,12 @@ fn check_probes(
     sockets: &[BoundSocket],
     probes: &[PortProbe],
 ) -> Vec<Finding> {
-    let mut found = Vec::new();
+    let mut findings = Vec::new();
     for node in machine.nodes.iter().filter(|node| all_ports_bound(node, sockets)) {
         for probe in probes {
             let subject = format!("{}/{}", node.name, probe.service().name());
-            let one = |dial: &&PortProbeResult| dial.node == node.name && dial.probe == *probe;
-            let outcome = machine.dials.iter().flatten().find(one).map(|dial| &dial.answer);
+            let is_this_probe = |result: &&PortProbeResult| result.node == node.name && result.probe == *probe;
+            let outcome = machine.dials.iter().flatten().find(is_this_probe).map(|result| &result.answer);
 
             let node = node.name.as_str();
             let probe = *probe;
@@ -279,11 +280,11 @@ fn check_probes(
                 Some(PortProbeOutcome::Served) if !must_serve => MachineDefect::Serves { node, probe },
                 Some(PortProbeOutcome::Refused(_) | PortProbeOutcome::Served) => continue,
             };
-            found.push(finding(explanation, &subject, &defect));
+            findings.push(finding(explanation, &subject, &defect));
         }
     }
 
-    found
+    findings
 }
 
 fn check_readiness(explanation: &Explanation, machine: &LocalMachineSnapshot, sockets: &[BoundSocket]) -> Vec<Finding> {

@@ -184,7 +184,7 @@ fn run(check: &LocalCheck, machine: &LocalMachineSnapshot) -> (CheckOutcome, Vec
         Ok(sockets) => (check.find)(&check.explanation, machine, sockets),
         Err(why) => vec![finding(&check.explanation, "machine", &MachineDefect::SocketsUnknown { why })],
     };
-    let outcome = if found.iter().any(|one| one.status == FindingStatus::Fail) {
+    let outcome = if found.iter().any(|finding| finding.status == FindingStatus::Fail) {
         CheckOutcome::Fail
     } else if found.is_empty() {
         CheckOutcome::Pass

@@ -34,10 +34,13 @@ pub fn render_junit(document: &VerifyDocument) -> String {
 /// The outcome of a check without its accepted findings.
 fn case_outcome(document: &VerifyDocument, check: &CheckResult) -> CheckOutcome {
     let (accepted, open): (Vec<&Finding>, Vec<&Finding>) =
-        document.findings_of(check).partition(|one| one.accepted.is_some());
-    if accepted.is_empty() || open.iter().any(|one| is_confirmed(one) && one.severity > Severity::Info) {
+        document.findings_of(check).partition(|finding| finding.accepted.is_some());
+    let has_open_failure = open.iter().any(|finding| is_confirmed(finding) && finding.severity > Severity::Info);
+    let has_open_unknown = !open.into_iter().all(is_confirmed);
+
+    if accepted.is_empty() || has_open_failure {
         check.outcome
-    } else if check.outcome == CheckOutcome::Unknown || !open.into_iter().all(is_confirmed) {
+    } else if check.outcome == CheckOutcome::Unknown || has_open_unknown {
         CheckOutcome::Unknown
     } else {
         CheckOutcome::Skipped
@@ -47,12 +50,12 @@ fn case_outcome(document: &VerifyDocument, check: &CheckResult) -> CheckOutcome 
 fn test_case(document: &VerifyDocument, check: &CheckResult) -> String {
     let group = check.id.rsplit_once('-').map_or(check.id.as_str(), |(group, _)| group);
     let name = escape_xml(&format!("{} {}", check.id, check.title));
-    let open = format!("    <testcase classname=\"kvctl.verify.{}\" name=\"{name}\"", escape_xml(group));
-    let accepted: Vec<&Finding> = document.findings_of(check).filter(|one| one.accepted.is_some()).collect();
+    let start_tag = format!("    <testcase classname=\"kvctl.verify.{}\" name=\"{name}\"", escape_xml(group));
+    let accepted: Vec<&Finding> = document.findings_of(check).filter(|finding| finding.accepted.is_some()).collect();
     let mut body = match case_outcome(document, check) {
-        CheckOutcome::Pass => return format!("{open}/>\n"),
+        CheckOutcome::Pass => return format!("{start_tag}/>\n"),
         CheckOutcome::Skipped => {
-            let reason = match accepted.iter().find_map(|one| one.accepted.as_ref()) {
+            let reason = match accepted.iter().find_map(|finding| finding.accepted.as_ref()) {
                 Some(first) => format!("accepted {}", acceptance_line(first)),
                 None => "this source has no data for the check".to_owned(),
             };
@@ -65,12 +68,12 @@ fn test_case(document: &VerifyDocument, check: &CheckResult) -> String {
         let texts: Vec<String> = accepted.into_iter().map(format_finding).collect();
         body.push_str(&format!("      <system-out>{}</system-out>\n", escape_xml(&texts.join("\n"))));
     }
-    format!("{open}>\n{body}    </testcase>\n")
+    format!("{start_tag}>\n{body}    </testcase>\n")
 }
 
 /// Puts the open findings of a check in one element, because many consumers accept only one.
 fn findings_element(document: &VerifyDocument, check: &CheckResult, element: &str) -> String {
-    let findings: Vec<&Finding> = document.findings_of(check).filter(|one| one.accepted.is_none()).collect();
+    let findings: Vec<&Finding> = document.findings_of(check).filter(|finding| finding.accepted.is_none()).collect();
     let message = match findings[..] {
         [] => "depends on a result that could not be determined".to_owned(),
         [only] => only.summary.clone(),

@@ -51,21 +51,27 @@ fn row(finding: &Finding) -> String {
 /// Inserts zero-width spaces where GitHub would turn plain text into a link, a mention or a reference to an issue.
 pub(super) fn break_links(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for (at, letter) in text.char_indices() {
-        let before = &text.as_bytes()[..at];
-        let after = &text[at + letter.len_utf8()..];
+    for (offset, letter) in text.char_indices() {
+        let before = &text.as_bytes()[..offset];
+        let after = &text[offset + letter.len_utf8()..];
         let follows =
             |word: &str| before[before.len().saturating_sub(word.len())..].eq_ignore_ascii_case(word.as_bytes());
         let precedes_number = after.starts_with(|next: char| next.is_ascii_digit());
-        let is_trigger = match letter {
+        let breaks_before = match letter {
             ':' => after.starts_with("//"),
             '.' => follows("www"),
             '-' => follows("gh") && precedes_number,
             _ => false,
         };
-        safe.extend(is_trigger.then_some(ZERO_WIDTH_SPACE));
+        let breaks_after = letter == '@' || (letter == '#' && precedes_number);
+
+        if breaks_before {
+            safe.push(ZERO_WIDTH_SPACE);
+        }
         safe.push(letter);
-        safe.extend((letter == '@' || (letter == '#' && precedes_number)).then_some(ZERO_WIDTH_SPACE));
+        if breaks_after {
+            safe.push(ZERO_WIDTH_SPACE);
+        }
     }
     safe
 }

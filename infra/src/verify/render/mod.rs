@@ -192,14 +192,18 @@ fn describe_delivery(witness: &Witness, kind: Option<Kind>) -> String {
 
 /// Formats a witness as `tcp 203.0.113.9:40000 → 10.0.1.17:7946 passes`. `kind` is that of the finding's subject.
 fn witness_line(witness: &Witness, kind: Option<Kind>) -> String {
-    let side = |address: &str, port: u16| {
+    let endpoint = |address: &str, port: u16| {
         if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
     };
     let Witness { protocol, source, source_port, destination, destination_port, .. } = witness;
     let delivery = describe_delivery(witness, kind);
     match protocol.as_str() {
         "tcp" | "udp" => {
-            format!("{protocol} {} → {} {delivery}", side(source, *source_port), side(destination, *destination_port))
+            format!(
+                "{protocol} {} → {} {delivery}",
+                endpoint(source, *source_port),
+                endpoint(destination, *destination_port)
+            )
         }
         "icmp" | "icmpv6" => {
             let [kind, code] = destination_port.to_be_bytes();
@@ -216,14 +220,21 @@ pub(super) fn format_finding_witness(finding: &Finding) -> String {
 /// Formats the subject, for example `security group kvstore-dev-sg-nodes (sg-0d1)`.
 fn subject_line(finding: &Finding) -> String {
     let subject = &finding.resource;
-    let kind = subject.kind.map(|kind| kind.noun().to_owned());
-    let id = match subject.name.is_empty() {
-        true => subject.id.clone(),
-        false if subject.id.is_empty() || subject.id == subject.name => subject.name.clone(),
-        false if subject.id.starts_with('(') => format!("{} {}", subject.name, subject.id),
-        false => format!("{} ({})", subject.name, subject.id),
+    let label = if subject.name.is_empty() {
+        subject.id.clone()
+    } else if subject.id.is_empty() || subject.id == subject.name {
+        subject.name.clone()
+    } else if subject.id.starts_with('(') {
+        format!("{} {}", subject.name, subject.id)
+    } else {
+        format!("{} ({})", subject.name, subject.id)
     };
-    kind.into_iter().chain((!id.is_empty()).then_some(id)).collect::<Vec<_>>().join(" ")
+
+    match subject.kind {
+        None => label,
+        Some(kind) if label.is_empty() => kind.noun().to_owned(),
+        Some(kind) => format!("{} {label}", kind.noun()),
+    }
 }
 
 /// Formats an acceptance, for example `by waiver until 2026-03-31: renamed in March`.

@@ -20,7 +20,8 @@ pub(super) fn redact_finding(finding: &mut Finding, values: &[String]) {
     for text in texts.into_iter().chain(because).chain(desired.iter_mut().map(|key| &mut key.role)) {
         let redacted = redact_text(text, values);
         if redacted != *text {
-            (*text, *witness) = (redacted, None);
+            *text = redacted;
+            *witness = None;
         }
     }
 }
@@ -30,9 +31,12 @@ fn reveals(witness: &Witness, value: &str) -> bool {
     let is_within = |text: &String| {
         text == value || block.zip(text.parse::<IpAddr>().ok()).is_some_and(|(block, address)| block.contains(&address))
     };
-    value.parse().is_ok_and(|port: u16| [witness.source_port, witness.destination_port].contains(&port))
-        || [&witness.source, &witness.destination].into_iter().any(is_within)
-        || witness.stopped_by.as_ref().is_some_and(|id| replace_value(id, value) != *id)
+
+    let reveals_port =
+        value.parse().is_ok_and(|port: u16| [witness.source_port, witness.destination_port].contains(&port));
+    let reveals_address = [&witness.source, &witness.destination].into_iter().any(is_within);
+    let reveals_blocker = witness.stopped_by.as_ref().is_some_and(|id| replace_value(id, value) != *id);
+    reveals_port || reveals_address || reveals_blocker
 }
 
 /// Replaces each of the values, in their order.
@@ -42,28 +46,29 @@ pub fn redact_text(text: &str, values: &[String]) -> String {
 }
 
 fn replace_value(text: &str, value: &str) -> String {
-    let is_word = value.len() < MIN_SUBSTRING_BYTES || value.parse::<i32>().is_ok();
+    let only_whole_words = value.len() < MIN_SUBSTRING_BYTES || value.parse::<i32>().is_ok();
     let mut result = String::new();
-    let mut copied = 0;
+    let mut copied_until = 0;
     for (start, _) in text.match_indices(value) {
         let end = start + value.len();
-        if !is_word || is_between_words(&text[..start], &text[end..]) {
-            result.extend([&text[copied..start], SENSITIVE]);
-            copied = end;
+        if !only_whole_words || is_between_words(&text[..start], &text[end..]) {
+            result.extend([&text[copied_until..start], SENSITIVE]);
+            copied_until = end;
         }
     }
-    result + &text[copied..]
+    result + &text[copied_until..]
 }
 
 /// An address with its prefix length counts as one word.
 fn is_between_words(before: &str, after: &str) -> bool {
-    let is_digit = |one: char| one.is_ascii_digit();
+    let is_digit = |letter: char| letter.is_ascii_digit();
     let before_slash = before.strip_suffix('/').and_then(|rest| rest.rsplit([' ', '/', '(', '"']).next());
-    !(before.ends_with(char::is_alphanumeric)
-        || after.starts_with(char::is_alphanumeric)
-        || before.strip_suffix('.').is_some_and(|rest| rest.ends_with(is_digit))
-        || after.strip_prefix('.').is_some_and(|rest| rest.starts_with(is_digit))
-        || before_slash.is_some_and(|word| word.parse::<IpAddr>().is_ok()))
+
+    let is_within_word = before.ends_with(char::is_alphanumeric) || after.starts_with(char::is_alphanumeric);
+    let is_octet = before.strip_suffix('.').is_some_and(|rest| rest.ends_with(is_digit))
+        || after.strip_prefix('.').is_some_and(|rest| rest.starts_with(is_digit));
+    let is_prefix_length = before_slash.is_some_and(|word| word.parse::<IpAddr>().is_ok());
+    !(is_within_word || is_octet || is_prefix_length)
 }
 
 #[cfg(test)]

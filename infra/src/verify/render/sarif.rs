@@ -4,6 +4,7 @@
 //! specification file. Undetermined findings have the kind `open`, which is neither a failure nor a pass. Witness,
 //! evidence and fix appear both in the message and, for programs, in `properties`.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::markdown::{ZERO_WIDTH_SPACE, break_links};
@@ -13,6 +14,8 @@ use crate::verify::explanation::{Explanation, explanations};
 use crate::verify::finding::{CheckResult, Finding, FindingStatus, Severity};
 
 const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
+/// The bytes that are escaped in a path: all but `/` and the unreserved characters of RFC 3986.
+const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// Renders the report as a SARIF log.
 #[must_use]
@@ -52,7 +55,7 @@ pub fn render_sarif(document: &VerifyDocument) -> String {
 
 fn rule(document: &VerifyDocument, check: &CheckResult, known: &[Explanation]) -> Value {
     let mut rule = json!({ "id": check.id, "shortDescription": { "text": check.title } });
-    if let Some(explanation) = known.iter().find(|one| one.id == check.id) {
+    if let Some(explanation) = known.iter().find(|explanation| explanation.id == check.id) {
         rule["fullDescription"] = json!({ "text": explanation.rationale });
         rule["help"] = json!({ "text": explanation.fix });
         rule["defaultConfiguration"] = json!({ "level": level(explanation.severity) });
@@ -150,12 +153,5 @@ const fn security_severity_score(severity: Severity) -> &'static str {
 
 /// Percent-encodes a path as a URI reference.
 fn path_to_uri(path: &str) -> String {
-    let mut text = String::new();
-    for byte in path.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b'/' => text.push(char::from(byte)),
-            other => text.push_str(&format!("%{other:02X}")),
-        }
-    }
-    text
+    utf8_percent_encode(path, PATH_ESCAPES).to_string()
 }

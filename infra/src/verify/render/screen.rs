@@ -32,7 +32,8 @@ pub fn render_screen(
     let changes = changes_section(document);
 
     // A long list of changes scrolls anyway, and must not push the findings out.
-    let rows = room.rows - (room.count_rows)(&changes).saturating_sub(1).min(room.rows / 2);
+    let rows_for_changes = (room.count_rows)(&changes).saturating_sub(1).min(room.rows / 2);
+    let rows = room.rows - rows_for_changes;
     let render = |listed, detailed| format!("{headline}{}", render_blocks(&blocks, listed, detailed));
     let fits = |listed, detailed| (room.count_rows)(&render(listed, detailed)) <= rows;
 

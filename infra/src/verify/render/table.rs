@@ -51,12 +51,13 @@ pub(super) fn finding_blocks<'a>(
     let mut reported: Vec<&Finding> = Vec::new();
     for finding in &document.findings {
         if finding.status == FindingStatus::Unknown && finding.traffic.is_none() && finding.accepted.is_none() {
-            let same = |one: &&Finding| (&one.summary, &one.resource.id) == (&finding.summary, &finding.resource.id);
-            if reported.iter().any(same) {
+            let has_same_cause =
+                |other: &&Finding| (&other.summary, &other.resource.id) == (&finding.summary, &finding.resource.id);
+            if reported.iter().any(has_same_cause) {
                 continue;
             }
             reported.push(finding);
-            let ids = document.findings.iter().filter(same).map(|one| one.id.as_str());
+            let ids = document.findings.iter().filter(has_same_cause).map(|other| other.id.as_str());
             blocks.push(unknown_block(finding, &ids_line(ids.collect()), paint));
         } else {
             let title = finding_line(finding, paint);
@@ -124,8 +125,8 @@ pub(super) fn format_counts(document: &VerifyDocument) -> String {
     let (accepted, findings): (Vec<_>, Vec<_>) = document
         .findings
         .iter()
-        .filter(|one| is_confirmed(one) || one.accepted.is_some())
-        .partition(|one| one.accepted.is_some());
+        .filter(|finding| is_confirmed(finding) || finding.accepted.is_some())
+        .partition(|finding| finding.accepted.is_some());
     let mut parts = Vec::new();
     if !findings.is_empty() {
         parts.push(pluralize(findings.len(), "finding"));

@@ -83,27 +83,27 @@ impl Snapshot {
     /// Returns the SHA-256 of the kvnode binary in the bucket, unless there is none or more than one.
     #[must_use]
     pub fn artifact_sha256(&self) -> Option<String> {
-        let digest = |spec: &Spec| match spec {
-            Spec::Object(object) => Some(
-                object.path.strip_prefix(ARTIFACT_PATH_AFFIXES.0)?.strip_suffix(ARTIFACT_PATH_AFFIXES.1)?.to_owned(),
-            )
-            .filter(|one| !one.is_empty()),
-            _ => None,
+        let (prefix, suffix) = ARTIFACT_PATH_AFFIXES;
+        let digest_of = |spec: &Spec| {
+            let Spec::Object(object) = spec else { return None };
+            let digest = object.path.strip_prefix(prefix)?.strip_suffix(suffix)?;
+            (!digest.is_empty()).then(|| digest.to_owned())
         };
-        let all: BTreeSet<String> = self.observed.found.iter().filter_map(|found| digest(&found.spec)).collect();
-        if all.len() == 1 { all.into_iter().next() } else { None }
+
+        let digests: BTreeSet<String> = self.observed.found.iter().filter_map(|found| digest_of(&found.spec)).collect();
+        if digests.len() == 1 { digests.into_iter().next() } else { None }
     }
 
     /// Maps each account id to its placeholder: zeros for the cluster's, and consecutive numbers for the others.
     fn account_placeholders(&self, value: &Value) -> BTreeMap<String, String> {
-        let mut all = BTreeSet::new();
-        for_each_string(value, &mut |text| all.extend(find_account_ids(text).into_iter().map(str::to_owned)));
+        let mut accounts = BTreeSet::new();
+        for_each_string(value, &mut |text| accounts.extend(find_account_ids(text).into_iter().map(str::to_owned)));
         let own = self.account();
-        let others = all.into_iter().filter(|one| Some(one) != own.as_ref());
-        let numbered = (1_u64..).zip(others).map(|(number, one)| (one, format!("{number:012}")));
-        let mut names: BTreeMap<String, String> = numbered.collect();
-        names.extend(own.map(|own| (own, REDACTED_ACCOUNT.to_owned())));
-        names
+        let others = accounts.into_iter().filter(|account| Some(account) != own.as_ref());
+        let numbered = (1_u64..).zip(others).map(|(number, account)| (account, format!("{number:012}")));
+        let mut placeholders: BTreeMap<String, String> = numbered.collect();
+        placeholders.extend(own.map(|own| (own, REDACTED_ACCOUNT.to_owned())));
+        placeholders
     }
 }
 
@@ -111,27 +111,27 @@ impl Snapshot {
 fn for_each_string(value: &Value, call: &mut impl FnMut(&str)) {
     match value {
         Value::String(text) => call(text),
-        Value::Array(all) => all.iter().for_each(|one| for_each_string(one, call)),
-        Value::Object(all) => {
-            for (key, one) in all {
+        Value::Array(children) => children.iter().for_each(|child| for_each_string(child, call)),
+        Value::Object(children) => {
+            for (key, child) in children {
                 call(key);
-                for_each_string(one, call);
+                for_each_string(child, call);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn redact_value(value: &mut Value, names: &BTreeMap<String, String>) {
+fn redact_value(value: &mut Value, placeholders: &BTreeMap<String, String>) {
     match value {
-        Value::String(text) => *text = redact_text(text, names),
-        Value::Array(all) => all.iter_mut().for_each(|one| redact_value(one, names)),
-        Value::Object(all) => {
-            *all = std::mem::take(all)
+        Value::String(text) => *text = redact_text(text, placeholders),
+        Value::Array(children) => children.iter_mut().for_each(|child| redact_value(child, placeholders)),
+        Value::Object(children) => {
+            *children = std::mem::take(children)
                 .into_iter()
-                .map(|(key, mut one)| {
-                    redact_value(&mut one, names);
-                    (redact_text(&key, names), one)
+                .map(|(key, mut child)| {
+                    redact_value(&mut child, placeholders);
+                    (redact_text(&key, placeholders), child)
                 })
                 .collect();
         }
@@ -139,14 +139,14 @@ fn redact_value(value: &mut Value, names: &BTreeMap<String, String>) {
     }
 }
 
-fn redact_text(text: &str, names: &BTreeMap<String, String>) -> String {
-    let mut whole = String::with_capacity(text.len());
+fn redact_text(text: &str, placeholders: &BTreeMap<String, String>) -> String {
+    let mut redacted = String::with_capacity(text.len());
     for piece in text.split_inclusive(is_word_separator) {
         let word = piece.trim_end_matches(is_word_separator);
-        whole.push_str(names.get(word).map_or(word, String::as_str));
-        whole.push_str(&piece[word.len()..]);
+        redacted.push_str(placeholders.get(word).map_or(word, String::as_str));
+        redacted.push_str(&piece[word.len()..]);
     }
-    whole
+    redacted
 }
 
 const fn is_word_separator(letter: char) -> bool {

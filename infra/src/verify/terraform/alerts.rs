@@ -31,8 +31,11 @@ fn read_topic<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
         return;
     }
     let subscriptions = reader.companions(item, "aws_sns_topic_subscription", "topic_arn");
-    let is_subscribed =
-        |email: &String| subscriptions.iter().any(|one| one.values.get("endpoint").is_some_and(|to| to == email));
+    let is_subscribed = |email: &String| {
+        subscriptions
+            .iter()
+            .any(|subscription| subscription.values.get("endpoint").is_some_and(|endpoint| endpoint == email))
+    };
     let email = tags(item).remove(EMAIL_TAG).filter(is_subscribed);
     reader.add(item, Spec::Topic(Topic { email, unconfirmed: false }));
 }
@@ -78,7 +81,7 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
             .collect(),
         actions: texts("alarm_actions"),
         ok_actions: texts("ok_actions"),
-        actions_enabled: reader.flag(item, "actions_enabled", true),
+        actions_enabled: reader.flag_or(item, "actions_enabled", true),
     };
     reader.add(item, Spec::Alarm(alarm));
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::document::TerraformResource;
-use super::reader::{GROUP, ResourceReader, SUBNET, VPC, tags};
+use super::reader::{ChildOrigin, GROUP, ResourceReader, SUBNET, VPC, tags};
 use crate::resource::{
     Alias, Certificate, Kind, Listener, ListenerRule, LoadBalancer, Reference, Spec, TargetGroup, TargetRegistration,
 };
@@ -66,12 +66,13 @@ fn find_validation_zone<'a>(
     if text(certificate, "validation_method") != Some("DNS") {
         return None;
     }
-    let validates = |name: &str| {
+    let is_validation_name = |name: &str| {
         name.starts_with('_') && name.split_once('.').is_some_and(|(_, rest)| Alias::same_host(rest, domain))
     };
-    let mut records = reader.document().items.iter().filter(|one| one.kind == "aws_route53_record");
+    let mut records = reader.document().items.iter().filter(|record| record.kind == "aws_route53_record");
     // A plan does not know the record's name before the certificate exists.
-    let record = records.find(|one| text(one, "type") == Some("CNAME") && text(one, "name").is_none_or(validates))?;
+    let record = records
+        .find(|record| text(record, "type") == Some("CNAME") && text(record, "name").is_none_or(is_validation_name))?;
     text(record, "zone_id").map(str::to_owned)
 }
 
@@ -110,10 +111,10 @@ fn read_load_balancer<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRe
         ));
     }
     let spec = LoadBalancer {
-        internet_facing: !reader.flag(item, "internal", false),
+        internet_facing: !reader.flag_or(item, "internal", false),
         subnets,
         groups: reader.references(item, kind, &["security_groups"], GROUP),
-        drop_invalid_headers: reader.flag(item, "drop_invalid_header_fields", false),
+        drop_invalid_headers: reader.flag_or(item, "drop_invalid_header_fields", false),
         idle_timeout_seconds: read_number(item.values.get("idle_timeout")).unwrap_or(DEFAULT_IDLE_SECONDS),
         alias: Alias::of_tags(&tags(item)).filter(|alias| has_record(reader, item, alias)),
     };
@@ -124,19 +125,19 @@ fn read_load_balancer<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRe
 fn has_record<'a>(reader: &ResourceReader<'a>, balancer: &'a TerraformResource, alias: &Alias) -> bool {
     let text =
         |item: &'a TerraformResource, name: &str| item.values.get(name).and_then(Value::as_str).unwrap_or_default();
-    let leads_here =
+    let points_to_balancer =
         |record: &'a TerraformResource| match record.values.get("alias").and_then(|to| to.pointer("/0/name")) {
             Some(target) => target.as_str().is_some_and(|host| Alias::same_host(host, text(balancer, "dns_name"))),
             None => {
-                let named = reader.candidates(record, &["alias", "0", "name"], BALANCER);
-                named.iter().any(|one| one.address == balancer.address)
+                let candidates = reader.candidates(record, &["alias", "0", "name"], BALANCER);
+                candidates.iter().any(|resource| resource.address == balancer.address)
             }
         };
-    let mut records = reader.document().items.iter().filter(|one| one.kind == "aws_route53_record");
+    let mut records = reader.document().items.iter().filter(|resource| resource.kind == "aws_route53_record");
     records.any(|record| {
         (text(record, "zone_id"), text(record, "type")) == (&alias.zone, "A")
             && Alias::same_host(text(record, "name"), &alias.name)
-            && leads_here(record)
+            && points_to_balancer(record)
     })
 }
 
@@ -226,5 +227,9 @@ fn read_target_registration<'a>(reader: &mut ResourceReader<'a>, item: &'a Terra
         return reader.record_unknown(kind, item, "port");
     };
     let id = format!("{target_group}/{instance}/{port}");
-    reader.add_child(id, Spec::TargetRegistration(TargetRegistration { target_group, instance, port }), false);
+    reader.add_child(
+        id,
+        Spec::TargetRegistration(TargetRegistration { target_group, instance, port }),
+        ChildOrigin::Separate,
+    );
 }

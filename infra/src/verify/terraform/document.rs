@@ -126,54 +126,57 @@ impl TerraformJson {
         Self::from_json(&mut formats::parse_json(text)?)
     }
 
-    /// Takes the configuration out of `whole`, and copies the rest.
-    pub(super) fn from_json(whole: &mut Value) -> Result<Self, ReadError> {
-        let is_plan = whole.get("planned_values").is_some();
-        let values = &whole[if is_plan { "planned_values" } else { "values" }];
+    /// Takes the configuration out of `json`, and copies the rest.
+    pub(super) fn from_json(json: &mut Value) -> Result<Self, ReadError> {
+        let is_plan = json.get("planned_values").is_some();
+        let values = &json[if is_plan { "planned_values" } else { "values" }];
         let mut items = resources_in(values, "managed")?;
 
         // Data sources are listed in the prior state and in the values. The latter come last, so they take precedence.
-        let data =
-            resources_in(&whole["prior_state"]["values"], "data")?.into_iter().chain(resources_in(values, "data")?);
-        let mut data =
-            Vec::from_iter(data.map(|one| (one.address.clone(), one)).collect::<BTreeMap<_, _>>().into_values());
-        add_marks(whole, items.iter_mut().chain(&mut data));
+        let prior_data = resources_in(&json["prior_state"]["values"], "data")?;
+        let mut data_by_address = BTreeMap::new();
+        for resource in prior_data.into_iter().chain(resources_in(values, "data")?) {
+            data_by_address.insert(resource.address.clone(), resource);
+        }
+        let mut data: Vec<TerraformResource> = data_by_address.into_values().collect();
+        add_marks(json, items.iter_mut().chain(&mut data));
 
-        let leaves = |one: &&Value| {
-            array_items(&one["change"], "actions").any(|action| action == "delete" || action == "update")
+        let is_superseded = |resource: &&Value| {
+            array_items(&resource["change"], "actions").any(|action| action == "delete" || action == "update")
         };
-        let mut leaving: Vec<TerraformResource> =
-            array_items(whole, "resource_changes").filter(leaves).filter_map(resource_before).collect();
+        let mut superseded: Vec<TerraformResource> =
+            array_items(json, "resource_changes").filter(is_superseded).filter_map(resource_before).collect();
         // `previous` finds these by binary search.
-        leaving.sort_by(|one, other| one.address.cmp(&other.address));
+        superseded.sort_by(|resource, other| resource.address.cmp(&other.address));
 
-        let timestamp = whole.get("timestamp").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let text = |path: &str| whole.pointer(path).and_then(Value::as_str).map(str::to_owned);
+        let timestamp = json.get("timestamp").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let text = |path: &str| json.pointer(path).and_then(Value::as_str).map(str::to_owned);
         let account = text("/variables/account/value");
         let artifact_sha256 = text("/variables/artifact/value/sha256");
-        let parameter =
-            |one: &TerraformResource| Some((one.text("name")?.to_owned(), one.text("insecure_value")?.to_owned()));
+        let parameter = |resource: &TerraformResource| {
+            Some((resource.text("name")?.to_owned(), resource.text("insecure_value")?.to_owned()))
+        };
         let image_parameters =
-            data.iter().filter(|one| one.kind == "aws_ssm_parameter").filter_map(parameter).collect();
+            data.iter().filter(|resource| resource.kind == "aws_ssm_parameter").filter_map(parameter).collect();
 
         // Only Terraform writes `complete`, and only since 1.8. Before that, the provider's registry shows the tool.
         let uses = |registry| uses_registry(&values["root_module"], registry);
         let is_from_terraform =
-            !uses("registry.opentofu.org") && (whole.get("complete").is_some() || uses("registry.terraform.io"));
+            !uses("registry.opentofu.org") && (json.get("complete").is_some() || uses("registry.terraform.io"));
 
-        let configuration = whole.pointer_mut("/configuration/root_module").map(Value::take);
+        let configuration = json.pointer_mut("/configuration/root_module").map(Value::take);
         Ok(Self {
             is_plan,
             is_from_terraform,
-            is_errored: whole["errored"] == true,
-            is_partial: whole["complete"] == false,
+            is_errored: json["errored"] == true,
+            is_partial: json["complete"] == false,
             timestamp,
             items,
-            superseded: leaving,
+            superseded,
             configuration,
             image_parameters,
             data,
-            variables: whole["variables"].clone(),
+            variables: json["variables"].clone(),
             account,
             artifact_sha256,
         })
@@ -203,10 +206,10 @@ fn uses_registry(module: &Value, registry: &str) -> bool {
 }
 
 /// Adds what a plan's changes mark as sensitive or unknown.
-fn add_marks<'a>(whole: &Value, items: impl Iterator<Item = &'a mut TerraformResource>) {
-    let current = array_items(whole, "resource_changes").filter(|one| one.get("deposed").is_none());
+fn add_marks<'a>(plan: &Value, items: impl Iterator<Item = &'a mut TerraformResource>) {
+    let current = array_items(plan, "resource_changes").filter(|resource| resource.get("deposed").is_none());
     let changes: BTreeMap<&str, &Value> =
-        current.filter_map(|one| Some((one["address"].as_str()?, &one["change"]))).collect();
+        current.filter_map(|resource| Some((resource["address"].as_str()?, &resource["change"]))).collect();
     for item in items {
         let Some(change) = changes.get(item.address.as_str()) else { continue };
         item.sensitive.extend(change.get("after_sensitive").filter(|marks| has_mark(marks)).cloned());
@@ -219,12 +222,17 @@ fn add_marks<'a>(whole: &Value, items: impl Iterator<Item = &'a mut TerraformRes
 fn show_unknown(values: &mut Map<String, Value>, marks: &Value) {
     values.retain(|name, value| !value.is_null() || marks[name] != true);
     for (name, value) in values {
-        let (Value::Array(all), Value::Array(marks)) = (value, &marks[name]) else { continue };
-        for (block, marks) in all.iter_mut().zip(marks).filter_map(|(one, marks)| Some((one.as_object_mut()?, marks))) {
-            show_unknown(block, marks);
+        let Value::Array(elements) = value else { continue };
+        let Value::Array(element_marks) = &marks[name] else { continue };
+        for (element, block_marks) in elements.iter_mut().zip(element_marks) {
+            if let Some(block) = element.as_object_mut() {
+                show_unknown(block, block_marks);
+            }
         }
-        if all.len() < marks.len() && marks.contains(&Value::Bool(true)) {
-            all.resize(marks.len(), Value::Null);
+
+        let lacks_unknown_elements = elements.len() < element_marks.len() && element_marks.contains(&Value::Bool(true));
+        if lacks_unknown_elements {
+            elements.resize(element_marks.len(), Value::Null);
         }
     }
 }
@@ -245,9 +253,11 @@ fn collect_resources(
     if depth > MAX_DEPTH {
         return Err(ReadError::TooDeep);
     }
-    for one in array_items(module, "resources").filter(|one| one.get("mode").is_none_or(|found| found == mode)) {
+    for resource in
+        array_items(module, "resources").filter(|resource| resource.get("mode").is_none_or(|found| found == mode))
+    {
         items.push(
-            parse_resource(one, &module["address"], &one["values"], &one["sensitive_values"])
+            parse_resource(resource, &module["address"], &resource["values"], &resource["sensitive_values"])
                 .ok_or(ReadError::NoResources)?,
         );
     }
@@ -284,7 +294,7 @@ fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &
         is_data: resource["mode"] == "data",
         key,
         values: values.as_object().cloned().unwrap_or_default(),
-        sensitive: Vec::from_iter(has_mark(sensitive).then(|| sensitive.clone())),
+        sensitive: if has_mark(sensitive) { vec![sensitive.clone()] } else { Vec::new() },
         unknown: Value::Null,
     })
 }

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::document::{TerraformJson, TerraformResource};
-use super::reader::{GROUP, ResourceReader, SUBNET, VPC};
+use super::reader::{ChildOrigin, GROUP, ResourceReader, SUBNET, VPC};
 use super::{Translate, routing};
 use crate::resource::{
     Direction, Kind, NetworkAcl, NetworkAclAssociation, NetworkAclEntry, Peer, PortRange, Reference, SecurityGroup,
@@ -34,8 +34,8 @@ const SEPARATE_RULE_TYPES: [(&str, Translate); 5] = [
 /// The attributes that decide which addresses and ports a rule admits, in a block or an `aws_security_group_rule`.
 pub(super) const LEGACY_RULE_ATTRIBUTES: &[&str] =
     &["protocol", "from_port", "to_port", "cidr_blocks", "ipv6_cidr_blocks", "prefix_list_ids"];
-/// The address and port attributes of an `aws_vpc_security_group_ingress_rule` or `…_egress_rule`.
-const VPC_RULE_ATTRIBUTES: &[&str] = &["ip_protocol", "from_port", "to_port", "cidr_ipv4", "cidr_ipv6"];
+/// The protocol and port attributes of an `aws_vpc_security_group_ingress_rule` or `…_egress_rule`.
+const VPC_RULE_PORT_ATTRIBUTES: &[&str] = &["ip_protocol", "from_port", "to_port"];
 
 pub(super) const TYPES: super::TranslatorTable = &[
     ("aws_security_group", read_security_group),
@@ -76,7 +76,7 @@ fn add_security_group<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRe
             for peer in read_peers(block, &group, groups) {
                 let rule = build_rule(block, "protocol", group.clone(), direction, peer);
                 let id = rule_id(&rule);
-                reader.add_child(id, Spec::SecurityGroupRule(rule), true);
+                reader.add_child(id, Spec::SecurityGroupRule(rule), ChildOrigin::Inline);
             }
         }
     }
@@ -110,9 +110,13 @@ fn read_peers(values: &Value, group: &Reference, groups: impl IntoIterator<Item 
     let texts = |name: &str| values.get(name).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
     let blocks = texts("cidr_blocks").chain(texts("ipv6_cidr_blocks")).map(|cidr| Peer::Cidr(cidr.to_owned()));
     let lists = texts("prefix_list_ids").map(|list| Peer::PrefixList(list.to_owned()));
-    let itself = values.get("self").and_then(Value::as_bool) == Some(true);
-    let itself = itself.then(|| Peer::Group(group.clone()));
-    blocks.chain(lists).chain(itself).chain(groups.into_iter().map(Peer::Group)).collect()
+
+    let mut peers: Vec<Peer> = blocks.chain(lists).collect();
+    if values["self"] == true {
+        peers.push(Peer::Group(group.clone()));
+    }
+    peers.extend(groups.into_iter().map(Peer::Group));
+    peers
 }
 
 pub(super) fn build_rule(
@@ -131,7 +135,7 @@ pub(super) fn build_rule(
         group,
         direction,
         protocol,
-        ports: from.zip(to).filter(|_| has_ports).map(|(from, to)| PortRange { from, to }),
+        ports: if has_ports { from.zip(to).map(|(from, to)| PortRange { from, to }) } else { None },
         peer,
         description: values.get("description").and_then(Value::as_str).unwrap_or_default().to_owned(),
     }
@@ -183,7 +187,7 @@ fn read_vpc_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     let group = reader.required_reference(item, Kind::SecurityGroupRule, &["security_group_id"], GROUP);
     let values = Value::Object(item.values.clone());
     let text = |name: &str| values.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
-    require_known(reader, item, "", &values, &VPC_RULE_ATTRIBUTES[..3]);
+    require_known(reader, item, "", &values, VPC_RULE_PORT_ATTRIBUTES);
     let lists = &["aws_ec2_managed_prefix_list"];
     let peer = if let Some(cidr) = text("cidr_ipv4").or_else(|| text("cidr_ipv6")) {
         Peer::Cidr(cidr.to_owned())
@@ -208,14 +212,15 @@ fn read_legacy_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformReso
         Some("egress") => Direction::Out,
         _ => Direction::In,
     };
-    let other = reader.optional_reference(item, Kind::SecurityGroupRule, &["source_security_group_id"], GROUP);
+    let source_group = reader.optional_reference(item, Kind::SecurityGroupRule, &["source_security_group_id"], GROUP);
     let values = Value::Object(item.values.clone());
     // With `self`, the state also lists the group as the source.
-    let itself = values.get("self").and_then(Value::as_bool) == Some(true);
+    let other_group = if values["self"] == true { None } else { source_group };
+
     require_known(reader, item, "", &values, LEGACY_RULE_ATTRIBUTES);
-    for peer in read_peers(&values, &group, other.filter(|_| !itself)) {
+    for peer in read_peers(&values, &group, other_group) {
         let rule = build_rule(&values, "protocol", group.clone(), direction, peer);
-        reader.add_child(rule_id(&rule), Spec::SecurityGroupRule(rule), false);
+        reader.add_child(rule_id(&rule), Spec::SecurityGroupRule(rule), ChildOrigin::Separate);
     }
 }
 
@@ -224,18 +229,18 @@ fn read_network_acl<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformReso
     let acl = Reference::Id(reader.add(item, Spec::NetworkAcl(NetworkAcl { vpc })));
     for (name, direction) in INLINE_BLOCKS {
         for (_, block) in reader.blocks(item, name, Kind::NetworkAclEntry) {
-            add_acl_entry(reader, item, &acl, direction, block, true);
+            add_acl_entry(reader, item, &acl, direction, block, ChildOrigin::Inline);
         }
     }
     for subnet in reader.references(item, Kind::NetworkAclAssociation, &["subnet_ids"], SUBNET) {
-        add_acl_association(reader, acl.clone(), subnet, true);
+        add_acl_association(reader, acl.clone(), subnet, ChildOrigin::Inline);
     }
 }
 
 fn network_acl_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let acl = reader.required_reference(item, Kind::NetworkAclEntry, &["network_acl_id"], ACL);
-    let direction = if reader.flag(item, "egress", false) { Direction::Out } else { Direction::In };
-    add_acl_entry(reader, item, &acl, direction, &Value::Object(item.values.clone()), false);
+    let direction = if reader.flag_or(item, "egress", false) { Direction::Out } else { Direction::In };
+    add_acl_entry(reader, item, &acl, direction, &Value::Object(item.values.clone()), ChildOrigin::Separate);
 }
 
 /// Reads an ACL entry. Inline blocks and separate resources name some attributes differently.
@@ -245,7 +250,7 @@ fn add_acl_entry<'a>(
     acl: &Reference,
     direction: Direction,
     values: &Value,
-    inline: bool,
+    origin: ChildOrigin,
 ) {
     let text = |names: &[&str]| {
         let texts = names.iter().filter_map(|name| values.get(name).and_then(Value::as_str));
@@ -281,7 +286,7 @@ fn add_acl_entry<'a>(
         },
         cidr: cidr.to_owned(),
     };
-    reader.add_child(format!("{acl}/{direction}/{rule_number}"), Spec::NetworkAclEntry(spec), inline);
+    reader.add_child(format!("{acl}/{direction}/{rule_number}"), Spec::NetworkAclEntry(spec), origin);
 }
 
 fn acl_protocol(reported: &str) -> &str {
@@ -298,25 +303,24 @@ fn acl_protocol(reported: &str) -> &str {
 fn network_acl_association<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let acl = reader.required_reference(item, Kind::NetworkAclAssociation, &["network_acl_id"], ACL);
     let subnet = reader.required_reference(item, Kind::NetworkAclAssociation, &["subnet_id"], SUBNET);
-    add_acl_association(reader, acl, subnet, false);
+    add_acl_association(reader, acl, subnet, ChildOrigin::Separate);
 }
 
-fn add_acl_association(reader: &mut ResourceReader<'_>, acl: Reference, subnet: Reference, inline: bool) {
+fn add_acl_association(reader: &mut ResourceReader<'_>, acl: Reference, subnet: Reference, origin: ChildOrigin) {
     let id = format!("{subnet}/acl");
-    reader.add_child(id, Spec::NetworkAclAssociation(NetworkAclAssociation { acl, subnet }), inline);
+    reader.add_child(id, Spec::NetworkAclAssociation(NetworkAclAssociation { acl, subnet }), origin);
 }
 
 /// Drops the inline copies of separate resources, including those that the plan deletes or changes.
 pub(super) fn drop_inline_duplicates(reader: &mut ResourceReader<'_>) {
-    let leaving = reader.document().superseded_state();
-    let mut before = ResourceReader::new(&leaving, String::new());
-    for item in &leaving.items {
+    let superseded = reader.document().superseded_state();
+    let mut prior_reader = ResourceReader::new(&superseded, String::new());
+    for item in &superseded.items {
         if let Some((_, translate)) = SEPARATE_RULE_TYPES.iter().find(|(kind, _)| *kind == item.kind) {
-            translate(&mut before, item);
+            translate(&mut prior_reader, item);
         }
     }
-    let before = before.into_found();
-    reader.merge_inline(&before, child_identity);
+    reader.merge_inline(&prior_reader.into_found(), child_identity);
 }
 
 /// Identifies a rule, route, entry or association, ignoring its description.

@@ -15,20 +15,21 @@ pub(super) fn parse_json(text: &str) -> Result<Value, ReadError> {
     if text.len() > MAX_BYTES {
         return Err(ReadError::TooLarge { bytes: text.len() });
     }
-    let whole: Value = serde_json::from_str(text)?;
-    if whole.get("SecurityGroups").is_some() {
+    let document: Value = serde_json::from_str(text)?;
+    if document.get("SecurityGroups").is_some() {
         return Err(ReadError::DescribedGroups);
     }
-    if whole["version"] == STATE_VERSION && whole["resources"].is_array() {
-        return convert_raw_state(&whole).ok_or(ReadError::NoResources);
+    if document["version"] == STATE_VERSION && document["resources"].is_array() {
+        return convert_raw_state(&document).ok_or(ReadError::NoResources);
     }
-    let format = whole["format_version"].as_str().unwrap_or_default().to_owned();
+    let format = document["format_version"].as_str().unwrap_or_default().to_owned();
     if !format.starts_with("1.") && format != "0.1" && format != "0.2" {
         return Err(ReadError::NotTerraform { format });
     }
-    let is_empty_state = || whole.as_object().is_some_and(|all| all.keys().all(|key| key.ends_with("_version")));
-    let has_values = whole.get("planned_values").unwrap_or(&whole["values"]).is_object();
-    if has_values || is_empty_state() { Ok(whole) } else { Err(ReadError::NoResources) }
+    let is_empty_state =
+        || document.as_object().is_some_and(|fields| fields.keys().all(|key| key.ends_with("_version")));
+    let has_values = document.get("planned_values").unwrap_or(&document["values"]).is_object();
+    if has_values || is_empty_state() { Ok(document) } else { Err(ReadError::NoResources) }
 }
 
 fn convert_raw_state(state: &Value) -> Option<Value> {

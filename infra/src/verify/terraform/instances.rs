@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use serde_json::Value;
 
 use super::document::TerraformResource;
-use super::reader::{GROUP, ResourceReader, SUBNET};
+use super::reader::{ChildOrigin, GROUP, ResourceReader, SUBNET};
 use crate::resource::{Instance, Kind, Reference, Spec, Volume, VolumeAttachment};
 
 /// The tag that holds the digest of the user data.
@@ -29,7 +29,7 @@ fn read_volume<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
         zone: reader.text(item, Kind::Volume, "availability_zone"),
         gib,
         volume_type: reader.text(item, Kind::Volume, "type"),
-        encrypted: reader.flag(item, "encrypted", false),
+        encrypted: reader.flag_or(item, "encrypted", false),
         kms_key: item.values.get("kms_key_id").and_then(Value::as_str).filter(|key| !key.is_empty()).map(str::to_owned),
     };
     reader.add(item, Spec::Volume(spec));
@@ -48,7 +48,7 @@ fn read_instance<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     // Before the apply, `associate_public_ip_address` shows whether there will be a public address.
     let public = match item.values.get("public_ip") {
         Some(address) => address.as_str().is_some_and(|address| !address.is_empty()),
-        None => reader.flag(item, "associate_public_ip_address", false),
+        None => reader.flag_or(item, "associate_public_ip_address", false),
     };
 
     let spec = Instance {
@@ -79,12 +79,12 @@ fn resolve_instance_subnet<'a>(
     if item.values.contains_key("subnet_id") {
         return reader.required_reference(item, Kind::Instance, &path, SUBNET);
     }
-    let holds = |subnet: &&TerraformResource| {
+    let contains_address = |subnet: &&TerraformResource| {
         let block = subnet.values.get("cidr_block").and_then(Value::as_str);
         block.and_then(|block| block.parse::<Ipv4Net>().ok()).is_some_and(|block| block.contains(&address))
     };
     let candidates = reader.candidates(item, &path, SUBNET);
-    let mut fitting = candidates.into_iter().filter(holds);
+    let mut fitting = candidates.into_iter().filter(contains_address);
     match (fitting.next(), fitting.next()) {
         (Some(only), None) => Reference::Id(reader.id(only)),
         _ => reader.required_reference(item, Kind::Instance, &path, SUBNET),
@@ -97,5 +97,5 @@ fn read_volume_attachment<'a>(reader: &mut ResourceReader<'a>, item: &'a Terrafo
     let instance = reader.required_reference(item, kind, &["instance_id"], &["aws_instance"]);
     let device = reader.text(item, kind, "device_name");
     let id = format!("{volume}/{instance}");
-    reader.add_child(id, Spec::VolumeAttachment(VolumeAttachment { volume, instance, device }), false);
+    reader.add_child(id, Spec::VolumeAttachment(VolumeAttachment { volume, instance, device }), ChildOrigin::Separate);
 }

@@ -115,7 +115,10 @@ pub fn read(text: &str, network: &Network) -> Result<TerraformReading, ReadError
     }
     filters::drop_inline_duplicates(&mut reader);
     let (observed, vpc_ipv6, mut notes, details) = reader.finish(network.cluster());
-    notes.extend(document.is_partial.then(|| "the plan covers only a part of the configuration".to_owned()));
+    if document.is_partial {
+        notes.push("the plan covers only a part of the configuration".to_owned());
+    }
+
     let source = document.source();
     let surroundings = Surroundings { vpc_ipv6, ..Surroundings::default() };
     let snapshot = Snapshot { format: FORMAT, source, taken: document.timestamp, calls: 0, observed, surroundings };
@@ -129,10 +132,10 @@ pub fn read(text: &str, network: &Network) -> Result<TerraformReading, ReadError
 #[doc(hidden)]
 pub fn sensitive_strings(text: &str) -> Result<Vec<String>, ReadError> {
     let document = TerraformJson::parse(text)?;
-    let mut all: Vec<String> = document.items.iter().flat_map(sensitive::texts_of).collect();
-    all.sort_by(|one, other| (other.len(), one).cmp(&(one.len(), other)));
-    all.dedup();
-    Ok(all)
+    let mut texts: Vec<String> = document.items.iter().flat_map(sensitive::texts_of).collect();
+    texts.sort_by(|left, right| (right.len(), left).cmp(&(left.len(), right)));
+    texts.dedup();
+    Ok(texts)
 }
 
 // Names of release 0.3.0.

@@ -40,6 +40,15 @@ const ID_ATTRIBUTES: &[(&str, &str)] = &[
     ("aws_vpc_security_group_egress_rule", "security_group_rule_id"),
 ];
 
+/// How a rule, a route or another child resource is written.
+#[derive(Clone, Copy)]
+pub(super) enum ChildOrigin {
+    /// As a block inside its parent.
+    Inline,
+    /// As a resource of its own.
+    Separate,
+}
+
 /// Reads the resources of one Terraform plan or state.
 pub(super) struct ResourceReader<'a> {
     document: &'a TerraformJson,
@@ -104,12 +113,15 @@ impl<'a> ResourceReader<'a> {
         self.address = &item.address;
     }
 
-    fn push(&mut self, found: ObservedResource, own_name: Option<&str>, inline: bool) {
+    fn push(&mut self, found: ObservedResource, own_name: Option<&str>, origin: ChildOrigin) {
         let kind = found.kind();
         let id = found.id.clone();
         let address = self.address.to_owned();
         self.places.push(ResourceLocation { kind, id, address, own_name: own_name.map(str::to_owned) });
-        if inline { self.inline.push(found) } else { self.found.push(found) }
+        match origin {
+            ChildOrigin::Inline => self.inline.push(found),
+            ChildOrigin::Separate => self.found.push(found),
+        }
     }
 
     pub(super) fn note(&mut self, text: String) {
@@ -160,8 +172,10 @@ impl<'a> ResourceReader<'a> {
         path: &[&str],
         types: &[&str],
     ) -> Option<Vec<String>> {
-        let targets =
-            Some(self.resolver.targets(item, path, types).unwrap_or_default()).filter(|all| !all.is_uncertain)?;
+        let targets = self.resolver.targets(item, path, types).unwrap_or_default();
+        if targets.is_uncertain {
+            return None;
+        }
         Some(targets.items.iter().filter_map(|at| self.document.items.get(*at)).map(resource_id).collect())
     }
 
@@ -174,10 +188,10 @@ impl<'a> ResourceReader<'a> {
     pub(super) fn ids_at(&self, item: &'a TerraformResource, path: &[&str], types: &[&str]) -> Option<Vec<String>> {
         let id = |value: &Value| value.as_str().map(|text| self.reference_to(text).to_string());
         match value_at_path(item, path) {
-            Some(Value::Array(all)) => {
-                all.iter().map(id).collect::<Option<_>>().or_else(|| self.evaluated_ids(item, path))
+            Some(Value::Array(elements)) => {
+                elements.iter().map(id).collect::<Option<_>>().or_else(|| self.evaluated_ids(item, path))
             }
-            Some(one) => Some(id(one).into_iter().filter(|id| !id.is_empty()).collect()),
+            Some(scalar) => Some(id(scalar).into_iter().filter(|id| !id.is_empty()).collect()),
             None if !self.document.is_plan => Some(Vec::new()),
             None => self.evaluated_ids(item, path).or_else(|| self.referenced_ids(item, path, types)),
         }
@@ -191,12 +205,16 @@ impl<'a> ResourceReader<'a> {
     /// The ids that the source gives an attribute. One new id makes a plan omit a whole set, with its known ids.
     fn evaluated_ids(&self, item: &TerraformResource, path: &[&str]) -> Option<Vec<String>> {
         let value = self.resolver.evaluate(item, path)?;
-        let all = if let PartialValue::List(all, _) = &value { all.as_slice() } else { std::slice::from_ref(&value) };
-        let id = |one: &PartialValue| match one.as_placeholder() {
-            Some((number, "id" | "arn", "")) => self.evaluator()?.resource(number).map(resource_id),
-            _ => Some(self.reference_to(&one.known_text()?).to_string()),
+        let elements = if let PartialValue::List(elements, _) = &value {
+            elements.as_slice()
+        } else {
+            std::slice::from_ref(&value)
         };
-        all.iter().filter(|one| **one != PartialValue::Null).map(id).collect()
+        let id = |element: &PartialValue| match element.as_placeholder() {
+            Some((number, "id" | "arn", "")) => self.evaluator()?.resource(number).map(resource_id),
+            _ => Some(self.reference_to(&element.known_text()?).to_string()),
+        };
+        elements.iter().filter(|element| **element != PartialValue::Null).map(id).collect()
     }
 
     /// Returns a resource's id, or its address if it has no id yet.
@@ -217,7 +235,7 @@ impl<'a> ResourceReader<'a> {
     }
 
     /// Reads a boolean attribute.
-    pub(super) fn flag(&self, item: &TerraformResource, name: &str, default: bool) -> bool {
+    pub(super) fn flag_or(&self, item: &TerraformResource, name: &str, default: bool) -> bool {
         item.values.get(name).and_then(Value::as_bool).unwrap_or(default)
     }
 
@@ -304,10 +322,10 @@ impl<'a> ResourceReader<'a> {
     pub(super) fn reference_to(&self, text: &str) -> Reference {
         let bare = text.strip_suffix(":*").unwrap_or(text);
         // A group may be written with its account: `123456789012/sg-1`.
-        let bare = bare
-            .split_once("/sg-")
-            .filter(|(account, _)| !account.is_empty() && !bare.contains('.'))
-            .map_or(bare, |(account, _)| &bare[account.len() + 1..]);
+        let bare = match bare.split_once("/sg-") {
+            Some((account, _)) if !account.is_empty() && !bare.contains('.') => &bare[account.len() + 1..],
+            _ => bare,
+        };
         Reference::Id(self.aliases.get(bare).cloned().unwrap_or_else(|| bare.to_owned()))
     }
 
@@ -318,23 +336,18 @@ impl<'a> ResourceReader<'a> {
         kind: &str,
         attribute: &str,
     ) -> Vec<&'a TerraformResource> {
-        let own = Reference::Id(resource_id(item));
-        let document = self.document;
-        let of_kind = document.items.iter().filter(|one| one.kind == kind);
-        let types = [item.kind.as_str()];
-        of_kind
-            .filter(|one| {
-                let targets = || self.resolver.targets(one, &[attribute], &types).unwrap_or_default();
-                match one.values.get(attribute).and_then(Value::as_str) {
-                    Some(text) => self.reference_to(text) == own || text == item.address,
-                    // Include every possible match: one too many is safer than one overlooked.
-                    None => targets()
-                        .items
-                        .iter()
-                        .any(|at| document.items.get(*at).map(resource_id).as_ref() == Some(&resource_id(item))),
+        let id = resource_id(item);
+        let reference = Reference::Id(id.clone());
+        let refers_to_item =
+            |companion: &'a TerraformResource| match companion.values.get(attribute).and_then(Value::as_str) {
+                Some(text) => self.reference_to(text) == reference || text == item.address,
+                // Include every possible match: one too many is safer than one overlooked.
+                None => {
+                    let targets = self.candidates(companion, &[attribute], &[item.kind.as_str()]);
+                    targets.into_iter().any(|target| resource_id(target) == id)
                 }
-            })
-            .collect()
+            };
+        self.document.items.iter().filter(|&companion| companion.kind == kind && refers_to_item(companion)).collect()
     }
 
     /// Returns a resource's inline blocks of this name. Records them as unknown if the plan does not list them.
@@ -369,16 +382,20 @@ impl<'a> ResourceReader<'a> {
                 tags.get("Name").map(String::as_str).or(own).unwrap_or_default().to_owned()
             }
         };
-        self.push(ObservedResource { id: id.clone(), name, tags, spec, condition: ResourceStatus::Ready }, own, false);
+        self.push(
+            ObservedResource { id: id.clone(), name, tags, spec, condition: ResourceStatus::Ready },
+            own,
+            ChildOrigin::Separate,
+        );
         id
     }
 
     /// Adds a child resource that cannot have tags.
-    pub(super) fn add_child(&mut self, id: String, spec: Spec, inline: bool) {
+    pub(super) fn add_child(&mut self, id: String, spec: Spec, origin: ChildOrigin) {
         self.push(
             ObservedResource { id, name: String::new(), tags: Tags::new(), spec, condition: ResourceStatus::Ready },
             None,
-            inline,
+            origin,
         );
     }
 
@@ -386,15 +403,19 @@ impl<'a> ResourceReader<'a> {
     pub(super) fn add_tagged(&mut self, item: &TerraformResource, id: String, spec: Spec) {
         let tags = tags(item);
         let name = tags.get("Name").cloned().unwrap_or_default();
-        self.push(ObservedResource { id, name, tags, spec, condition: ResourceStatus::Ready }, None, false);
+        self.push(
+            ObservedResource { id, name, tags, spec, condition: ResourceStatus::Ready },
+            None,
+            ChildOrigin::Separate,
+        );
     }
 
     /// Merges the inline resources into the results, except copies of separate resources or of those in `leaving`.
     pub(super) fn merge_inline(&mut self, leaving: &[ObservedResource], identity: fn(&Spec) -> Option<(Kind, String)>) {
         let Self { found, inline, .. } = self;
-        let separate: BTreeSet<_> = found.iter().chain(leaving).filter_map(|one| identity(&one.spec)).collect();
-        let reported = |one: &ObservedResource| identity(&one.spec).is_some_and(|one| separate.contains(&one));
-        let kept: Vec<ObservedResource> = inline.drain(..).filter(|one| !reported(one)).collect();
+        let separate: BTreeSet<_> = found.iter().chain(leaving).filter_map(|child| identity(&child.spec)).collect();
+        let is_copy = |child: &ObservedResource| identity(&child.spec).is_some_and(|key| separate.contains(&key));
+        let kept: Vec<ObservedResource> = inline.drain(..).filter(|child| !is_copy(child)).collect();
         self.found.extend(kept);
     }
 
@@ -406,35 +427,29 @@ impl<'a> ResourceReader<'a> {
 
     /// Returns the cluster's resources, the VPCs' IPv6 blocks, the notes and the details.
     pub(super) fn finish(self, cluster: &str) -> (ObservedCluster, Vec<IpNet>, Vec<String>, TerraformDetails) {
-        let ours = cluster_resource_ids(&self.found, cluster);
-        let networks: BTreeSet<&str> = self
-            .found
-            .iter()
-            .filter(|one| one.kind() == Kind::Vpc && ours.contains(one.id.as_str()))
-            .map(|one| one.id.as_str())
-            .collect();
+        let cluster_ids = cluster_resource_ids(&self.found, cluster);
 
         let mut notes = self.notes;
         notes.sort();
         // `beyond` lists only what a snapshot cannot represent, so it must not get the notes below.
         let beyond = notes.clone();
-        for one in self.found.iter().filter(|one| !ours.contains(one.id.as_str())) {
-            let inside = one.spec.references().iter().any(|reference| match reference {
-                Reference::Id(id) => networks.contains(id.as_str()) || ours.contains(id.as_str()),
+        for resource in self.found.iter().filter(|resource| !cluster_ids.contains(resource.id.as_str())) {
+            let refers_to_cluster = resource.spec.references().iter().any(|reference| match reference {
+                Reference::Id(id) => cluster_ids.contains(id.as_str()),
                 Reference::Key(_) => false,
             });
-            if inside {
+            if refers_to_cluster {
                 notes.push(format!(
                     "{}: this {} is in the cluster's VPC but does not belong to the cluster",
-                    one.id,
-                    one.kind().noun()
+                    resource.id,
+                    resource.kind().noun()
                 ));
             }
         }
 
         let unseen = self.unknown.iter().map(|(kind, what)| unreadable_kind(*kind, what)).collect();
-        let ids: BTreeSet<String> = ours.into_iter().map(str::to_owned).collect();
-        let (found, others) = self.found.into_iter().partition(|one| ids.contains(&one.id));
+        let ids: BTreeSet<String> = cluster_ids.into_iter().map(str::to_owned).collect();
+        let (found, others) = self.found.into_iter().partition(|resource| ids.contains(&resource.id));
         notes.sort();
         notes.dedup();
 
@@ -445,7 +460,7 @@ impl<'a> ResourceReader<'a> {
             unknown: self
                 .unknown
                 .into_iter()
-                .flat_map(|(kind, all)| all.into_iter().map(move |what| UnknownAttribute { kind, what }))
+                .flat_map(|(kind, attributes)| attributes.into_iter().map(move |what| UnknownAttribute { kind, what }))
                 .collect(),
             beyond,
             image_parameters: image_parameters.clone(),
@@ -458,34 +473,34 @@ impl<'a> ResourceReader<'a> {
 
 /// Returns the ids of the resources that belong to the cluster by tag, name or parent.
 fn cluster_resource_ids<'f>(found: &'f [ObservedResource], cluster: &str) -> BTreeSet<&'f str> {
-    let named = |one: &ObservedResource| {
-        let name = one.name.strip_prefix('/').unwrap_or(&one.name);
-        one.kind().identity() == IdentifiedBy::Name
+    let has_cluster_name = |resource: &ObservedResource| {
+        let name = resource.name.strip_prefix('/').unwrap_or(&resource.name);
+        resource.kind().identity() == IdentifiedBy::Name
             && name.strip_prefix(cluster).is_some_and(|rest| rest.starts_with(['-', '/']))
     };
-    let direct = |one: &&ObservedResource| {
-        one.kind().identity() != IdentifiedBy::Content
-            && (one.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster) || named(one))
+    let is_direct_member = |resource: &&ObservedResource| {
+        resource.kind().identity() != IdentifiedBy::Content
+            && (resource.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster) || has_cluster_name(resource))
     };
-    let mut ours: BTreeSet<&str> = found.iter().filter(direct).map(|one| one.id.as_str()).collect();
+    let mut ids: BTreeSet<&str> = found.iter().filter(is_direct_member).map(|resource| resource.id.as_str()).collect();
 
     // The default security group belongs to its VPC even if it is untagged.
-    let own = found.iter().filter(|one| match &one.spec {
-        Spec::SecurityGroup(group) => group.default && ours.contains(group.vpc.to_string().as_str()),
+    let default_groups = found.iter().filter(|resource| match &resource.spec {
+        Spec::SecurityGroup(group) => group.default && ids.contains(group.vpc.to_string().as_str()),
         _ => false,
     });
-    let own: Vec<&str> = own.map(|one| one.id.as_str()).collect();
-    ours.extend(own);
+    let default_groups: Vec<&str> = default_groups.map(|resource| resource.id.as_str()).collect();
+    ids.extend(default_groups);
 
     // Each round adds one level of children.
     for _ in 0..MAX_CHILD_DEPTH {
-        let inside = found
+        let children = found
             .iter()
-            .filter(|one| one.spec.parent().is_some_and(|parent| ours.contains(parent.to_string().as_str())));
-        let inside: Vec<&str> = inside.map(|one| one.id.as_str()).collect();
-        ours.extend(inside);
+            .filter(|resource| resource.spec.parent().is_some_and(|parent| ids.contains(parent.to_string().as_str())));
+        let children: Vec<&str> = children.map(|resource| resource.id.as_str()).collect();
+        ids.extend(children);
     }
-    ours
+    ids
 }
 
 fn unreadable_kind(kind: Kind, what: &BTreeSet<String>) -> UnreadableKinds {

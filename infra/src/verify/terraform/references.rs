@@ -98,6 +98,14 @@ impl ReferenceTargets {
     }
 }
 
+/// The index with which a reference selects among the instances of a block.
+enum InstanceIndex {
+    /// The reference has no index.
+    Absent,
+    Unknown,
+    Key(String),
+}
+
 /// Identifies a resource block: module path, type and name.
 type ResourceBlockKey<'a> = (String, &'a str, &'a str);
 
@@ -132,32 +140,42 @@ struct ExpressionScope<'a> {
 
 impl<'a> ReferenceResolver<'a> {
     pub(super) fn new(document: &'a TerraformJson) -> Self {
-        let (instances, by_key, configurations, module_instances, outputs) = Default::default();
-        let mut all = Self { document, evaluator: None, instances, by_key, configurations, module_instances, outputs };
+        let mut resolver = Self {
+            document,
+            evaluator: None,
+            instances: BTreeMap::new(),
+            by_key: BTreeMap::new(),
+            configurations: BTreeMap::new(),
+            module_instances: BTreeMap::new(),
+            outputs: RefCell::default(),
+        };
 
-        for (at, item) in document.items.iter().enumerate() {
-            Rc::make_mut(all.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default())
-                .insert(at);
+        for (index, item) in document.items.iter().enumerate() {
+            Rc::make_mut(resolver.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default())
+                .insert(index);
             if let Some(key) = &item.key {
-                all.by_key.entry(key).or_default().insert(at);
+                resolver.by_key.entry(key).or_default().insert(index);
             }
             for (depth, step) in item.modules.iter().enumerate() {
-                let call = all.module_instances.entry((module_path(&item.modules[..depth]), &step.name)).or_default();
+                let call =
+                    resolver.module_instances.entry((module_path(&item.modules[..depth]), &step.name)).or_default();
                 call.insert(step.key.as_deref(), &item.modules[..=depth]);
             }
         }
 
         let mut modules = Vec::from_iter(document.configuration.as_ref().map(|root| (String::new(), root)));
         while let Some((path, module)) = modules.pop() {
-            let managed = array_items(module, "resources").filter(|one| one["mode"] == "managed");
-            all.configurations.extend(
-                managed.filter_map(|one| Some(((path.clone(), one["type"].as_str()?, one["name"].as_str()?), one))),
+            let managed = array_items(module, "resources").filter(|block| block["mode"] == "managed");
+            resolver.configurations.extend(
+                managed.filter_map(|block| {
+                    Some(((path.clone(), block["type"].as_str()?, block["name"].as_str()?), block))
+                }),
             );
             let calls = module["module_calls"].as_object().into_iter().flatten();
             modules.extend(calls.map(|(name, call)| (format!("{path}{name}/"), &call["module"])));
         }
 
-        all
+        resolver
     }
 
     /// Evaluates an attribute of a resource, or of its only block of a name, in the source.
@@ -176,7 +194,7 @@ impl<'a> ReferenceResolver<'a> {
     fn targets_in(&self, value: &PartialValue, types: &[&str]) -> Option<ReferenceTargets> {
         let ids = if let PartialValue::List(all, _) = value { all.as_slice() } else { std::slice::from_ref(value) };
         let target = |id: &PartialValue| match id.as_placeholder()? {
-            (at, "id", "") => types.contains(&self.document.items.get(at)?.kind.as_str()).then_some(at),
+            (index, "id", "") if types.contains(&self.document.items.get(index)?.kind.as_str()) => Some(index),
             _ => None,
         };
         Some(ReferenceTargets { items: Rc::new(ids.iter().map(target).collect::<Option<_>>()?), is_uncertain: false })
@@ -209,10 +227,10 @@ impl<'a> ReferenceResolver<'a> {
                 Err(_) => expression.get(step),
             };
             // Dynamic blocks do not appear in the JSON.
-            let hidden = depth + 1 < path.len();
+            let may_be_dynamic_block = depth + 1 < path.len();
             match next {
                 Some(next) => expression = next,
-                None if hidden => return Some(ReferenceTargets::uncertain()),
+                None if may_be_dynamic_block => return Some(ReferenceTargets::uncertain()),
                 None => return None,
             }
         }
@@ -220,9 +238,9 @@ impl<'a> ReferenceResolver<'a> {
         if let Some(targets) = self.by_own_key(scope, item, path, expression) {
             return Some(targets);
         }
-        let all = self.resolve_expression(scope, expression, types);
+        let resolved = self.resolve_expression(scope, expression, types);
         // An empty result means that the reference was not fully resolved.
-        Some(ReferenceTargets { is_uncertain: all.is_uncertain || all.items.is_empty(), ..all })
+        Some(ReferenceTargets { is_uncertain: resolved.is_uncertain || resolved.items.is_empty(), ..resolved })
     }
 
     /// Whether the plan's configuration sets an attribute or has a static block of this name.
@@ -238,18 +256,23 @@ impl<'a> ReferenceResolver<'a> {
         path: &[&str],
         expression: &Value,
     ) -> Option<ReferenceTargets> {
-        let all = expression_references(expression);
-        let is_match = |row: &&(&str, &str, &[&str], KeySegment)| row.0 == item.kind && path == [row.1] && all == row.2;
-        let (_, _, references, piece) = KEY_RESOLVED_EXPRESSIONS.iter().find(is_match)?;
-        let mut pieces = item.key.as_deref()?.split('/');
-        let key = match piece {
-            KeySegment::First | KeySegment::FirstOrOnly => pieces.next(),
-            KeySegment::Last => pieces.next_back(),
+        let references = expression_references(expression);
+        let (.., segment) = KEY_RESOLVED_EXPRESSIONS.into_iter().find(|&(kind, attribute, expected, _)| {
+            kind == item.kind && path == [attribute] && references == expected
+        })?;
+
+        let mut segments = item.key.as_deref()?.split('/');
+        let key = match segment {
+            KeySegment::First | KeySegment::FirstOrOnly => segments.next(),
+            KeySegment::Last => segments.next_back(),
         }?;
-        let (kind, name) = references.iter().find(|one| !one.starts_with("each."))?.split_once('.')?;
-        let all = self.instances(scope, kind, name, None);
-        let shared = *piece == KeySegment::FirstOrOnly && all.items.len() == 1;
-        Some(if shared { all } else { self.filter_by_key(all, Some(Some(key.to_owned()))) })
+
+        let (kind, name) = references.iter().find(|reference| !reference.starts_with("each."))?.split_once('.')?;
+        let instances = self.instances(scope, kind, name, InstanceIndex::Absent);
+        if segment == KeySegment::FirstOrOnly && instances.items.len() == 1 {
+            return Some(instances);
+        }
+        Some(self.filter_by_key(instances, InstanceIndex::Key(key.to_owned())))
     }
 
     /// Returns the scope and the configuration of a resource.
@@ -279,17 +302,21 @@ impl<'a> ReferenceResolver<'a> {
             return ReferenceTargets::uncertain();
         }
         let scope = ExpressionScope { depth: scope.depth + 1, ..scope };
-        let mut all = ReferenceTargets::default();
-        let references = longest_references(expression);
-        let mut at = 0;
-        while let Some(reference) = references.get(at) {
-            at += 1;
-            let index = references.get(at).copied().filter(|next| is_index(next));
-            let Some((found, took)) = self.resolve_reference(scope, reference, index, types) else { continue };
-            at += usize::from(took);
-            all.add(&found);
+
+        // The JSON lists `a[b]` as the reference `a`, followed by the reference `b`.
+        let mut targets = ReferenceTargets::default();
+        let mut references = longest_references(expression).into_iter().peekable();
+        while let Some(reference) = references.next() {
+            let index = references.peek().copied().filter(|next| is_index(next));
+            let Some((resolved, consumed_index)) = self.resolve_reference(scope, reference, index, types) else {
+                continue;
+            };
+            if consumed_index {
+                references.next();
+            }
+            targets.add(&resolved);
         }
-        all
+        targets
     }
 
     /// Resolves one reference, and returns whether `index` was consumed. Returns `None` if it is not of one of `types`.
@@ -301,38 +328,39 @@ impl<'a> ReferenceResolver<'a> {
         types: &[&str],
     ) -> Option<(ReferenceTargets, bool)> {
         let parts = split_traversal(text);
-        // The key is `None` if the reference has no index, and `Some(None)` if the index is not known.
-        let key = |at: usize| match parts.get(at) {
-            Some(TraversalSegment::Key(key)) => Some(Some(key.clone())),
+        let key = |position: usize| match parts.get(position) {
+            Some(TraversalSegment::Key(key)) => InstanceIndex::Key(key.clone()),
             // A reference that ends in an attribute is complete, so the next one is not its index.
-            Some(TraversalSegment::Name(_)) => None,
-            None => index.map(|index| self.constant(scope, index)),
+            Some(TraversalSegment::Name(_)) => InstanceIndex::Absent,
+            None => match index {
+                Some(index) => self.constant(scope, index).map_or(InstanceIndex::Unknown, InstanceIndex::Key),
+                None => InstanceIndex::Absent,
+            },
         };
-        let took = |at: usize| parts.get(at).is_none() && index.is_some();
+        let consumes_index = |position: usize| parts.get(position).is_none() && index.is_some();
 
         match parts.as_slice() {
             [TraversalSegment::Name("each"), TraversalSegment::Name("value"), ..] => {
                 Some((self.resolve_each_value(scope, types).unwrap_or_else(ReferenceTargets::uncertain), false))
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name), ..] => {
-                Some((self.resolve_variable(scope, name, key(2), types), took(2)))
+                Some((self.resolve_variable(scope, name, key(2), types), consumes_index(2)))
             }
             [TraversalSegment::Name("module"), TraversalSegment::Name(name), rest @ ..] => {
-                let at = if matches!(rest.first(), Some(TraversalSegment::Key(_))) { 4 } else { 3 };
-                let output = match parts.get(at - 1) {
-                    Some(TraversalSegment::Name(output)) => *output,
+                let (instance, output, after_output) = match rest {
+                    [TraversalSegment::Key(instance), TraversalSegment::Name(output), after @ ..] => {
+                        (Some(instance.as_str()), *output, after)
+                    }
+                    [TraversalSegment::Name(output), after @ ..] => (None, *output, after),
                     _ => return Some((ReferenceTargets::uncertain(), false)),
                 };
-                let instance = match rest.first() {
-                    Some(TraversalSegment::Key(key)) => Some(key.as_str()),
-                    _ => None,
-                };
-                let all = self.resolve_output(scope, name, instance, output, types);
-                Some((self.filter_by_key(all, key(at)), took(at)))
+                let position = parts.len() - after_output.len();
+                let targets = self.resolve_output(scope, name, instance, output, types);
+                Some((self.filter_by_key(targets, key(position)), consumes_index(position)))
             }
             [TraversalSegment::Name("local"), ..] => Some((ReferenceTargets::uncertain(), false)),
             [TraversalSegment::Name(kind), TraversalSegment::Name(name), ..] if types.contains(kind) => {
-                Some((self.instances(scope, kind, name, key(2)), took(2)))
+                Some((self.instances(scope, kind, name, key(2)), consumes_index(2)))
             }
             _ => None,
         }
@@ -340,31 +368,25 @@ impl<'a> ReferenceResolver<'a> {
 
     /// Returns the instance with the key, or all instances if there is no key. An unknown key gives an uncertain
     /// result.
-    fn instances(
-        &self,
-        scope: ExpressionScope<'a>,
-        kind: &str,
-        name: &str,
-        key: Option<Option<String>>,
-    ) -> ReferenceTargets {
-        let place = (module_path(scope.modules), kind, name);
-        let all = self.instances.get(&place).cloned().unwrap_or_default();
-        self.filter_by_key(ReferenceTargets { is_uncertain: all.is_empty(), items: all }, key)
+    fn instances(&self, scope: ExpressionScope<'a>, kind: &str, name: &str, key: InstanceIndex) -> ReferenceTargets {
+        let block = (module_path(scope.modules), kind, name);
+        let items = self.instances.get(&block).cloned().unwrap_or_default();
+        self.filter_by_key(ReferenceTargets { is_uncertain: items.is_empty(), items }, key)
     }
 
     /// Filters targets by key. The result is uncertain if the key is unknown or unmatched. Unkeyed targets are kept.
-    fn filter_by_key(&self, mut all: ReferenceTargets, key: Option<Option<String>>) -> ReferenceTargets {
-        let key_of = |at: &usize| self.document.items.get(*at).and_then(|item| item.key.clone());
-        if all.items.iter().all(|at| key_of(at).is_none()) {
-            all.is_uncertain |= all.items.len() > 1 && key.is_some();
-            return all;
+    fn filter_by_key(&self, mut targets: ReferenceTargets, key: InstanceIndex) -> ReferenceTargets {
+        let key_of = |index: &usize| self.document.items.get(*index).and_then(|item| item.key.clone());
+        if targets.items.iter().all(|index| key_of(index).is_none()) {
+            targets.is_uncertain |= targets.items.len() > 1 && !matches!(key, InstanceIndex::Absent);
+            return targets;
         }
         match key {
-            None => all,
-            Some(None) => ReferenceTargets { is_uncertain: true, ..all },
-            Some(Some(key)) => {
-                let items = self.with_key(&all, &key);
-                ReferenceTargets { is_uncertain: all.is_uncertain || items.is_empty(), items }
+            InstanceIndex::Absent => targets,
+            InstanceIndex::Unknown => ReferenceTargets { is_uncertain: true, ..targets },
+            InstanceIndex::Key(key) => {
+                let items = self.with_key(&targets, &key);
+                ReferenceTargets { is_uncertain: targets.is_uncertain || items.is_empty(), items }
             }
         }
     }
@@ -384,18 +406,18 @@ impl<'a> ReferenceResolver<'a> {
         &self,
         scope: ExpressionScope<'a>,
         name: &str,
-        key: Option<Option<String>>,
+        key: InstanceIndex,
         types: &[&str],
     ) -> ReferenceTargets {
         // Root variables are known before the apply, so they cannot refer to a planned resource.
         if scope.modules.is_empty() {
             return ReferenceTargets::default();
         }
-        let Some((call, outside)) = self.module_call(scope) else { return ReferenceTargets::uncertain() };
+        let Some((call, caller)) = self.module_call(scope) else { return ReferenceTargets::uncertain() };
         let expression = call.get("expressions").and_then(|expressions| expressions.get(name));
-        let all = expression
-            .map_or_else(ReferenceTargets::uncertain, |expression| self.resolve_expression(outside, expression, types));
-        self.filter_by_key(all, key)
+        let targets = expression
+            .map_or_else(ReferenceTargets::uncertain, |expression| self.resolve_expression(caller, expression, types));
+        self.filter_by_key(targets, key)
     }
 
     /// Returns the `module` block that instantiates this scope, and the caller's scope.
@@ -429,17 +451,18 @@ impl<'a> ReferenceResolver<'a> {
         }
 
         let instances: Vec<&[ModuleSegment]> = match self.module_instances.get(&(path, name)) {
-            Some(all) if key.is_none() => all.values().copied().collect(),
-            all => all.and_then(|all| all.get(&key)).copied().into_iter().collect(),
+            Some(by_key) if key.is_none() => by_key.values().copied().collect(),
+            Some(by_key) => by_key.get(&key).copied().into_iter().collect(),
+            None => Vec::new(),
         };
-        let mut all = ReferenceTargets { is_uncertain: instances.is_empty(), ..ReferenceTargets::default() };
+        let mut targets = ReferenceTargets { is_uncertain: instances.is_empty(), ..ReferenceTargets::default() };
         for modules in instances {
             let scope = ExpressionScope { modules, module, key: None, for_each: None, depth: scope.depth };
-            all.add(&self.resolve_expression(scope, expression, types));
+            targets.add(&self.resolve_expression(scope, expression, types));
         }
 
-        self.outputs.borrow_mut().insert(cache_key, all.clone());
-        all
+        self.outputs.borrow_mut().insert(cache_key, targets.clone());
+        targets
     }
 
     /// Evaluates an index expression, if its value is certain.
@@ -453,9 +476,12 @@ impl<'a> ReferenceResolver<'a> {
             [TraversalSegment::Name("each"), TraversalSegment::Name("key")]
             | [TraversalSegment::Name("count"), TraversalSegment::Name("index")] => scope.key.map(str::to_owned),
             [TraversalSegment::Name("each"), TraversalSegment::Name("value"), rest @ ..] => {
-                let all = scope.for_each?.get("constant_value")?;
+                let collection = scope.for_each?.get("constant_value")?;
                 // In a set of strings, `each.value` equals `each.key`.
-                let value = if all.is_array() { return scope.key.map(str::to_owned) } else { all.get(scope.key?)? };
+                if collection.is_array() {
+                    return scope.key.map(str::to_owned);
+                }
+                let value = collection.get(scope.key?)?;
                 scalar_to_string(rest.iter().try_fold(value, |value, part| match part {
                     TraversalSegment::Name(name) => value.get(name),
                     TraversalSegment::Key(key) => {
@@ -464,13 +490,13 @@ impl<'a> ReferenceResolver<'a> {
                 })?)
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name)] => {
-                let (call, outside) = self.module_call(scope)?;
+                let (call, caller) = self.module_call(scope)?;
                 let expression = call.get("expressions")?.get(name)?;
                 if let Some(value) = expression.get("constant_value") {
                     return scalar_to_string(value);
                 }
                 match longest_references(expression).as_slice() {
-                    [only] => self.constant(ExpressionScope { depth: outside.depth + 1, ..outside }, only),
+                    [only] => self.constant(ExpressionScope { depth: caller.depth + 1, ..caller }, only),
                     _ => None,
                 }
             }
@@ -501,12 +527,13 @@ fn expression_references(expression: &Value) -> Vec<&str> {
 
 /// Returns an expression's references without redundant prefixes: Terraform lists both `a.b.id` and `a.b`.
 fn longest_references(expression: &Value) -> Vec<&str> {
-    let all = expression_references(expression);
+    let references = expression_references(expression);
     let mut kept: Vec<&str> = Vec::new();
-    for one in all {
-        let begins = |other: &&str| other.strip_prefix(one).is_some_and(|rest| rest.starts_with(['.', '[']));
-        if !kept.iter().any(begins) {
-            kept.push(one);
+    for reference in references {
+        let extends_it =
+            |longer: &&str| longer.strip_prefix(reference).is_some_and(|rest| rest.starts_with(['.', '[']));
+        if !kept.iter().any(extends_it) {
+            kept.push(reference);
         }
     }
     kept

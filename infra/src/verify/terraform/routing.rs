@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::document::TerraformResource;
-use super::reader::{GROUP, INTERNET_GATEWAY, NAT_GATEWAY, ResourceReader, SUBNET, TABLE, VPC};
+use super::reader::{ChildOrigin, GROUP, INTERNET_GATEWAY, NAT_GATEWAY, ResourceReader, SUBNET, TABLE, VPC};
 use crate::resource::{
     ElasticIp, GatewayEndpoint, InterfaceEndpoint, InternetGateway, Kind, NatGateway, Reference, Route, RouteTable,
     RouteTableAssociation, RouteTarget, Spec, Subnet, Vpc,
@@ -53,13 +53,13 @@ fn read_vpc<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     };
     let blocks = item.values.get("ipv6_cidr_block").and_then(Value::as_str);
     reader.ipv6.extend(blocks.and_then(|block| block.parse::<IpNet>().ok()));
-    if reader.flag(item, "assign_generated_ipv6_cidr_block", false) && blocks.is_none() {
+    if reader.flag_or(item, "assign_generated_ipv6_cidr_block", false) && blocks.is_none() {
         reader.note(format!("{}: its IPv6 block is not known yet", item.address));
     }
     let spec = Vpc {
         cidr,
-        dns_support: reader.flag(item, "enable_dns_support", true),
-        dns_hostnames: reader.flag(item, "enable_dns_hostnames", false),
+        dns_support: reader.flag_or(item, "enable_dns_support", true),
+        dns_hostnames: reader.flag_or(item, "enable_dns_hostnames", false),
         other_blocks: blocks.filter(|block| !block.is_empty()).map(str::to_owned).into_iter().collect(),
     };
     reader.add(item, Spec::Vpc(spec));
@@ -81,7 +81,7 @@ fn read_subnet<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
         vpc: reader.required_reference(item, Kind::Subnet, &["vpc_id"], VPC),
         cidr,
         zone: reader.text(item, Kind::Subnet, "availability_zone"),
-        public_addresses: reader.flag(item, "map_public_ip_on_launch", false),
+        public_addresses: reader.flag_or(item, "map_public_ip_on_launch", false),
     };
     reader.add(item, Spec::Subnet(spec));
 }
@@ -149,7 +149,8 @@ fn add_route<'a>(
     };
 
     let id = format!("{table}/{destination}");
-    reader.add_child(id, Spec::Route(Route { table, destination, target }), inline.is_some());
+    let origin = if inline.is_some() { ChildOrigin::Inline } else { ChildOrigin::Separate };
+    reader.add_child(id, Spec::Route(Route { table, destination, target }), origin);
 }
 
 fn route_table_association<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
@@ -158,31 +159,31 @@ fn route_table_association<'a>(reader: &mut ResourceReader<'a>, item: &'a Terraf
         return reader.note(format!("{}: associations of gateways are not checked", item.address));
     };
     let id = format!("{subnet}/{}", reader.id(item));
-    reader.add_child(id, Spec::RouteTableAssociation(RouteTableAssociation { table, subnet }), false);
+    reader.add_child(id, Spec::RouteTableAssociation(RouteTableAssociation { table, subnet }), ChildOrigin::Separate);
 }
 
 fn read_gateway_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
-    let kind = item.values.get("vpc_endpoint_type").and_then(Value::as_str).unwrap_or("Gateway");
-    if kind == "Interface" {
+    let endpoint_type = item.values.get("vpc_endpoint_type").and_then(Value::as_str).unwrap_or("Gateway");
+    if endpoint_type == "Interface" {
         let kind = Kind::InterfaceEndpoint;
         let spec = InterfaceEndpoint {
             vpc: reader.required_reference(item, kind, &["vpc_id"], VPC),
             service: reader.text(item, kind, "service_name"),
             subnets: reader.references(item, kind, &["subnet_ids"], SUBNET),
             groups: reader.references(item, kind, &["security_group_ids"], GROUP),
-            private_dns: reader.flag(item, "private_dns_enabled", false),
+            private_dns: reader.flag_or(item, "private_dns_enabled", false),
         };
         reader.add(item, Spec::InterfaceEndpoint(spec));
         return;
     }
 
-    if kind != "Gateway" {
-        return reader.note(format!("{}: endpoints of type {kind} are not checked", item.address));
+    if endpoint_type != "Gateway" {
+        return reader.note(format!("{}: endpoints of type {endpoint_type} are not checked", item.address));
     }
 
     let mut tables = reader.references(item, Kind::GatewayEndpoint, &["route_table_ids"], TABLE);
-    for one in reader.companions(item, "aws_vpc_endpoint_route_table_association", "vpc_endpoint_id") {
-        tables.extend(reader.optional_reference(one, Kind::GatewayEndpoint, &["route_table_id"], TABLE));
+    for association in reader.companions(item, "aws_vpc_endpoint_route_table_association", "vpc_endpoint_id") {
+        tables.extend(reader.optional_reference(association, Kind::GatewayEndpoint, &["route_table_id"], TABLE));
     }
 
     let spec = GatewayEndpoint {

@@ -14,23 +14,25 @@ use crate::verify::layers::groups::RuleTraffic;
 
 pub(super) fn texts_of(item: &TerraformResource) -> Vec<String> {
     let values = Value::Object(item.values.clone());
-    let mut found = Vec::new();
+    let mut texts = Vec::new();
     let mut pending: Vec<(&Value, &Value)> = item.sensitive.iter().map(|marks| (&values, marks)).collect();
     while let Some((value, marks)) = pending.pop() {
         match value {
-            Value::String(text) if *marks == true && !text.trim().is_empty() => found.push(text.clone()),
-            Value::Number(number) if *marks == true => found.push(number.to_string()),
-            Value::Array(all) => {
-                pending.extend(all.iter().enumerate().map(|(at, one)| (one, marks_below(marks, &at.to_string()))));
+            Value::String(text) if *marks == true && !text.trim().is_empty() => texts.push(text.clone()),
+            Value::Number(number) if *marks == true => texts.push(number.to_string()),
+            Value::Array(children) => {
+                pending.extend(
+                    children.iter().enumerate().map(|(index, child)| (child, marks_below(marks, &index.to_string()))),
+                );
             }
-            Value::Object(all) => {
-                found.extend(port_texts(value, marks).into_iter().flatten());
-                pending.extend(all.iter().map(|(name, one)| (one, marks_below(marks, name))));
+            Value::Object(children) => {
+                texts.extend(port_texts(value, marks).into_iter().flatten());
+                pending.extend(children.iter().map(|(name, child)| (child, marks_below(marks, name))));
             }
             _ => {}
         }
     }
-    found
+    texts
 }
 
 /// For a rule with sensitive ports: both ends of its range, the ports beside them, and the name of an ICMP message.

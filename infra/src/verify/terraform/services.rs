@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::document::TerraformResource;
-use super::reader::{ResourceReader, VPC};
+use super::reader::{ChildOrigin, ResourceReader, VPC};
 use crate::resource::{Bucket, FlowLog, InstanceProfile, Kind, LogGroup, Object, Parameter, Reference, Role, Spec};
 
 const ROLE: &[&str] = &["aws_iam_role"];
@@ -119,23 +119,23 @@ fn read_instance_profile<'a>(reader: &mut ResourceReader<'a>, item: &'a Terrafor
 
 fn read_bucket<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     // Older providers configure both settings in the bucket. Newer ones mirror the current values there.
-    let inside = |path: &str| Value::Object(item.values.clone()).pointer(path).cloned();
-    let mut versioned = inside("/versioning/0/enabled") == Some(Value::Bool(true));
-    let mut encrypted = inside("/server_side_encryption_configuration/0/rule/0").is_some();
+    let inline_setting = |path: &str| Value::Object(item.values.clone()).pointer(path).cloned();
+    let mut versioned = inline_setting("/versioning/0/enabled") == Some(Value::Bool(true));
+    let mut encrypted = inline_setting("/server_side_encryption_configuration/0/rule/0").is_some();
     let mut private = false;
-    for one in reader.companions(item, "aws_s3_bucket_versioning", "bucket") {
-        let status = Value::Object(one.values.clone()).pointer("/versioning_configuration/0/status").cloned();
+    for setting in reader.companions(item, "aws_s3_bucket_versioning", "bucket") {
+        let status = Value::Object(setting.values.clone()).pointer("/versioning_configuration/0/status").cloned();
         versioned = status.as_ref().and_then(Value::as_str) == Some("Enabled");
     }
-    for one in reader.companions(item, "aws_s3_bucket_server_side_encryption_configuration", "bucket") {
-        let rules = one.values.get("rule").and_then(Value::as_array);
+    for setting in reader.companions(item, "aws_s3_bucket_server_side_encryption_configuration", "bucket") {
+        let rules = setting.values.get("rule").and_then(Value::as_array);
         encrypted |= rules.is_some_and(|rules| !rules.is_empty());
     }
-    for one in reader.companions(item, "aws_s3_bucket_public_access_block", "bucket") {
-        private |= PUBLIC_ACCESS_BLOCKS.iter().all(|name| reader.flag(one, name, false));
+    for setting in reader.companions(item, "aws_s3_bucket_public_access_block", "bucket") {
+        private |= PUBLIC_ACCESS_BLOCKS.iter().all(|name| reader.flag_or(setting, name, false));
     }
     let lifecycle = reader.companions(item, "aws_s3_bucket_lifecycle_configuration", "bucket");
-    let backup_days = lifecycle.first().and_then(|one| read_backup_days(one.values.get("rule")?.as_array()?));
+    let backup_days = lifecycle.first().and_then(|setting| read_backup_days(setting.values.get("rule")?.as_array()?));
     reader.add(item, Spec::Bucket(Bucket { versioned, encrypted, private, backup_days: backup_days.or(Some(0)) }));
 }
 
@@ -146,7 +146,10 @@ fn read_backup_days(rules: &[Value]) -> Option<u32> {
     let is_usual = rules.iter().all(|rule| rule["status"] == "Enabled")
         && daily["filter"][0]["prefix"] == Bucket::DAILY_PREFIX
         && versions["noncurrent_version_expiration"][0]["noncurrent_days"] == *days;
-    u32::try_from(days.as_u64().filter(|_| is_usual)?).ok()
+    if !is_usual {
+        return None;
+    }
+    u32::try_from(days.as_u64()?).ok()
 }
 
 fn read_object<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
@@ -154,7 +157,7 @@ fn read_object<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
     let path = reader.text(item, Kind::Object, "key");
     let digest = item.values.get("metadata").and_then(|metadata| metadata.get("sha256")).and_then(Value::as_str);
     let spec = Object { bucket: bucket.clone(), path: path.clone(), sha256: digest.unwrap_or_default().to_owned() };
-    reader.add_child(format!("{bucket}/{path}"), Spec::Object(spec), false);
+    reader.add_child(format!("{bucket}/{path}"), Spec::Object(spec), ChildOrigin::Separate);
 }
 
 fn read_parameter<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {

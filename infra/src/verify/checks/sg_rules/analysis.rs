@@ -9,7 +9,7 @@ use crate::network::{ClusterGroup, ProtocolPorts, RulePeer, TrafficRule};
 use crate::plan::{PlanStep, StepAction};
 use crate::resource::{Direction, Kind, Peer, Reference, ResourceKey, Spec};
 use crate::verify::check::CheckContext;
-use crate::verify::finding::{FindingSubject, Witness};
+use crate::verify::finding::FindingSubject;
 use crate::verify::layers::groups::{AttachedGroups, GroupRule, ResolvedGroups, RulePeerKind};
 use packets::{Packet, PacketBlock, PacketSet, all_addresses};
 
@@ -39,11 +39,11 @@ impl<'a> GroupAnalysis<'a> {
 
     /// All rules of a unit's groups, each with its group.
     pub(super) fn rules(&self, unit: &AttachedGroups<'a>, direction: Direction) -> Vec<(ClusterGroup, &GroupRule<'a>)> {
-        let of = |&(group, id): &(ClusterGroup, &'a str)| {
+        let rules_of_group = |&(group, id): &(ClusterGroup, &'a str)| {
             let rules = self.groups.rules_of(&[id], direction).into_iter();
             rules.map(move |rule| (group, rule))
         };
-        unit.ids.iter().flat_map(of).collect()
+        unit.ids.iter().flat_map(rules_of_group).collect()
     }
 
     /// Returns the intended traffic of a unit. `denied` rows are not subtracted: anything that no rule allows is
@@ -69,22 +69,24 @@ impl<'a> GroupAnalysis<'a> {
             ProtocolPorts::Udp(_) => "udp",
             ProtocolPorts::Icmp(_) => "icmp",
         };
-        let role =
+        let refers_to =
             |reference: &Reference, group: ClusterGroup| reference.key().is_some_and(|key| key.role == group.role());
-        let is = |spec: &Spec| match spec {
+        let implements_row = |spec: &Spec| match spec {
             Spec::SecurityGroupRule(rule) => {
-                let other = match (&rule.peer, row.other) {
+                let has_same_peer = match (&rule.peer, row.other) {
                     (Peer::Cidr(text), RulePeer::Cidr(cidr)) => *text == cidr.to_string(),
-                    (Peer::Group(reference), RulePeer::Group(group)) => role(reference, group),
+                    (Peer::Group(reference), RulePeer::Group(group)) => refers_to(reference, group),
                     (Peer::Group(reference), RulePeer::Foreign(id)) => reference.to_string() == id.to_string(),
                     _ => false,
                 };
                 let packets = (rule.direction, rule.protocol.as_str(), rule.ports);
-                other && role(&rule.group, row.group) && packets == (row.direction, protocol, row.packets.ports())
+                has_same_peer
+                    && refers_to(&rule.group, row.group)
+                    && packets == (row.direction, protocol, row.packets.ports())
             }
             _ => false,
         };
-        self.context.desired.iter().find(|resource| is(&resource.spec)).map(|resource| resource.key.clone())
+        self.context.desired.iter().find(|resource| implements_row(&resource.spec)).map(|resource| resource.key.clone())
     }
 
     /// Whether the plan creates this resource.
@@ -98,31 +100,30 @@ impl<'a> GroupAnalysis<'a> {
         steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }))
     }
 
-    /// Returns a witness, or `None` if the set involves only placeholders for future members. Picks another member as
+    /// Returns a sample, or `None` if the set involves only placeholders for future members. Picks another member as
     /// the local address if the packet would otherwise go from a host to itself.
-    pub(super) fn witness(
+    pub(super) fn sample_packet(
         &self,
         unit: &AttachedGroups<'a>,
         direction: Direction,
         packets: &PacketSet,
-        passes: bool,
-    ) -> Option<Witness> {
+    ) -> Option<Packet> {
         let placeholders = match direction {
             Direction::In => PacketBlock::between(self.groups.placeholder_addresses(), all_addresses()),
             Direction::Out => PacketBlock::between(all_addresses(), self.groups.placeholder_addresses()),
         };
         let packet = packets.difference(&PacketSet::of(&[placeholders])).witness()?;
+
         let (local, remote) = match direction {
             Direction::In => (packet.destination, packet.source),
             Direction::Out => (packet.source, packet.destination),
         };
-        let other = |address: &&IpAddr| **address != remote && address.is_ipv4() == remote.is_ipv4();
-        let local = unit.samples.iter().find(other).copied().unwrap_or(local);
-        let packet = match direction {
+        let is_other_host = |address: &&IpAddr| **address != remote && address.is_ipv4() == remote.is_ipv4();
+        let local = unit.samples.iter().find(is_other_host).copied().unwrap_or(local);
+        Some(match direction {
             Direction::In => Packet { destination: local, ..packet },
             Direction::Out => Packet { source: local, ..packet },
-        };
-        Some(Witness::of(packet, passes))
+        })
     }
 }
 

@@ -12,7 +12,7 @@ use crate::network::ClusterGroup;
 use crate::resource::{Direction, Peer, ResourceKey};
 use crate::verify::check::{Check, CheckContext, FindingCache};
 use crate::verify::defects::{GroupDefect, IntendedTraffic, RulesToRevoke};
-use crate::verify::finding::{Finding, Severity};
+use crate::verify::finding::{Finding, Severity, Witness};
 use crate::verify::layers::groups::{AttachedGroups, GroupRule, RulePeerKind, RuleTraffic};
 use packets::{ICMP, ICMP_V6, PacketBlock, PacketSet, TCP, UDP, all_addresses};
 
@@ -77,51 +77,54 @@ pub(super) fn findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
 
 /// Whether a rule allows more than is intended for the current members of its group.
 pub(super) fn is_reported(context: &CheckContext<'_>, rule: &str) -> bool {
-    let all = context.memo.extra_rules.get_or_init(|| all_findings(context));
-    all.iter().any(|one| one.because.iter().any(|id| id == rule))
+    let reported = context.memo.extra_rules.get_or_init(|| all_findings(context));
+    reported.iter().any(|finding| finding.because.iter().any(|id| id == rule))
 }
 
 /// Computes the findings for every class of extra rule.
 fn all_findings(context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
-    let mut all: BTreeMap<FindingKey, ExtraRules<'_>> = BTreeMap::new();
+    let mut by_finding: BTreeMap<FindingKey, ExtraRules<'_>> = BTreeMap::new();
     for unit in &analysis.units {
         for direction in DIRECTIONS {
-            collect_extra_rules(&analysis, unit, direction, &mut all);
+            collect_extra_rules(&analysis, unit, direction, &mut by_finding);
         }
     }
-    all.into_iter().map(|((class, ..), extra)| finding(class.check(), &analysis, class, &extra)).collect()
+    by_finding.into_iter().map(|((class, ..), extra)| finding(class.check(), &analysis, class, &extra)).collect()
 }
 
 fn collect_extra_rules<'a>(
     analysis: &'a GroupAnalysis<'a>,
     unit: &'a AttachedGroups<'a>,
     direction: Direction,
-    all: &mut BTreeMap<FindingKey, ExtraRules<'a>>,
+    by_finding: &mut BTreeMap<FindingKey, ExtraRules<'a>>,
 ) {
     let intended = analysis.intended(unit, direction);
     let locals = unit.local_addresses();
-    let rules = analysis.rules(unit, direction).into_iter().filter_map(|(group, rule)| {
-        let form = rule.form.as_ref().ok()?;
-        let packets = form.packets(direction, &locals).difference(&intended);
-        (!packets.is_empty()).then_some((group, rule, form, packets))
-    });
-    let rules: Vec<_> = rules.collect();
+    let mut rules = Vec::new();
+    for (group, rule) in analysis.rules(unit, direction) {
+        let Ok(form) = &rule.form else { continue };
+        let unintended = form.packets(direction, &locals).difference(&intended);
+        if !unintended.is_empty() {
+            rules.push((group, rule, form, unintended));
+        }
+    }
 
     // Narrow rules may together open a port to the internet, so such ports are found before any rule is classified.
     let forms: Vec<&RuleTraffic> = rules.iter().map(|(_, _, form, _)| *form).collect();
     let rows: Vec<RuleTraffic> =
         analysis.groups.intended_rules(&unit.groups, direction).into_iter().map(|row| row.form).collect();
-    let points = if direction == Direction::In { world::open_ports(&forms, &rows) } else { Vec::new() };
+    let internet_ports = if direction == Direction::In { world::open_ports(&forms, &rows) } else { Vec::new() };
 
     for (group, rule, form, packets) in rules {
-        let blocks = form.remotes.iter().any(|remote| remote.addr().is_ipv4()) && rule.peer == RulePeerKind::Addresses;
-        let world = blocks && points.iter().any(|point| world::covers(form, *point));
+        let has_ipv4_cidrs =
+            form.remotes.iter().any(|remote| remote.addr().is_ipv4()) && rule.peer == RulePeerKind::Addresses;
+        let world = has_ipv4_cidrs && internet_ports.iter().any(|port| world::covers(form, *port));
         let class = classify(rule, form, &packets, world);
 
         let peer = if world { "the internet".to_owned() } else { peer_label(rule) };
-        let same = (class, group, direction, form.ports_label(), peer.clone());
-        let known = all.entry(same).or_insert_with(|| ExtraRules {
+        let key = (class, group, direction, form.ports_label(), peer.clone());
+        let extra = by_finding.entry(key).or_insert_with(|| ExtraRules {
             group,
             direction,
             unit,
@@ -130,11 +133,11 @@ fn collect_extra_rules<'a>(
             peer,
             rules: Vec::new(),
         });
-        known.rules.push((rule, form));
+        extra.rules.push((rule, form));
     }
 }
 
-fn classify(rule: &GroupRule<'_>, form: &RuleTraffic, packets: &PacketSet, world: bool) -> ExtraRuleClass {
+fn classify(rule: &GroupRule<'_>, form: &RuleTraffic, packets: &PacketSet, admits_internet: bool) -> ExtraRuleClass {
     match (&rule.peer, &rule.rule.peer) {
         (RulePeerKind::List, _) => return ExtraRuleClass::List,
         (RulePeerKind::Foreign(_), _) => return ExtraRuleClass::Foreign,
@@ -148,11 +151,11 @@ fn classify(rule: &GroupRule<'_>, form: &RuleTraffic, packets: &PacketSet, world
     if form.protocols.len() > 1 || (has_ports && form.ports.len() >= ALL_PORTS_THRESHOLD) {
         return ExtraRuleClass::Everything;
     }
-    let may_be = ADMINISTRATION_PORTS.iter().any(|port| world::covers(form, (TCP, *port)));
-    if may_be && !packets.intersection(&administration_packets()).is_empty() {
+    let covers_administration_port = ADMINISTRATION_PORTS.iter().any(|port| world::covers(form, (TCP, *port)));
+    if covers_administration_port && !packets.intersection(&administration_packets()).is_empty() {
         return ExtraRuleClass::Administration;
     }
-    if world { ExtraRuleClass::World } else { ExtraRuleClass::Wider }
+    if admits_internet { ExtraRuleClass::World } else { ExtraRuleClass::Wider }
 }
 
 /// Returns all packets to remote administration ports.
@@ -169,10 +172,14 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
     let ExtraRules { group, direction, unit, form: ref ports, ref peer, .. } = *extra;
     let item = format!("{group}/{direction}/{}", ports.ports_label());
     let item = if extra.world { item } else { format!("{item}/{peer}") };
+
     let passing = allowed_packets(extra);
-    let packets = passing.difference(&analysis.intended(unit, direction));
-    let reported =
-        if class == ExtraRuleClass::Administration { packets.intersection(&administration_packets()) } else { packets };
+    let unintended = passing.difference(&analysis.intended(unit, direction));
+    let reported = if class == ExtraRuleClass::Administration {
+        unintended.intersection(&administration_packets())
+    } else {
+        unintended
+    };
     let denied = denial_reason(analysis, extra, &reported);
     let severity = severity(check, analysis, class, extra);
     let severity = if denied.is_some() { severity.max(Severity::High) } else { severity };
@@ -196,7 +203,8 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
         Direction::Out => GroupDefect::OpenTo { group, ports, peer, intent, rules },
     };
     let finding = check.finding(analysis.subject(group), &[item], &defect);
-    Finding { severity, witness: analysis.witness(unit, direction, &reported, true), because, desired, ..finding }
+    let witness = analysis.sample_packet(unit, direction, &reported).map(Witness::passing);
+    Finding { severity, witness, because, desired, ..finding }
 }
 
 fn severity(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Severity {

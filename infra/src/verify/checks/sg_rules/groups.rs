@@ -29,21 +29,21 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
     let Some(id) = id else {
         // A Terraform file may omit the default group, but AWS creates it anyway, with rules.
         let steps = &context.drift.steps;
-        let is_made = |kind: Kind| {
-            steps.iter().any(|step| step.kind() == kind && matches!(step.action, StepAction::Create { .. }))
-        };
+        let creates_vpc =
+            steps.iter().any(|step| step.kind() == Kind::Vpc && matches!(step.action, StepAction::Create { .. }));
         // If the VPC is missing too, only that is reported.
-        let unmanaged = steps.iter().any(|step| step.key == desired.key) && !is_made(Kind::Vpc);
+        if creates_vpc || !steps.iter().any(|step| step.key == desired.key) {
+            return Vec::new();
+        }
         let finding = check.finding(FindingSubject::missing(desired), &["default"], &GroupDefect::DefaultUnmanaged);
-        let finding = Finding { desired: vec![desired.key.clone()], ..finding };
-        return if unmanaged { vec![finding] } else { Vec::new() };
+        return vec![Finding { desired: vec![desired.key.clone()], ..finding }];
     };
 
-    let inside = |spec: &Spec| match spec {
+    let is_rule_of_group = |spec: &Spec| match spec {
         Spec::SecurityGroupRule(rule) => rule.group == Reference::Id(id.clone()),
         _ => false,
     };
-    let rules = context.snapshot.observed.of(Kind::SecurityGroupRule).filter(|found| inside(&found.spec));
+    let rules = context.snapshot.observed.of(Kind::SecurityGroupRule).filter(|found| is_rule_of_group(&found.spec));
     let because: Vec<String> = rules.map(|found| found.id.clone()).collect();
     if because.is_empty() {
         return Vec::new();
@@ -74,17 +74,19 @@ pub(super) fn check_missing_groups(check: &Check, context: &CheckContext<'_>) ->
 
 pub(super) fn check_orphaned_groups(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let observed = &context.snapshot.observed;
-    let ours = observed.of(Kind::SecurityGroup).filter(|found| found.cluster() == Some(observed.cluster.as_str()));
+    let cluster_groups =
+        observed.of(Kind::SecurityGroup).filter(|found| found.cluster() == Some(observed.cluster.as_str()));
     let roles: Vec<&str> = context
         .desired
         .iter()
-        .filter_map(|resource| (resource.key.kind == Kind::SecurityGroup).then_some(resource.key.role.as_str()))
+        .filter(|resource| resource.key.kind == Kind::SecurityGroup)
+        .map(|resource| resource.key.role.as_str())
         .collect();
-    let extra = ours.filter(|found| {
+    let orphans = cluster_groups.filter(|found| {
         let is_default = matches!(&found.spec, Spec::SecurityGroup(group) if group.default);
         let is_kept = context.drift.ids.iter().any(|(_, id)| *id == found.id);
-        let is_second = found.role().is_some_and(|role| roles.contains(&role));
-        !is_default && !is_kept && !is_second
+        let is_duplicate = found.role().is_some_and(|role| roles.contains(&role));
+        !is_default && !is_kept && !is_duplicate
     });
     let finding = |found: &ObservedResource| {
         let role = found.role().unwrap_or("without a role");
@@ -92,7 +94,7 @@ pub(super) fn check_orphaned_groups(check: &Check, context: &CheckContext<'_>) -
         let finding = check.finding(FindingSubject::of(found), &[format!("{role}/{}", found.name)], &defect);
         Finding { because: vec![found.id.clone()], ..finding }
     };
-    extra.map(finding).collect()
+    orphans.map(finding).collect()
 }
 
 pub(super) fn check_rule_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -136,7 +138,7 @@ pub(super) fn check_redundant_rules(check: &Check, context: &CheckContext<'_>) -
     for unit in &analysis.units {
         for direction in DIRECTIONS {
             for (group, rule) in find_redundant_rules(&analysis, unit, direction) {
-                if isolation::has_finding(context, |one| one.because.iter().any(|id| id == rule.id)) {
+                if isolation::has_finding(context, |finding| finding.because.iter().any(|id| id == rule.id)) {
                     continue;
                 }
                 let ports = &rule.ports_label();
@@ -166,25 +168,25 @@ fn find_redundant_rules<'j, 'a>(
         Some((group, rule, form))
     });
 
-    let (others, fixed): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, form)| {
+    let (candidates, fixed): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, form)| {
         !analysis.is_desired(rule.id) && form.packets(direction, &locals).difference(&intended).is_empty()
     });
     let fixed: Vec<PacketBlock> = fixed.iter().map(|(_, _, form)| form.block(direction, &locals)).collect();
     let mut kept = PacketSet::of(&fixed);
 
     // Each rule is compared with those kept so far and with all later ones, so one of two equal rules is kept.
-    let packets: Vec<PacketSet> = others.iter().map(|(_, _, form)| form.packets(direction, &locals)).collect();
-    let mut later = suffix_unions(&packets);
+    let packets: Vec<PacketSet> = candidates.iter().map(|(_, _, form)| form.packets(direction, &locals)).collect();
+    let mut later_unions = suffix_unions(&packets);
     let mut redundant = Vec::new();
-    for ((group, rule, _), own) in others.into_iter().zip(packets) {
-        let rest = later.pop().unwrap_or_else(PacketSet::none);
-        if own.is_empty() {
+    for ((group, rule, _), rule_packets) in candidates.into_iter().zip(packets) {
+        let allowed_later = later_unions.pop().unwrap_or_else(PacketSet::none);
+        if rule_packets.is_empty() {
             continue;
         }
-        if own.difference(&kept).difference(&rest).is_empty() {
+        if rule_packets.difference(&kept).difference(&allowed_later).is_empty() {
             redundant.push((group, rule));
         } else {
-            kept = kept.union(&own);
+            kept = kept.union(&rule_packets);
         }
     }
 
@@ -193,26 +195,30 @@ fn find_redundant_rules<'j, 'a>(
 
 /// Returns, for each set in reverse order, the union of all later sets. This avoids slow pairwise comparisons.
 fn suffix_unions(packets: &[PacketSet]) -> Vec<PacketSet> {
-    let mut later = vec![PacketSet::none()];
-    for own in packets.iter().skip(1).rev() {
-        let next = later.last().map_or_else(PacketSet::none, |all| all.union(own));
-        later.push(next);
+    let mut unions = vec![PacketSet::none()];
+    for set in packets.iter().skip(1).rev() {
+        let next = unions.last().map_or_else(PacketSet::none, |suffix| suffix.union(set));
+        unions.push(next);
     }
-    later
+    unions
 }
 
 pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
-    let mut all: BTreeMap<String, Finding> = BTreeMap::new();
+    let mut findings: BTreeMap<String, Finding> = BTreeMap::new();
     for unit in &analysis.units {
         for direction in DIRECTIONS {
             let rows = analysis.groups.intended_rules(&unit.groups, direction);
-            let single = |form: &RuleTraffic| rows.iter().any(|row| allows_single_member(row, form));
-            let rules = analysis.rules(unit, direction).into_iter().filter_map(|(group, rule)| {
-                let form = rule.form.as_ref().ok()?;
-                (!analysis.is_desired(rule.id) && single(form)).then_some((group, rule, form))
-            });
-            let rules: Vec<_> = rules.collect();
+            let is_per_address = |form: &RuleTraffic| rows.iter().any(|row| allows_single_member(row, form));
+            let mut rules = Vec::new();
+            for (group, rule) in analysis.rules(unit, direction) {
+                if let Ok(form) = &rule.form
+                    && !analysis.is_desired(rule.id)
+                    && is_per_address(form)
+                {
+                    rules.push((group, rule, form));
+                }
+            }
             if rules.is_empty() {
                 continue;
             }
@@ -223,14 +229,15 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
             for (group, rule, form) in rules.into_iter().filter(|(_, rule, _)| !redundant.contains(&rule.id)) {
                 let item = format!("{group}/{direction}/{}", form.ports_label());
                 let defect = GroupDefect::SingleAddresses { group, ports: form };
-                let finding =
-                    all.entry(item.clone()).or_insert_with(|| check.finding(analysis.subject(group), &[item], &defect));
+                let finding = findings
+                    .entry(item.clone())
+                    .or_insert_with(|| check.finding(analysis.subject(group), &[item], &defect));
                 finding.because.push(rule.id.to_owned());
             }
         }
     }
 
-    all.into_values().collect()
+    findings.into_values().collect()
 }
 
 /// Whether the rule allows a single member address of the group that the intended rule names.
@@ -257,9 +264,9 @@ pub(super) fn check_equivalent_rules(check: &Check, context: &CheckContext<'_>) 
     let mut findings = Vec::new();
     for step in analysis.create_steps().filter(|step| step.kind() == Kind::SecurityGroupRule) {
         let Some(group) = find_cluster_group(context, &step.key) else { continue };
-        let reported = absence_blocks_traffic(&analysis, &step.key)
-            || isolation::has_finding(context, |one| one.desired.contains(&step.key));
-        if analysis.groups.id(group).is_none() || reported {
+        let is_reported_elsewhere = absence_blocks_traffic(&analysis, &step.key)
+            || isolation::has_finding(context, |finding| finding.desired.contains(&step.key));
+        if analysis.groups.id(group).is_none() || is_reported_elsewhere {
             continue;
         }
         let finding =
@@ -273,5 +280,5 @@ fn find_cluster_group(context: &CheckContext<'_>, key: &ResourceKey) -> Option<C
     let resource = context.desired.iter().find(|resource| resource.key == *key)?;
     let Spec::SecurityGroupRule(rule) = &resource.spec else { return None };
     let Reference::Key(group) = &rule.group else { return None };
-    ClusterGroup::ALL.into_iter().find(|one| one.role() == group.role)
+    ClusterGroup::ALL.into_iter().find(|candidate| candidate.role() == group.role)
 }

@@ -26,14 +26,14 @@ fn all_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let with_future_members =
         ResolvedGroups::with_scope(MemberScope::WithFuture, context.network, context.snapshot, context.drift);
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for unit in &analysis.units {
         for direction in DIRECTIONS {
-            all.extend(find_masked_missing_rules(check, &analysis, unit, direction));
-            all.extend(find_dormant_extra_rules(check, &analysis, &with_future_members, unit, direction));
+            findings.extend(find_masked_missing_rules(check, &analysis, unit, direction));
+            findings.extend(find_dormant_extra_rules(check, &analysis, &with_future_members, unit, direction));
         }
     }
-    all
+    findings
 }
 
 /// Reports intended traffic that only another group's rules allow.
@@ -43,9 +43,9 @@ fn find_masked_missing_rules(
     unit: &AttachedGroups<'_>,
     direction: Direction,
 ) -> Vec<Finding> {
-    let together = blocked_rules(analysis, unit, direction);
+    let blocked_by_all_groups = blocked_rules(analysis, unit, direction);
     let locals = unit.local_addresses();
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for (group, id) in &unit.ids {
         let rules = analysis.groups.rules_of(&[*id], direction);
         // An unreadable rule might allow anything, so no rule is known to be missing.
@@ -57,7 +57,7 @@ fn find_masked_missing_rules(
         for row in analysis.groups.intended_rules(&[*group], direction) {
             let passes = row.form.packets(direction, &locals).difference(&admitted).is_empty();
             // Traffic that the groups block even together is reported by `missing`.
-            if passes || together.iter().any(|(other, _)| std::ptr::eq(other.rule, row.rule)) {
+            if passes || blocked_by_all_groups.iter().any(|(other, _)| std::ptr::eq(other.rule, row.rule)) {
                 continue;
             }
 
@@ -65,11 +65,11 @@ fn find_masked_missing_rules(
             let missing = std::slice::from_ref(&key);
             let defect = GroupDefect::ByOtherGroup { network: analysis.context.network, row: row.rule, missing };
             let finding = check.finding(analysis.subject(*group), &[&key.role], &defect);
-            all.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], ..finding });
+            findings.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], ..finding });
         }
     }
 
-    all
+    findings
 }
 
 /// Reports rules that allow traffic intended only for another group, or from a group that was not specified.
@@ -81,7 +81,7 @@ fn find_dormant_extra_rules(
     direction: Direction,
 ) -> Vec<Finding> {
     let locals = unit.local_addresses();
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for (group, id) in &unit.ids {
         // Each group has a future member of its own, which separates groups whose current members are the same.
         let rows = with_future_members.intended_rules(&[*group], direction);
@@ -106,9 +106,9 @@ fn find_dormant_extra_rules(
                 &[format!("{group}/{direction}/{}/{peer}", form.ports_label())],
                 &defect,
             );
-            all.push(Finding { because, desired, ..finding });
+            findings.push(Finding { because, desired, ..finding });
         }
     }
 
-    all
+    findings
 }

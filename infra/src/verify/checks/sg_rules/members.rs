@@ -29,14 +29,14 @@ struct AttachmentDiff {
 /// Compares attached and desired groups for every instance.
 fn attachment_diffs(context: &CheckContext<'_>) -> Vec<AttachmentDiff> {
     let id_of = |key: &ResourceKey| context.drift.ids.iter().find(|(known, _)| known == key).map(|(_, id)| id.as_str());
-    let mut all = Vec::new();
+    let mut diffs = Vec::new();
     for resource in context.desired {
         let Spec::Instance(instance) = &resource.spec else { continue };
         let Some(id) = id_of(&resource.key) else { continue };
         let desired: BTreeSet<&str> = instance.groups.iter().filter_map(|group| id_of(group.key()?)).collect();
         for (at, attached) in attached_groups(context, id) {
             let kind = Some(Kind::Instance);
-            all.push(AttachmentDiff {
+            diffs.push(AttachmentDiff {
                 key: resource.key.clone(),
                 resource: FindingSubject { kind, id: id.to_owned(), name: resource.name.clone() },
                 at: at.to_owned(),
@@ -45,18 +45,20 @@ fn attachment_diffs(context: &CheckContext<'_>) -> Vec<AttachmentDiff> {
             });
         }
     }
-    all
+    diffs
 }
 
+/// Returns the id and the groups of each interface of an instance, or the instance's own if none was observed.
 fn attached_groups<'a>(context: &'a CheckContext<'_>, id: &'a str) -> Vec<(&'a str, BTreeSet<&'a str>)> {
     let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
-    let interfaces = interfaces.filter(|one| one.instance.as_deref() == Some(id));
-    let seen: Vec<_> =
-        interfaces.map(|one| (one.id.as_str(), one.groups.iter().map(String::as_str).collect())).collect();
-    if !seen.is_empty() {
-        return seen;
+    let interfaces = interfaces.filter(|interface| interface.instance.as_deref() == Some(id));
+    let by_interface: Vec<_> = interfaces
+        .map(|interface| (interface.id.as_str(), interface.groups.iter().map(String::as_str).collect()))
+        .collect();
+    if !by_interface.is_empty() {
+        return by_interface;
     }
-    let found = context.snapshot.observed.of(Kind::Instance).find(|one| one.id == id);
+    let found = context.snapshot.observed.of(Kind::Instance).find(|instance| instance.id == id);
     let groups = found.and_then(|found| match &found.spec {
         Spec::Instance(instance) => Some(&instance.groups),
         _ => None,
@@ -70,9 +72,9 @@ fn attached_groups<'a>(context: &'a CheckContext<'_>, id: &'a str) -> Vec<(&'a s
 
 /// Returns a group's name, or its id if it has none.
 fn group_name_or_id(context: &CheckContext<'_>, id: &str) -> String {
-    let found = context.snapshot.observed.of(Kind::SecurityGroup).find(|one| one.id == id);
-    let around = context.snapshot.surroundings.groups.as_ref().and_then(|groups| groups.get(id));
-    let name = found.map(|one| one.name.as_str()).or_else(|| around.map(|one| one.name.as_str()));
+    let found = context.snapshot.observed.of(Kind::SecurityGroup).find(|group| group.id == id);
+    let foreign = context.snapshot.surroundings.groups.as_ref().and_then(|groups| groups.get(id));
+    let name = found.map(|group| group.name.as_str()).or_else(|| foreign.map(|group| group.name.as_str()));
     name.filter(|name| !name.is_empty()).unwrap_or(id).to_owned()
 }
 
@@ -115,7 +117,7 @@ pub(super) fn check_foreign_interfaces(check: &Check, context: &CheckContext<'_>
     let analysis = GroupAnalysis::of(context);
     let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
     let mut findings = Vec::new();
-    for interface in interfaces.filter(|one| !is_cluster_interface(context, one)) {
+    for interface in interfaces.filter(|interface| !is_cluster_interface(context, interface)) {
         let attached = ClusterGroup::ALL.into_iter().filter(|group| {
             analysis.groups.id(*group).is_some_and(|id| interface.groups.iter().any(|attached| attached == id))
         });
@@ -132,9 +134,8 @@ pub(super) fn check_foreign_interfaces(check: &Check, context: &CheckContext<'_>
 /// Whether the interface belongs to one of the cluster's instances or to its load balancer.
 fn is_cluster_interface(context: &CheckContext<'_>, interface: &Interface) -> bool {
     let observed = &context.snapshot.observed;
-    let instance = interface.instance.as_ref().is_some_and(|id| observed.of(Kind::Instance).any(|one| one.id == *id));
-    instance
-        || observed
-            .of(Kind::LoadBalancer)
-            .any(|one| interface.description.starts_with(&format!("ELB app/{}/", one.name)))
+    let is_of_instance =
+        interface.instance.as_ref().is_some_and(|id| observed.of(Kind::Instance).any(|instance| instance.id == *id));
+    let describes = |balancer: &str| interface.description.starts_with(&format!("ELB app/{balancer}/"));
+    is_of_instance || observed.of(Kind::LoadBalancer).any(|balancer| describes(&balancer.name))
 }

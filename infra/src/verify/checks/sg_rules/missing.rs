@@ -9,7 +9,7 @@ use crate::network::{ClusterGroup, ProtocolPorts};
 use crate::resource::{Direction, PortRange, ResourceKey};
 use crate::verify::check::{Check, CheckContext, FindingCache};
 use crate::verify::defects::GroupDefect;
-use crate::verify::finding::{Finding, Severity};
+use crate::verify::finding::{Finding, Severity, Witness};
 use crate::verify::layers::groups::{AttachedGroups, IntendedRule};
 use packets::{PacketSet, all_addresses};
 
@@ -55,40 +55,40 @@ pub(super) fn findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
 /// Computes the findings for every class of missing rule.
 fn all_findings(context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
-    let mut all = Vec::new();
+    let mut missing_rules = Vec::new();
     for unit in &analysis.units {
         for direction in DIRECTIONS {
-            collect_missing_rules(&analysis, unit, direction, &mut all);
+            collect_missing_rules(&analysis, unit, direction, &mut missing_rules);
         }
     }
-    all.iter().map(|missing| finding(missing.class.check(), &analysis, missing)).collect()
+    missing_rules.iter().map(|missing| finding(missing.class.check(), &analysis, missing)).collect()
 }
 
 fn collect_missing_rules<'a>(
     analysis: &GroupAnalysis<'a>,
     unit: &'a AttachedGroups<'a>,
     direction: Direction,
-    all: &mut Vec<MissingRule<'a>>,
+    missing_rules: &mut Vec<MissingRule<'a>>,
 ) {
     let blocked = blocked_rules(analysis, unit, direction);
-    let start = all.len();
+    let first_of_unit = missing_rules.len();
 
     for (row, packets) in &blocked {
         // Two groups on one interface may have the same intended rule. Either would allow the traffic.
-        if let Some(same) = all[start..].iter_mut().find(|other| other.row.form == row.form) {
-            same.same.push(row.clone());
+        if let Some(equivalent) = missing_rules[first_of_unit..].iter_mut().find(|other| other.row.form == row.form) {
+            equivalent.same.push(row.clone());
             continue;
         }
 
-        let conversation = packets.intersection(&admitted_by_peers(analysis, unit));
-        let (class, packets) = if direction == Direction::Out && !conversation.is_empty() {
-            (MissingRuleClass::OneWay, conversation)
+        let expected_by_peers = packets.intersection(&admitted_by_peers(analysis, unit));
+        let (class, packets) = if direction == Direction::Out && !expected_by_peers.is_empty() {
+            (MissingRuleClass::OneWay, expected_by_peers)
         } else if is_gossip(analysis, row) && !blocked.iter().any(|(other, _)| is_replication(analysis, other)) {
             (MissingRuleClass::Gossip, packets.clone())
         } else {
             (MissingRuleClass::Required, packets.clone())
         };
-        all.push(MissingRule { class, row: row.clone(), same: Vec::new(), unit, direction, packets });
+        missing_rules.push(MissingRule { class, row: row.clone(), same: Vec::new(), unit, direction, packets });
     }
 }
 
@@ -126,13 +126,13 @@ pub(super) fn absence_blocks_traffic(analysis: &GroupAnalysis<'_>, key: &Resourc
 /// Returns the packets from this unit that some unit is intended to accept.
 fn admitted_by_peers(analysis: &GroupAnalysis<'_>, unit: &AttachedGroups<'_>) -> PacketSet {
     let locals = unit.local_addresses();
-    let from_here = PacketSet::of(&[packets::PacketBlock::between(locals, all_addresses())]);
-    let units = analysis.units.iter().map(|other| {
-        let there: Vec<_> = other.samples.iter().copied().map(ipnet::IpNet::from).collect();
-        let rows = analysis.groups.intended_rules(&other.groups, Direction::In);
-        rows.iter().fold(PacketSet::none(), |all, row| all.union(&row.form.packets(Direction::In, &there)))
+    let from_unit = PacketSet::of(&[packets::PacketBlock::between(locals, all_addresses())]);
+    let accepted_per_unit = analysis.units.iter().map(|receiver| {
+        let destinations: Vec<_> = receiver.samples.iter().copied().map(ipnet::IpNet::from).collect();
+        let rows = analysis.groups.intended_rules(&receiver.groups, Direction::In);
+        rows.iter().fold(PacketSet::none(), |total, row| total.union(&row.form.packets(Direction::In, &destinations)))
     });
-    units.fold(PacketSet::none(), |all, one| all.union(&one)).intersection(&from_here)
+    accepted_per_unit.fold(PacketSet::none(), |total, accepted| total.union(&accepted)).intersection(&from_unit)
 }
 
 const fn covers(range: PortRange, port: u16) -> bool {
@@ -156,14 +156,14 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, missing: &MissingRule<'_
     let row = missing.row.rule;
     let rows = std::iter::once(&missing.row).chain(&missing.same);
     let desired: Vec<ResourceKey> = rows.filter_map(|row| analysis.key(row.rule)).collect();
-    let other = || format!("{}/{}/{}", row.group, missing.direction, missing.row.form.ports_label());
-    let item = desired.first().map_or_else(other, |key| key.role.clone());
+    let fallback_item = || format!("{}/{}/{}", row.group, missing.direction, missing.row.form.ports_label());
+    let item = desired.first().map_or_else(fallback_item, |key| key.role.clone());
     let defect = GroupDefect::Blocked { network: analysis.context.network, row, missing: &desired };
     let finding = check.finding(analysis.subject(row.group), &[item], &defect);
     Finding {
         // Clusters from earlier releases lack the path MTU rule and still work.
         severity: if row.packets == ProtocolPorts::TOO_LARGE { Severity::Low } else { check.severity },
-        witness: analysis.witness(missing.unit, missing.direction, &missing.packets, false),
+        witness: analysis.sample_packet(missing.unit, missing.direction, &missing.packets).map(Witness::blocked),
         because: missing.unit.ids.iter().map(|(_, id)| (*id).to_owned()).collect(),
         desired,
         ..finding

@@ -19,22 +19,28 @@ pub(super) fn open_ports(extra: &[&RuleTraffic], intended: &[RuleTraffic]) -> Ve
     if !is_internet(&extra.iter().flat_map(|form| ipv4_remotes(form)).collect::<Vec<_>>(), &[]) {
         return Vec::new();
     }
-    let after = intended.iter().filter_map(|one| one.ports.end().checked_add(1));
-    let ports: BTreeSet<u16> = extra.iter().map(|one| *one.ports.start()).chain(after).collect();
-    let after = intended.iter().filter_map(|one| one.protocols.end().checked_add(1));
-    let protocols: BTreeSet<u8> = extra.iter().map(|one| *one.protocols.start()).chain(after).collect();
-    let mut found = Vec::new();
+
+    let after_intended = intended.iter().filter_map(|rule| rule.ports.end().checked_add(1));
+    let ports: BTreeSet<u16> = extra.iter().map(|rule| *rule.ports.start()).chain(after_intended).collect();
+    let after_intended = intended.iter().filter_map(|rule| rule.protocols.end().checked_add(1));
+    let protocols: BTreeSet<u8> = extra.iter().map(|rule| *rule.protocols.start()).chain(after_intended).collect();
+
+    let mut open = Vec::new();
     for protocol in protocols {
-        let extra: Vec<&&RuleTraffic> = extra.iter().filter(|one| one.protocols.contains(&protocol)).collect();
-        let open = |port: &u16| is_open(&extra, intended, (protocol, *port));
-        found.extend(ports.iter().filter(|port| open(port)).map(|port| (protocol, *port)));
+        let extra: Vec<&&RuleTraffic> = extra.iter().filter(|rule| rule.protocols.contains(&protocol)).collect();
+        for &port in &ports {
+            if is_open(&extra, intended, (protocol, port)) {
+                open.push((protocol, port));
+            }
+        }
     }
-    found
+    open
 }
 
 fn is_open(extra: &[&&RuleTraffic], intended: &[RuleTraffic], point: ProtocolPort) -> bool {
-    let open: Vec<IpNet> = extra.iter().filter(|one| covers(one, point)).flat_map(|one| ipv4_remotes(one)).collect();
-    let intended: Vec<IpNet> = intended.iter().filter(|one| covers(one, point)).flat_map(ipv4_remotes).collect();
+    let open: Vec<IpNet> =
+        extra.iter().filter(|rule| covers(rule, point)).flat_map(|rule| ipv4_remotes(rule)).collect();
+    let intended: Vec<IpNet> = intended.iter().filter(|rule| covers(rule, point)).flat_map(ipv4_remotes).collect();
     is_internet(&open, &intended)
 }
 

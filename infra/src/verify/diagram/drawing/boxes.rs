@@ -6,7 +6,13 @@ use super::canvas::{Canvas, Font, Point, Rect, TextBox, point};
 use super::layout::{LINE, Layout, PADDING, text_height, text_width};
 use super::scene::{Part, Scene, Tone};
 
-/// A symbol in a square of 28 pixels.
+const ICON_SIZE: i32 = 28;
+/// A narrower card has no room for an icon.
+const MIN_WIDTH_FOR_ICON: i32 = 140;
+/// A wider card has its content in the centre.
+const MAX_LEFT_ALIGNED_WIDTH: i32 = 400;
+
+/// A symbol in a square of [`ICON_SIZE`] pixels.
 #[derive(Clone, Copy)]
 struct Icon {
     /// The CSS class of the square.
@@ -90,6 +96,7 @@ fn draw_card(canvas: &mut Canvas, part: &Part, rect: Rect, icon: Icon) {
     draw_frame(canvas, "card", rect, part);
     let middle = rect.center().y;
 
+    // A low card has its title and its details on one line.
     if rect.height < text_height(part) {
         let at = point(rect.x + 9, middle + 4);
         canvas.text(TextBox { at, width: 38, font: Font::Title, class: "" }, &part.title);
@@ -99,16 +106,16 @@ fn draw_card(canvas: &mut Canvas, part: &Part, rect: Rect, icon: Icon) {
     }
 
     let top = middle - text_height(part) / 2;
-    if rect.width < 140 {
+    if rect.width < MIN_WIDTH_FOR_ICON {
         return draw_text(canvas, part, point(rect.x + 8, top), rect.width - 11, "");
     }
     // The load balancer spans all zones, and its text looks lost at the edge.
-    let margin = if rect.width > 400 {
+    let margin = if rect.width > MAX_LEFT_ALIGNED_WIDTH {
         ((rect.width - text_width(part) - 36) / 2).max(8)
     } else {
-        (rect.height - 28).min(16) / 2
+        (rect.height - ICON_SIZE).min(16) / 2
     };
-    draw_icon(canvas, icon, point(rect.x + margin, middle - 14));
+    draw_icon(canvas, icon, point(rect.x + margin, middle - ICON_SIZE / 2));
     draw_text(canvas, part, point(rect.x + margin + 35, top), rect.width - margin - 38, "");
 }
 
@@ -128,7 +135,11 @@ fn draw_frame(canvas: &mut Canvas, class: &str, rect: Rect, part: &Part) {
 }
 
 fn draw_icon(canvas: &mut Canvas, icon: Icon, corner: Point) {
-    canvas.rect(&format!("icon {}", icon.class), Rect { x: corner.x, y: corner.y, width: 28, height: 28 }, 7);
+    canvas.rect(
+        &format!("icon {}", icon.class),
+        Rect { x: corner.x, y: corner.y, width: ICON_SIZE, height: ICON_SIZE },
+        7,
+    );
     canvas.path("symbol", corner, icon.steps);
 }
 

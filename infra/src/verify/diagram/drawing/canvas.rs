@@ -67,7 +67,7 @@ impl Font {
             Self::Body => 120,
             Self::Code => 110,
         };
-        let percent = |letter: char| match letter {
+        let percent_of_size = |letter: char| match letter {
             '\u{1100}'..='\u{1fff}' | '\u{2300}'.. => 125,
             _ if self == Self::Code => 61,
             ' ' | 'i' | 'j' | 'l' | '.' | ',' | ':' | ';' | '\'' | '/' | '·' => 33,
@@ -76,7 +76,7 @@ impl Font {
             'A'..='Z' if !matches!(letter, 'M' | 'W') => 76,
             _ => 100,
         };
-        text.chars().map(percent).fold(0, i32::saturating_add).saturating_mul(size) / 1000
+        text.chars().map(percent_of_size).fold(0, i32::saturating_add).saturating_mul(size) / 1000
     }
 
     /// Returns the longest start of a text that fits the width.

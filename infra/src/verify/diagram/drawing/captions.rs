@@ -50,16 +50,26 @@ fn draw_legend(canvas: &mut Canvas, scene: &Scene, start: Point) {
     let has = |tone| labels().any(|label| label.tone == tone);
     let solid = |class| Stroke { class, offset: 0, is_dropped: false };
     let dropping = labels().filter(|label| label.is_dropped).map(|label| label.tone).max();
-    let entries = [
-        has(Tone::Normal).then_some(("admitted traffic", solid("normal"))),
-        scene.wires.keys().any(|link| link.is_outbound()).then_some(("outbound traffic", solid("outbound"))),
-        has(Tone::Bad).then_some(("path of a finding", solid("bad"))),
-        has(Tone::Warning).then_some(("not as specified", solid("warning"))),
-        dropping.map(|tone| ("dropped on the way", Stroke { is_dropped: true, ..solid(tone.class()) })),
-    ];
+
+    let mut entries = Vec::new();
+    if has(Tone::Normal) {
+        entries.push(("admitted traffic", solid("normal")));
+    }
+    if scene.wires.keys().any(|link| link.is_outbound()) {
+        entries.push(("outbound traffic", solid("outbound")));
+    }
+    if has(Tone::Bad) {
+        entries.push(("path of a finding", solid("bad")));
+    }
+    if has(Tone::Warning) {
+        entries.push(("not as specified", solid("warning")));
+    }
+    if let Some(tone) = dropping {
+        entries.push(("dropped on the way", Stroke { is_dropped: true, ..solid(tone.class()) }));
+    }
 
     let mut x = start.x;
-    for (text, stroke) in entries.into_iter().flatten() {
+    for (text, stroke) in entries {
         draw_arrow(canvas, &[point(x, start.y - 4), point(x + 34, start.y - 4)], stroke);
         let width = Font::Body.width(text);
         canvas.text(TextBox { at: point(x + 41, start.y), width, font: Font::Body, class: "quiet" }, text);

@@ -11,6 +11,13 @@ const MARGIN: i32 = 20;
 const MIN_CONTENT_WIDTH: i32 = 820;
 const MIN_ZONE_WIDTH: i32 = 228;
 const ZONE_GAP: i32 = 14;
+const HEADER_HEIGHT: i32 = 76;
+const ZONE_TITLE_HEIGHT: i32 = 28;
+/// The width of the cards of the internet and the internet gateway.
+const INTERNET_WIDTH: i32 = 192;
+const VPC_CLIENTS_WIDTH: i32 = 180;
+/// The height of the card of a zone's NAT gateway or endpoints.
+const GATEWAY_HEIGHT: i32 = 38;
 /// The space between a box and the one around it.
 pub(super) const PADDING: i32 = 10;
 /// The height of a line of details.
@@ -82,9 +89,9 @@ impl Layout {
         let mut layout = Self::default();
         layout.place_columns(scene);
 
-        layout.vpc.y = layout.place_senders(scene, 76);
+        layout.vpc.y = layout.place_senders(scene, HEADER_HEIGHT);
         layout.content.y = layout.place_entrance(scene);
-        let top = layout.place_public_row(scene, layout.content.y + 28);
+        let top = layout.place_public_row(scene, layout.content.y + ZONE_TITLE_HEIGHT);
         let bottom = layout.place_private_row(scene, top) + PADDING;
 
         layout.content.height = bottom - layout.content.y;
@@ -110,15 +117,18 @@ impl Layout {
     }
 
     fn place_columns(&mut self, scene: &Scene) {
-        let zones = count(scene.zones.len()).max(1);
-        let zone_width = ((MIN_CONTENT_WIDTH + ZONE_GAP) / zones - ZONE_GAP).max(MIN_ZONE_WIDTH);
-        let lanes = [Origin::Internet, Origin::Networks].map(|origin| scene.wires.contains_key(&Link::ToNodes(origin)));
-        let left = if lanes.contains(&true) { 34 + 2 * LANE } else { 30 };
+        let zone_count = count(scene.zones.len()).max(1);
+        let zone_width = ((MIN_CONTENT_WIDTH + ZONE_GAP) / zone_count - ZONE_GAP).max(MIN_ZONE_WIDTH);
+        let has_side_lanes = [Origin::Internet, Origin::Networks]
+            .into_iter()
+            .any(|origin| scene.wires.contains_key(&Link::ToNodes(origin)));
+        let left_inset = if has_side_lanes { 34 + 2 * LANE } else { 30 };
 
-        self.content = Rect { x: MARGIN + left, width: zones * (zone_width + ZONE_GAP) - ZONE_GAP, ..Rect::default() };
-        self.vpc = Rect { x: MARGIN, width: left + self.content.width + 30, ..Rect::default() };
+        self.content =
+            Rect { x: MARGIN + left_inset, width: zone_count * (zone_width + ZONE_GAP) - ZONE_GAP, ..Rect::default() };
+        self.vpc = Rect { x: MARGIN, width: left_inset + self.content.width + 30, ..Rect::default() };
         self.width = self.vpc.right() + MARGIN;
-        for index in 0..zones {
+        for index in 0..zone_count {
             let frame =
                 Rect { x: self.content.x + index * (zone_width + ZONE_GAP), width: zone_width, ..Rect::default() };
             self.zones.push(ZoneLayout { frame, ..ZoneLayout::default() });
@@ -139,14 +149,14 @@ impl Layout {
         }
 
         let height = card_height(scene.internet.as_ref()).max(card_height(scene.networks.as_ref()));
-        self.internet = Rect { x: center - 96, y: top, width: 192, height };
+        self.internet = Rect { x: center - INTERNET_WIDTH / 2, y: top, width: INTERNET_WIDTH, height };
         self.networks = Rect { x: self.vpc.x, y: top, width: self.networks_x + 56 - self.vpc.x, height };
-        let is_above = |link| {
+        let has_labels_above_vpc = |link| {
             matches!(link, Link::ToBalancer(Origin::Internet | Origin::Networks) | Link::ToNodes(Origin::Networks))
         };
-        let border = top + height + stack_height(scene, is_above).max(LABEL_STEP) + 38;
-        self.internet_gateway = Rect::around(point(center, border), 192, 40);
-        border
+        let vpc_top = top + height + stack_height(scene, has_labels_above_vpc).max(LABEL_STEP) + 38;
+        self.internet_gateway = Rect::around(point(center, vpc_top), INTERNET_WIDTH, 40);
+        vpc_top
     }
 
     /// Places what lies between the top of the VPC and the zones, and returns the top of the zones.
@@ -155,6 +165,7 @@ impl Layout {
         self.crossing_y = self.vpc.y + 40;
         let mut bottom = below_title.max(self.crossing_y + 20);
         if scene.wires.contains_key(&Link::ToNodes(Origin::Internet)) {
+            // This wire crosses to the left side, so it must pass below the VPC's title.
             self.crossing_y = below_title + 8;
             bottom = self.crossing_y + 22;
         }
@@ -165,22 +176,23 @@ impl Layout {
         let height = card_height(scene.vpc_clients.as_ref());
         let x = (self.networks_x + 20).max(self.content.center().x - 200);
         let y = if scene.internet.is_some() { bottom } else { self.vpc.y + 16 };
-        self.vpc_clients = Rect { x, y, width: 180, height };
-        self.vpc_clients_x = self.free_x(x + 90).clamp(x + 16, x + 164);
+        self.vpc_clients = Rect { x, y, width: VPC_CLIENTS_WIDTH, height };
+        self.vpc_clients_x = self.free_x(x + VPC_CLIENTS_WIDTH / 2).clamp(x + 16, x + VPC_CLIENTS_WIDTH - 16);
         bottom.max(y + height + stack_height(scene, |link| link == Link::ToBalancer(Origin::Vpc)) + 14)
     }
 
     /// Places the public subnets, the load balancer and the gateways. Returns the top of the private subnets.
     fn place_public_row(&mut self, scene: &Scene, top: i32) -> i32 {
-        let titles = scene.zones.iter().filter_map(|zone| zone.public.as_ref()).map(text_height).max();
-        let mut y = top + titles.map_or(PADDING, |height| height + 16);
+        let title_height = scene.zones.iter().filter_map(|zone| zone.public.as_ref()).map(text_height).max();
+        let mut y = top + title_height.map_or(PADDING, |height| height + 16);
         if scene.balancer.is_some() {
             let height = card_height(scene.balancer.as_ref());
             self.balancer =
                 Rect { x: self.content.x + 2 * PADDING, y, width: self.content.width - 4 * PADDING, height };
             y += height;
         }
-        if titles.is_none() {
+        // Without public subnets, the private ones start at the top and hold the load balancer.
+        if title_height.is_none() {
             self.middle_labels_y = y + 8;
             return top;
         }
@@ -189,9 +201,9 @@ impl Layout {
             y += if scene.wires.contains_key(&Link::Uplink) && scene.balancer.is_some() { 28 } else { PADDING };
             for zone in &mut self.zones {
                 let width = (zone.frame.width / 2 + 14).clamp(142, 160);
-                zone.gateway = Rect { x: zone.frame.right() - 2 * PADDING - width, y, width, height: 38 };
+                zone.gateway = Rect { x: zone.frame.right() - 2 * PADDING - width, y, width, height: GATEWAY_HEIGHT };
             }
-            y += 38;
+            y += GATEWAY_HEIGHT;
         }
         for zone in &mut self.zones {
             let frame = zone.frame;
@@ -214,20 +226,20 @@ impl Layout {
     fn place_private_row(&mut self, scene: &Scene, top: i32) -> i32 {
         let holds_balancer = scene.balancer.is_some() && self.balancer.y > top;
         let groups_y = if holds_balancer { self.middle_bottom(scene) + 18 } else { top + 18 };
-        let most = scene.zones.iter().map(|zone| zone.nodes.len()).max().unwrap_or(0);
-        let widest = scene.zones.iter().flat_map(|zone| &zone.nodes).map(text_width).max().unwrap_or(0);
+        let max_nodes = scene.zones.iter().map(|zone| zone.nodes.len()).max().unwrap_or(0);
+        let max_text_width = scene.zones.iter().flat_map(|zone| &zone.nodes).map(text_width).max().unwrap_or(0);
         for (zone, layout) in scene.zones.iter().zip(&mut self.zones) {
-            layout.place_nodes(zone.nodes.len().min(MAX_NODES), most, widest, groups_y + 14);
+            layout.place_nodes(zone.nodes.len().min(MAX_NODES), max_nodes, max_text_width, groups_y + 14);
         }
 
         let grid_bottom = self.zones.iter().map(|zone| zone.grid.bottom()).max().unwrap_or(groups_y);
-        let peers = if scene.wires.contains_key(&Link::Peers) { 34 } else { 0 };
-        let height = grid_bottom + peers + 28 - groups_y;
+        let peer_wire_height = if scene.wires.contains_key(&Link::Peers) { 34 } else { 0 };
+        let height = grid_bottom + peer_wire_height + 28 - groups_y;
         self.groups =
             Rect { x: self.content.x + 2 * PADDING, y: groups_y, width: self.content.width - 4 * PADDING, height };
 
-        let titles = scene.zones.iter().map(|zone| text_height(&zone.private)).max().unwrap_or(0);
-        let bottom = self.groups.bottom() + titles + 16;
+        let title_height = scene.zones.iter().map(|zone| text_height(&zone.private)).max().unwrap_or(0);
+        let bottom = self.groups.bottom() + title_height + 16;
         for zone in &mut self.zones {
             let frame = zone.frame;
             zone.private =
@@ -251,15 +263,18 @@ impl Layout {
 }
 
 impl ZoneLayout {
-    /// Arranges the nodes in a centred grid. All zones use the size that suits the `most` nodes and the `widest` text.
-    fn place_nodes(&mut self, nodes: usize, most: usize, widest: i32, top: i32) {
+    /// Arranges the nodes in a centred grid. The maxima are over all zones, so that all cards have the same size.
+    fn place_nodes(&mut self, nodes: usize, max_nodes: usize, max_text_width: i32, top: i32) {
         const GAP: i32 = 6;
         let room = self.frame.width - 6 * PADDING + 4;
-        let cell = (widest + 18).max(100);
-        let (width, height) = match count(most) {
+        let min_card_width = (max_text_width + 18).max(100);
+        let (width, height) = match count(max_nodes) {
+            // Full cards with an icon.
             few if few <= 3 || few * 170 <= room => (164.min(room), 44),
-            _ if room < 2 * cell => (room, 26),
-            _ => ((room + GAP) / (room / cell) - GAP, 38),
+            // One column of single lines.
+            _ if room < 2 * min_card_width => (room, 26),
+            // As many columns of small cards as fit.
+            _ => ((room + GAP) / (room / min_card_width) - GAP, 38),
         };
 
         let columns = ((room + GAP) / (width + GAP)).min(count(nodes)).max(1);

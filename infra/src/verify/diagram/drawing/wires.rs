@@ -12,6 +12,8 @@ use super::scene::{Label, Link, Origin, Scene, Tone, Wire};
 const CORNER_RADIUS: i32 = 9;
 const LABEL_HEIGHT: i32 = 19;
 const LABEL_GAP: i32 = 4;
+/// The room that a finding's number takes in a label.
+const BADGE_WIDTH: i32 = 15;
 const MAX_LABEL_WIDTH: i32 = 132;
 /// The distance between the line of the intended traffic and that of a violation.
 const PARALLEL_DISTANCE: i32 = 14;
@@ -193,8 +195,10 @@ pub(super) struct Stroke {
 }
 
 fn draw_course(canvas: &mut Canvas, course: &Course, stroke: Stroke) {
-    for line in course.branches.iter().filter(|_| stroke.offset == 0) {
-        canvas.path(&format!("line {}", stroke.class), line[0], &rounded_steps(line));
+    if stroke.offset == 0 {
+        for line in &course.branches {
+            canvas.path(&format!("line {}", stroke.class), line[0], &rounded_steps(line));
+        }
     }
     for line in &course.arrows {
         draw_arrow(canvas, line, stroke);
@@ -206,19 +210,21 @@ pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
     let mut line = shifted(line, stroke.offset);
     let [.., before, end] = line[..] else { return };
     let Point { x: dx, y: dy } = direction(before, end);
-    let back = |distance: i32| point(end.x - dx * distance, end.y - dy * distance);
+    let before_end = |distance: i32| point(end.x - dx * distance, end.y - dy * distance);
 
+    // The line stops short of its end, to leave room for the arrowhead or the cross.
     let last = line.len() - 1;
-    line[last] = back(8);
+    line[last] = before_end(8);
     let dashes = if stroke.is_dropped { " dropped" } else { "" };
     canvas.path(&format!("line {}{dashes}", stroke.class), line[0], &rounded_steps(&line));
 
     if stroke.is_dropped {
-        canvas.rect(&format!("stop {}", stroke.class), Rect::around(back(9), 16, 16), 8);
-        canvas.path("cross", back(9), "m-3-3l6 6m0-6l-6 6");
+        canvas.rect(&format!("stop {}", stroke.class), Rect::around(before_end(9), 16, 16), 8);
+        canvas.path("cross", before_end(9), "m-3-3l6 6m0-6l-6 6");
     } else {
+        // A triangle of length 9 and width 10, drawn from its tip.
         let steps = format!("l{} {}l{} {}z", -9 * dx - 5 * dy, -9 * dy - 5 * dx, 10 * dy, 10 * dx);
-        canvas.path(&format!("arrow {}", stroke.class), back(1), &steps);
+        canvas.path(&format!("arrow {}", stroke.class), before_end(1), &steps);
     }
 }
 
@@ -281,22 +287,27 @@ pub(super) fn draw_labels(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
 
 /// Returns the most urgent labels that fit, at least one. A last label counts the rest.
 fn fitting_labels(wire: &Wire, fits: impl Fn(&[Label]) -> bool) -> Vec<Label> {
-    let mut all: Vec<Label> = wire.visible_labels().cloned().collect();
-    all.sort_by_key(|label| Reverse(label.tone));
+    let mut by_urgency: Vec<Label> = wire.visible_labels().cloned().collect();
+    by_urgency.sort_by_key(|label| Reverse(label.tone));
 
-    let mut shown = all.clone();
-    for kept in (1..all.len()).rev() {
+    let mut shown = by_urgency.clone();
+    for kept in (1..by_urgency.len()).rev() {
         if fits(&shown) {
             break;
         }
         shown.truncate(kept);
-        shown.push(Label { text: format!("+{}", all.len() - kept), tone: all[kept].tone, ..Label::default() });
+        shown.push(Label {
+            text: format!("+{}", by_urgency.len() - kept),
+            tone: by_urgency[kept].tone,
+            ..Label::default()
+        });
     }
     shown
 }
 
 fn label_width(label: &Label) -> i32 {
-    (Font::Code.width(&label.text) + 14 + if label.finding.is_some() { 15 } else { 0 }).min(MAX_LABEL_WIDTH)
+    let badge_width = if label.finding.is_some() { BADGE_WIDTH } else { 0 };
+    (Font::Code.width(&label.text) + 14 + badge_width).min(MAX_LABEL_WIDTH)
 }
 
 fn row_width(labels: &[Label]) -> i32 {
@@ -311,7 +322,7 @@ fn draw_label(canvas: &mut Canvas, link: Link, label: &Label, center: Point) {
     let mut indent = 0;
     if let Some(number) = label.finding {
         canvas.badge(class, point(rect.x + 9, center.y), number);
-        indent = 15;
+        indent = BADGE_WIDTH;
     }
     let at = point(center.x + indent / 2, center.y + 4);
     let class = format!("{class} centered");

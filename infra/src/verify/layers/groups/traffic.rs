@@ -74,12 +74,15 @@ impl RuleTraffic {
 
     /// Parses the result of [`Self::ports_label`] for one protocol or all. The traffic has no addresses.
     pub(crate) fn from_ports_label(label: &str) -> Option<Self> {
-        let (protocol, ports) = label.split_once('/').or((label == "all").then_some(("all", "all")))?;
+        let (protocol, ports) = if label == "all" { ("all", "all") } else { label.split_once('/')? };
         let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
         let ports: RangeInclusive<u16> =
             if ports == "all" { 0..=u16::MAX } else { first.parse().ok()?..=last.parse().ok()? };
-        let parsed = Self { protocols: parse_protocols(protocol)?, ports, remotes: Vec::new() };
-        (!parsed.ports.is_empty() && (parsed.protocols.len() == 1 || label == "all")).then_some(parsed)
+        let protocols = parse_protocols(protocol)?;
+        if ports.is_empty() || (protocols.len() != 1 && label != "all") {
+            return None;
+        }
+        Some(Self { protocols, ports, remotes: Vec::new() })
     }
 
     /// Identifies the protocol and ports in fingerprints, for example `tcp/7946`, `udp/all` or `all`. It never changes,
@@ -97,7 +100,7 @@ impl RuleTraffic {
         };
         match (first, last) {
             (0, u16::MAX) => format!("{protocol}/all"),
-            (one, other) if one == other => format!("{protocol}/{one}"),
+            _ if first == last => format!("{protocol}/{first}"),
             _ => format!("{protocol}/{first}-{last}"),
         }
     }
@@ -114,17 +117,26 @@ impl std::fmt::Display for RuleTraffic {
         if !matches!(first, ICMP | ICMP_V6) || self.ports == (0..=u16::MAX) {
             return f.write_str(&self.ports_label());
         }
+
         f.write_str(if first == ICMP { "icmp " } else { "icmpv6 " })?;
         let [kind, code] = self.ports.start().to_be_bytes();
         let [last_kind, last_code] = self.ports.end().to_be_bytes();
-        match (kind == last_kind, code, last_code) {
-            (false, 0, u8::MAX) => return write!(f, "types {kind}-{last_kind}"),
-            (false, ..) => return write!(f, "type {kind} code {code} to type {last_kind} code {last_code}"),
-            (true, 0, u8::MAX) => write!(f, "type {kind}")?,
-            _ if code == last_code => write!(f, "type {kind} code {code}")?,
-            _ => write!(f, "type {kind} codes {code}-{last_code}")?,
+        let has_all_codes = code == 0 && last_code == u8::MAX;
+        if kind != last_kind {
+            return if has_all_codes {
+                write!(f, "types {kind}-{last_kind}")
+            } else {
+                write!(f, "type {kind} code {code} to type {last_kind} code {last_code}")
+            };
         }
-        icmp_name(first, kind, (code == last_code).then_some(code)).map_or(Ok(()), |name| write!(f, " ({name})"))
+
+        let single_code = (code == last_code).then_some(code);
+        match single_code {
+            Some(code) => write!(f, "type {kind} code {code}")?,
+            None if has_all_codes => write!(f, "type {kind}")?,
+            None => write!(f, "type {kind} codes {code}-{last_code}")?,
+        }
+        icmp_name(first, kind, single_code).map_or(Ok(()), |name| write!(f, " ({name})"))
     }
 }
 
@@ -171,12 +183,12 @@ pub(super) fn parse_ports(protocols: &RangeInclusive<u8>, ports: Option<PortRang
         }
         ICMP | ICMP_V6 => {
             let kind = u8::try_from(from).ok()?;
-            let code = |byte: u8| u16::from_be_bytes([kind, byte]);
+            let with_code = |byte: u8| u16::from_be_bytes([kind, byte]);
             if to == -1 {
-                return Some(code(0)..=code(u8::MAX));
+                return Some(with_code(0)..=with_code(u8::MAX));
             }
-            let one = code(u8::try_from(to).ok()?);
-            Some(one..=one)
+            let message = with_code(u8::try_from(to).ok()?);
+            Some(message..=message)
         }
         _ => Some(ALL),
     }

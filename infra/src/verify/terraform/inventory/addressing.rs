@@ -1,18 +1,23 @@
 //! Decides whether an instance or an interface has a public address.
 //!
-//! It may ask for one, get one from its subnet, or have an Elastic IP that another resource associates. `None` means
-//! that the document does not say.
+//! It may ask for one, get one from its subnet, or have an Elastic IP that another resource associates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::subnets::SUBNETS;
+use crate::verify::exposure::inventory::Addressing;
 use crate::verify::terraform::document::TerraformResource;
 use crate::verify::terraform::reader::ResourceReader;
 
 /// The types that an Elastic IP or a group attachment can name.
 pub(super) const INTERFACE_OWNERS: &[&str] = &["aws_instance", "aws_network_interface"];
+
+/// Reads a boolean attribute that asks for a public address.
+fn read_flag(item: Option<&TerraformResource>, name: &str) -> Addressing {
+    item.and_then(|item| item.flag(name)).map_or(Addressing::Unknown, Addressing::public_if)
+}
 
 /// The public addresses that other resources give to instances and interfaces.
 pub(super) struct PublicAddressing<'r, 'a> {
@@ -31,7 +36,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         let document = reader.document();
         let subnets = document.data.iter().chain(&document.items).filter(|item| SUBNETS.contains(&item.kind.as_str()));
         let changed = document.superseded.iter().filter(|item| item.kind.starts_with("aws_eip"));
-        let mut found = Self {
+        let mut addressing = Self {
             reader,
             subnets: subnets.map(|item| (reader.id(item), item)).collect(),
             with_elastic_ip: BTreeSet::new(),
@@ -47,33 +52,38 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
             };
             for name in attributes {
                 match reader.ids(item, name, INTERFACE_OWNERS) {
-                    Some(ids) => found.with_elastic_ip.extend(ids),
-                    None => found.has_stray_elastic_ip = true,
+                    Some(ids) => addressing.with_elastic_ip.extend(ids),
+                    None => addressing.has_stray_elastic_ip = true,
                 }
             }
         }
 
-        found
+        addressing
+    }
+
+    fn subnet(&self, id: Option<&str>) -> Option<&'a TerraformResource> {
+        self.subnets.get(id?).copied()
     }
 
     /// Whether a subnet gives new instances a public IPv4 address.
-    pub(super) fn subnet_assigns_ipv4(&self, subnet: Option<&str>) -> Option<bool> {
-        self.subnets.get(subnet?)?.flag("map_public_ip_on_launch")
+    pub(super) fn subnet_ipv4(&self, subnet: Option<&str>) -> Addressing {
+        read_flag(self.subnet(subnet), "map_public_ip_on_launch")
     }
 
     /// Whether a subnet gives new interfaces an IPv6 address.
-    pub(super) fn subnet_assigns_ipv6(&self, subnet: Option<&str>) -> Option<bool> {
-        self.subnets.get(subnet?)?.flag("assign_ipv6_address_on_creation")
+    pub(super) fn subnet_ipv6(&self, subnet: Option<&str>) -> Addressing {
+        read_flag(self.subnet(subnet), "assign_ipv6_address_on_creation")
     }
 
     /// Adds Elastic IPs to what is known about the resource's own address.
-    pub(super) fn with_elastic_ips(&self, item: &TerraformResource, own: Option<bool>) -> Option<bool> {
+    pub(super) fn with_elastic_ips(&self, item: &TerraformResource, own: Addressing) -> Addressing {
         let by_interface =
             item.text("primary_network_interface_id").is_some_and(|id| self.with_elastic_ip.contains(id));
         if by_interface || self.with_elastic_ip.contains(&self.reader.id(item)) {
-            Some(true)
-        } else if self.has_stray_elastic_ip && own == Some(false) {
-            None
+            Addressing::Public
+        } else if self.has_stray_elastic_ip && own == Addressing::Private {
+            // The Elastic IP whose owner is not known may be this resource's.
+            Addressing::Unknown
         } else {
             own
         }
@@ -84,28 +94,33 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         &self,
         item: &'a TerraformResource,
         subnet: Option<&str>,
-        template: Option<bool>,
-    ) -> Option<bool> {
+        template: Addressing,
+    ) -> Addressing {
         const REQUEST: &str = "associate_public_ip_address";
         let own = match item.text("public_ip") {
-            Some(address) if self.changed_elastic_ips.contains(address) => self.subnet_assigns_ipv4(subnet),
-            Some(_) => Some(true),
-            None if self.reader.is_unknown_and_set(item, REQUEST) => None,
-            None => item
-                .flag(REQUEST)
+            // The plan still shows an Elastic IP that it changes, so that address proves nothing.
+            Some(address) if self.changed_elastic_ips.contains(address) => self.subnet_ipv4(subnet),
+            Some(_) => Addressing::Public,
+            None if self.reader.is_unknown_and_set(item, REQUEST) => Addressing::Unknown,
+            None => read_flag(Some(item), REQUEST)
                 .or(template)
-                .or_else(|| self.subnet_assigns_ipv4(subnet))
-                .or_else(|| self.predecessor(item, subnet)?.flag(REQUEST)),
+                .or(self.subnet_ipv4(subnet))
+                .or(read_flag(self.predecessor(item, subnet), REQUEST)),
         };
         self.with_elastic_ips(item, own)
     }
 
-    pub(super) fn ipv6(&self, item: &TerraformResource, subnet: Option<&str>) -> Option<bool> {
-        let listed = |item: &TerraformResource| Some(!item.values.get("ipv6_addresses")?.as_array()?.is_empty());
+    pub(super) fn ipv6(&self, item: &TerraformResource, subnet: Option<&str>) -> Addressing {
         if item.values.get("ipv6_address_count").and_then(Value::as_u64).is_some_and(|count| count > 0) {
-            return Some(true);
+            return Addressing::Public;
         }
-        listed(item).or_else(|| self.subnet_assigns_ipv6(subnet)).or_else(|| listed(self.predecessor(item, subnet)?))
+
+        let from_address_list = |item: &TerraformResource| match item.values.get("ipv6_addresses") {
+            Some(Value::Array(addresses)) => Addressing::public_if(!addresses.is_empty()),
+            _ => Addressing::Unknown,
+        };
+        let inherited = self.predecessor(item, subnet).map_or(Addressing::Unknown, from_address_list);
+        from_address_list(item).or(self.subnet_ipv6(subnet)).or(inherited)
     }
 
     /// The instance that this one replaces in the same subnet. It shows what a subnet outside the document assigns.

@@ -52,13 +52,13 @@ impl RuleCompletion<'_> {
         let Some(written) = self.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, block)) else {
             return item.values.get(block).and_then(Value::as_array).cloned().unwrap_or_default();
         };
-        let mut all = vec![serde_json::json!({}); written.len()];
-        for (values, block) in all.iter_mut().zip(&written) {
+        let mut completed = vec![serde_json::json!({}); written.len()];
+        for (values, block) in completed.iter_mut().zip(&written) {
             for name in names {
                 self.fill(values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
             }
         }
-        all
+        completed
     }
 
     /// Completes an inline rule from the blocks in the source that fit it, and returns the offset of the best one, or
@@ -72,38 +72,47 @@ impl RuleCompletion<'_> {
         written: &[NestedBlock],
         changed: Option<&str>,
     ) -> (Vec<Value>, Option<usize>) {
-        let candidates: Vec<(&NestedBlock, bool)> =
-            written.iter().filter_map(|one| Some((one, fits(planned, one)?))).collect();
+        let candidates: Vec<(&NestedBlock, BlockMatch)> = written
+            .iter()
+            .map(|block| (block, match_block(planned, block)))
+            .filter(|(_, fit)| *fit != BlockMatch::Different)
+            .collect();
         let position =
             |block: &NestedBlock| changed.and_then(|name| block.attribute_offsets.get(name).copied()).or(block.offset);
-        let offset = candidates.iter().min_by_key(|(_, is_sure)| !is_sure).and_then(|(block, _)| position(block));
+        let offset = candidates.iter().min_by_key(|(_, fit)| *fit).and_then(|(block, _)| position(block));
 
-        if candidates.is_empty() || (candidates.len() > 1 && candidates.iter().any(|(_, is_sure)| !is_sure)) {
+        let is_ambiguous = candidates.len() > 1 && candidates.iter().any(|(_, fit)| *fit == BlockMatch::Possible);
+        if candidates.is_empty() || is_ambiguous {
             return (vec![planned.clone()], offset);
         }
 
-        let mut all = Vec::new();
+        let mut completed = Vec::new();
         for (block, _) in candidates {
             let mut values = planned.clone();
             // A block that may not exist limits the ports of the worst case, but opens nothing for certain.
-            let names = LEGACY_RULE_ATTRIBUTES.iter().chain(&["security_groups", "self"]);
-            // The first three names are the protocol and the two ports.
-            for name in names.take(if block.exists { usize::MAX } else { 3 }).filter(|name| is_omitted(planned, name)) {
+            let names = if block.exists {
+                [LEGACY_RULE_ATTRIBUTES, &["security_groups", "self"]].concat()
+            } else {
+                vec!["protocol", "from_port", "to_port"]
+            };
+            for name in names.iter().filter(|name| is_omitted(planned, name)) {
                 self.fill(&mut values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
             }
-            all.push(values);
+            completed.push(values);
         }
 
-        all.dedup();
-        (all, offset)
+        completed.dedup();
+        (completed, offset)
     }
 
     fn fill(&mut self, values: &mut Value, name: &str, value: &PartialValue) {
-        let (Some(values), Some(mut value)) = (values.as_object_mut(), self.convert(value)) else { return };
+        let Some(mut value) = self.convert(value) else { return };
+        let Some(values) = values.as_object_mut() else { return };
+
         // The elements that the plan knows are kept, whatever the source says.
         if let Some(Value::Array(known)) = values.get(name) {
-            let Some(all) = value.as_array_mut().filter(|all| all.len() == known.len()) else { return };
-            all.extend(known.iter().filter(|one| !one.is_null()).cloned());
+            let Some(elements) = value.as_array_mut().filter(|elements| elements.len() == known.len()) else { return };
+            elements.extend(known.iter().filter(|element| !element.is_null()).cloned());
         }
         values.insert(name.to_owned(), value);
     }
@@ -113,55 +122,65 @@ impl RuleCompletion<'_> {
         match value {
             PartialValue::Null => Some(Value::Null),
             PartialValue::List(items, _) => {
-                Some(items.iter().map(|one| self.convert(one).unwrap_or_default()).collect())
+                Some(items.iter().map(|item| self.convert(item).unwrap_or_default()).collect())
             }
             _ => value.known_text().or_else(|| self.name_placeholder(value)).map(Value::String),
         }
     }
 
+    /// Names the id or address that a placeholder stands for, and records an address as one of the plan's own.
     fn name_placeholder(&mut self, value: &PartialValue) -> Option<String> {
         let (number, attribute, suffix) = value.as_placeholder()?;
         let item = self.evaluator?.resource(number)?;
         let name = format!("{}.{attribute}", item.address);
         let is_network = NETWORK_TYPES.contains(&item.kind.as_str());
-        let (is_public, is_v4) = match (attribute, suffix) {
+        let address = match (attribute, suffix) {
             ("id", "") => return Some(item.address.clone()),
             ("default_security_group_id", "") => return Some(name),
-            ("public_ip", "/32") => (true, true),
-            ("prefix_list_id", "") if item.kind == "aws_vpc_endpoint" => (true, true),
-            ("private_ip", "/32") => (false, true),
-            ("cidr_block", "") if is_network => (false, true),
-            ("ipv6_cidr_block", "") if is_network => (true, false),
+            ("public_ip", "/32") => OwnAddress { is_public: true, is_v4: true },
+            ("prefix_list_id", "") if item.kind == "aws_vpc_endpoint" => OwnAddress { is_public: true, is_v4: true },
+            ("private_ip", "/32") => OwnAddress { is_public: false, is_v4: true },
+            ("cidr_block", "") if is_network => OwnAddress { is_public: false, is_v4: true },
+            ("ipv6_cidr_block", "") if is_network => OwnAddress { is_public: true, is_v4: false },
             _ => return None,
         };
-        self.own_addresses.insert(name.clone(), OwnAddress { is_public, is_v4 });
+        self.own_addresses.insert(name.clone(), address);
         Some(name)
     }
 }
 
-/// Compares a block with the values that the plan knows. Returns `None` if they differ, or else whether all of them
-/// could be compared.
-fn fits(planned: &Value, block: &NestedBlock) -> Option<bool> {
-    let mut is_sure = true;
+/// How well a block of the source matches a planned rule, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum BlockMatch {
+    Certain,
+    /// No value differs, but some could not be evaluated.
+    Possible,
+    Different,
+}
+
+/// Compares a block with the values that the plan knows.
+fn match_block(planned: &Value, block: &NestedBlock) -> BlockMatch {
+    let mut fit = BlockMatch::Certain;
     for name in LEGACY_RULE_ATTRIBUTES.iter().filter(|name| !is_omitted(planned, name)) {
         let normalize = |text: String| if *name == "protocol" { normalize_protocol(&text) } else { text };
         let known = planned[name].as_array().map_or(std::slice::from_ref(&planned[name]), Vec::as_slice);
-        let known = known.iter().filter(|one| !one.is_null());
+        let known = known.iter().filter(|value| !value.is_null());
         let known: BTreeSet<String> =
-            known.map(|one| normalize(one.as_str().map_or_else(|| one.to_string(), str::to_owned))).collect();
+            known.map(|value| normalize(value.as_str().map_or_else(|| value.to_string(), str::to_owned))).collect();
         let written = match block.attributes.get(*name) {
             None | Some(PartialValue::Null) => &[][..],
             Some(PartialValue::List(items, _)) => items.as_slice(),
-            Some(one) => std::slice::from_ref(one),
+            Some(value) => std::slice::from_ref(value),
         };
-        if known.is_empty() && written.iter().any(|one| one.as_placeholder().is_some()) {
-            return None;
+
+        if known.is_empty() && written.iter().any(|value| value.as_placeholder().is_some()) {
+            return BlockMatch::Different;
         }
-        match written.iter().map(|one| one.known_text().map(normalize)).collect::<Option<BTreeSet<String>>>() {
-            Some(written) if written != known => return None,
+        match written.iter().map(|value| value.known_text().map(normalize)).collect::<Option<BTreeSet<String>>>() {
+            Some(written) if written != known => return BlockMatch::Different,
             Some(_) => {}
-            None => is_sure = false,
+            None => fit = BlockMatch::Possible,
         }
     }
-    Some(is_sure)
+    fit
 }

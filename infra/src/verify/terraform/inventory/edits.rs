@@ -37,10 +37,11 @@ pub(super) fn changed_in_resource(item: &TerraformResource, old: &TerraformResou
 
 /// Inline rules have no identity. A block counts as edited if one that is gone had the same ports or the same peers.
 pub(super) fn changed_in_block(block: &Value, planned: &[Value], old: &[Value]) -> Option<&'static str> {
-    let first = |names: &[&'static str], old: &Value, new: &Value| {
+    let first_change = |names: &[&'static str], old: &Value, new: &Value| {
         names.iter().copied().find(|name| differs(old.get(name), new.get(name)))
     };
-    let is_gone =
-        |old: &&Value| planned.iter().all(|new| first(&PEERS, old, new).or(first(&PORTS, old, new)).is_some());
-    old.iter().filter(is_gone).find_map(|old| first(&PEERS, old, block).xor(first(&PORTS, old, block)))
+    let is_gone = |old: &&Value| {
+        planned.iter().all(|new| first_change(&PEERS, old, new).or(first_change(&PORTS, old, new)).is_some())
+    };
+    old.iter().filter(is_gone).find_map(|old| first_change(&PEERS, old, block).xor(first_change(&PORTS, old, block)))
 }

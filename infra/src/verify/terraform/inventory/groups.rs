@@ -80,13 +80,18 @@ impl DeclaredRules<'_> {
         build_rule(&self.values, self.style.ports[0], Reference::Id(self.group.clone()), self.direction, peer)
     }
 
+    /// Whether all unknown attributes are peers.
     fn has_known_ports(&self) -> bool {
         self.unknown.iter().all(|name| self.style.peers.contains(name))
     }
 
     /// Identifies the rule for one peer, however its protocol and block are spelled.
     fn identity(&self, peer: &Peer) -> Option<(String, Peer)> {
-        let ports = RuleTraffic::of(&self.rule(peer.clone()), Vec::new()).filter(|_| self.has_known_ports())?;
+        if !self.has_known_ports() {
+            return None;
+        }
+
+        let ports = RuleTraffic::of(&self.rule(peer.clone()), Vec::new())?;
         let block = if let Peer::Cidr(text) = peer { text.parse::<IpNet>().ok() } else { None };
         let peer = block.map_or_else(|| peer.clone(), |block| Peer::Cidr(block.trunc().to_string()));
         Some((format!("{}/{}/{}", self.group, self.direction, ports.ports_label()), peer))
@@ -101,7 +106,7 @@ pub(super) fn read<'a>(
     notes: &mut Vec<String>,
 ) -> Inventory {
     let document = reader.document();
-    let leaving = reader.document().superseded_state();
+    let superseded = reader.document().superseded_state();
     let mut completion = RuleCompletion { evaluator: reader.evaluator(), own_addresses: BTreeMap::new() };
     let lists = prefix_lists::read(reader, &mut completion, undecided);
 
@@ -110,21 +115,23 @@ pub(super) fn read<'a>(
 
     // These identify the inline copies of separate rules: of those that the plan deletes or changes, and of the rest.
     let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
-    let removed = identities(&separate_rules(&ResourceReader::new(&leaving, String::new()), &mut without_source));
+    let removed = identities(&separate_rules(&ResourceReader::new(&superseded, String::new()), &mut without_source));
     let repeated = identities(&separate);
 
     let mut locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
     let mut groups = BTreeMap::new();
-    let mut declared = Vec::new();
+    let mut inline = Vec::new();
     for item in &document.items {
         let is_group = GROUP.contains(&item.kind.as_str());
-        let Some(group) = is_group.then(|| managed_group(reader, item)).or_else(|| implicit::read(reader, item)) else {
-            continue;
-        };
+        let group = if is_group { Some(managed_group(reader, item)) } else { implicit::read(reader, item) };
+        let Some(group) = group else { continue };
         locations.extend(source.and_then(|source| Some((group.label.clone(), source.locate(item, None)?))));
         groups.insert(group.id.clone(), group);
+        if !is_group {
+            continue;
+        }
 
-        for (name, direction) in INLINE_BLOCKS.into_iter().filter(|_| is_group) {
+        for (name, direction) in INLINE_BLOCKS {
             // Only the configuration can change inline rules, also through dynamic blocks that the plan does not show.
             let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
             let keeps_removed = removed.is_empty() || is_edited || reader.declares_blocks(item, name);
@@ -132,42 +139,45 @@ pub(super) fn read<'a>(
                 let is_copy = |rule| repeated.contains(&rule) || (!keeps_removed && removed.contains(&rule));
                 block.peers =
                     block.peers.iter().filter(|peer| !block.identity(peer).is_some_and(is_copy)).cloned().collect();
-                declared.push(block);
+                inline.push(block);
             }
         }
     }
 
     separate.extend(undecided.iter().flat_map(|item| undecided_rules(reader, &mut completion, item)));
-    let looked_up = document.data.iter().filter(|one| one.kind == "aws_security_group");
+    let looked_up = document.data.iter().filter(|data| data.kind == "aws_security_group");
     let looked_up: BTreeMap<&str, &TerraformResource> =
-        looked_up.filter_map(|one| Some((one.text("id")?, one))).collect();
-    for rules in declared.iter().chain(&separate) {
+        looked_up.filter_map(|data| Some((data.text("id")?, data))).collect();
+    for rules in inline.iter().chain(&separate) {
         let group = groups
             .entry(rules.group.clone())
             .or_insert_with(|| foreign_group(rules, looked_up.get(rules.group.as_str()).copied()));
         // The label of a foreign group is its id, so a sensitive id needs another label.
         if rules.is_sensitive(&["security_group_id"]) && group.label == group.id && group.id.starts_with("sg-") {
-            (group.label, group.has_sensitive_id) = (unidentified_label(&rules.place()), true);
+            group.label = unidentified_label(&rules.place());
+            group.has_sensitive_id = true;
         }
         locations.extend(source.and_then(|source| Some((rules.place(), locate(rules, document, source)?))));
         add_rules(group, rules, &lists, &completion);
     }
 
-    // A partly known list is left out here. `add_rules` has already expanded its known entries.
-    let prefix_lists = lists.into_iter().filter(|(_, list)| list.is_read && !list.has_unknown);
-    let prefix_lists = prefix_lists
-        .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)));
-    let groups = groups.into_values().collect();
-    let own_addresses = completion.own_addresses;
     let names = looked_up.into_iter().filter_map(|(id, data)| Some((id.to_owned(), data.text("name")?.to_owned())));
     Inventory {
-        groups,
-        prefix_lists: prefix_lists.collect(),
-        own_addresses,
+        groups: groups.into_values().collect(),
+        prefix_lists: fully_known_lists(lists),
+        own_addresses: completion.own_addresses,
         locations,
         looked_up_names: names.collect(),
         ..Inventory::default()
     }
+}
+
+/// The CIDR blocks of each prefix list. A partly known list is left out, because `add_rules` expands its known entries.
+fn fully_known_lists(lists: BTreeMap<String, PrefixListEntries>) -> BTreeMap<String, Vec<IpNet>> {
+    let known = lists.into_iter().filter(|(_, list)| list.is_read && !list.has_unknown);
+    known
+        .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)))
+        .collect()
 }
 
 fn locate(rules: &DeclaredRules<'_>, document: &TerraformJson, source: &TerraformSource) -> Option<SourceLocation> {
@@ -218,7 +228,7 @@ fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {
 }
 
 fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> InventoryGroup {
-    let is_unknown = reader.has_unknown_blocks(item, "ingress");
+    let has_unknown_ingress = reader.has_unknown_blocks(item, "ingress");
 
     // A group's `unknown` holds only inbound rules, so unknown egress becomes possible rules for every address.
     let any_egress = |block: &str| PossibleRule {
@@ -238,7 +248,7 @@ fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
         id: reader.id(item),
         name: item.text("name").unwrap_or_default().to_owned(),
         label: item.address.clone(),
-        unknown: Vec::from_iter(is_unknown.then(|| format!("{}.ingress", item.address))),
+        unknown: if has_unknown_ingress { vec![format!("{}.ingress", item.address)] } else { Vec::new() },
         possible_rules: if has_unknown_egress { [ANY_V4, ANY_V6].map(any_egress).into() } else { Vec::new() },
         // A default group is also used by every interface that names no group.
         is_new: item.text("id").is_none() && item.kind == "aws_security_group",
@@ -273,21 +283,29 @@ fn add_rules(
 ) {
     let place = rules.place();
     let [v4, v6, prefix_lists, _] = rules.style.peers;
-    let mut known = Vec::new();
+    let mut known_peers = Vec::new();
     let mut unknown = rules.unknown.clone();
     let mut is_sensitive = rules.is_sensitive(&rules.style.peers);
 
     for peer in &rules.peers {
-        match (peer, if let Peer::PrefixList(id) = peer { lists.get(id) } else { None }) {
-            (_, Some(list)) => {
-                known.extend(list.known.iter().cloned().map(Peer::Cidr).chain((!list.is_read).then(|| peer.clone())));
-                unknown.extend((list.has_unknown && !unknown.contains(&prefix_lists)).then_some(prefix_lists));
-                is_sensitive |= list.is_sensitive;
+        let Peer::PrefixList(id) = peer else {
+            known_peers.push(peer.clone());
+            continue;
+        };
+
+        if let Some(list) = lists.get(id) {
+            known_peers.extend(list.known.iter().cloned().map(Peer::Cidr));
+            if !list.is_read {
+                known_peers.push(peer.clone());
             }
-            (Peer::PrefixList(name), None) if completion.own_addresses.contains_key(name) => {
-                known.push(Peer::Cidr(name.clone()));
+            if list.has_unknown && !unknown.contains(&prefix_lists) {
+                unknown.push(prefix_lists);
             }
-            _ => known.push(peer.clone()),
+            is_sensitive |= list.is_sensitive;
+        } else if completion.own_addresses.contains_key(id) {
+            known_peers.push(Peer::Cidr(id.clone()));
+        } else {
+            known_peers.push(peer.clone());
         }
     }
 
@@ -295,10 +313,10 @@ fn add_rules(
     let families = [(v4, ANY_V4), (v6, ANY_V6)]
         .into_iter()
         .filter(|(name, _)| unknown.contains(name) || unknown.contains(&prefix_lists));
-    let mut possible: Vec<Peer> = families.map(|(_, any)| Peer::Cidr(any.to_owned())).collect();
+    let mut possible_peers: Vec<Peer> = families.map(|(_, any)| Peer::Cidr(any.to_owned())).collect();
     // If more than the peers is unknown, even a known peer gives only a possible rule.
     if !rules.has_known_ports() {
-        possible.append(&mut known);
+        possible_peers.append(&mut known_peers);
     }
 
     let unknown = if unknown.contains(&EXISTENCE) {
@@ -308,10 +326,12 @@ fn add_rules(
     };
     let worst_case =
         |peer| PossibleRule { place: place.clone(), unknown: unknown.clone(), worst_case: rules.rule(peer) };
-    group.possible_rules.extend(possible.into_iter().map(worst_case));
-    group.rules.extend(known.into_iter().map(|peer| (place.clone(), rules.rule(peer))));
+    group.possible_rules.extend(possible_peers.into_iter().map(worst_case));
+    group.rules.extend(known_peers.into_iter().map(|peer| (place.clone(), rules.rule(peer))));
     group.has_sensitive_ports |= rules.is_sensitive(&rules.style.ports);
-    group.sensitive_peers.extend(is_sensitive.then_some(place));
+    if is_sensitive {
+        group.sensitive_peers.insert(place);
+    }
 }
 
 fn inline_rules<'a>(
@@ -325,23 +345,29 @@ fn inline_rules<'a>(
     let written = reader.evaluator().and_then(|evaluator| evaluator.nested_blocks(item, name)).unwrap_or_default();
     let old = reader.document().previous(item).and_then(|old| old.values.get(name)?.as_array());
     // The plan lists the references of all blocks together, so they can be followed only if one block has any.
-    let is_only = |name: &str| blocks.iter().filter(|block| is_omitted(block, name)).count() == 1;
+    let is_omitted_once = |name: &str| blocks.iter().filter(|block| is_omitted(block, name)).count() == 1;
 
-    let mut all = Vec::new();
+    let mut declared = Vec::new();
     for (number, planned) in blocks.iter().enumerate() {
         let changed = old.and_then(|old| edits::changed_in_block(planned, blocks, old));
         let (completed, offset) = completion.inline_rule(planned, &written, changed);
         for values in completed {
-            let block = vec![name.to_owned(), number.to_string()];
-            let group = reader.id(item);
-            let peers = Vec::new();
-            let unknown = Vec::new();
-            let rules = DeclaredRules { item, block, offset, style: &INLINE, group, direction, values, peers, unknown };
-            all.push(with_peers(reader, rules, &is_only));
+            let rules = DeclaredRules {
+                item,
+                block: vec![name.to_owned(), number.to_string()],
+                offset,
+                style: &INLINE,
+                group: reader.id(item),
+                direction,
+                values,
+                peers: Vec::new(),
+                unknown: Vec::new(),
+            };
+            declared.push(with_peers(reader, rules, &is_omitted_once));
         }
     }
 
-    all
+    declared
 }
 
 fn separate_rules<'a>(reader: &ResourceReader<'a>, completion: &mut RuleCompletion<'_>) -> Vec<DeclaredRules<'a>> {
@@ -372,7 +398,7 @@ fn rule_resource<'a>(
     let group = named.or_else(followed).unwrap_or_else(|| unidentified_label(&item.address));
 
     let lacks_type = reader.document().is_plan && item.kind == "aws_security_group_rule" && is_omitted(&values, "type");
-    let unknown = Vec::from_iter(lacks_type.then_some("type"));
+    let unknown = if lacks_type { vec!["type"] } else { Vec::new() };
     Some(DeclaredRules {
         item,
         block: Vec::new(),
@@ -395,7 +421,7 @@ fn undecided_rules<'a>(
     completion: &mut RuleCompletion<'_>,
     item: &'a TerraformResource,
 ) -> Vec<DeclaredRules<'a>> {
-    let mut all = Vec::new();
+    let mut declared = Vec::new();
     if let Some(mut rules) = rule_resource(reader, completion, item) {
         for name in rules.style.peers.into_iter().chain(rules.style.ports) {
             let is_unused = reader.evaluator().is_none() && rules.style.peers.contains(&name);
@@ -404,12 +430,12 @@ fn undecided_rules<'a>(
                 rules.values[name] = Value::Null;
             }
         }
-        all.push(rules);
+        declared.push(rules);
     }
 
     let names = [&INLINE.ports[..], &INLINE.peers].concat();
     for (number, values) in completion.written_blocks(item, "ingress", &names).into_iter().enumerate() {
-        all.push(DeclaredRules {
+        declared.push(DeclaredRules {
             item,
             block: vec!["ingress".to_owned(), number.to_string()],
             offset: None,
@@ -422,7 +448,7 @@ fn undecided_rules<'a>(
         });
     }
 
-    let inbound = all.into_iter().filter(|rules| rules.direction == Direction::In);
+    let inbound = declared.into_iter().filter(|rules| rules.direction == Direction::In);
     inbound
         .map(|rules| with_peers(reader, DeclaredRules { unknown: vec![EXISTENCE], ..rules }, &|_| false))
         .filter(|rules| reader.evaluator().is_some() || !rules.peers.is_empty())
@@ -443,8 +469,10 @@ fn with_peers<'a>(
         let all = values[name].as_array().map_or(std::slice::from_ref(&values[name]), Vec::as_slice);
         all.iter().filter_map(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned).collect::<Vec<_>>()
     };
-    let follow =
-        |name: &str, types| reader.referenced_ids(rules.item, &rules.path(name), types).filter(|_| can_follow(name));
+    let follow = |name: &str, types| {
+        if can_follow(name) { reader.referenced_ids(rules.item, &rules.path(name), types) } else { None }
+    };
+    let is_inline = !rules.block.is_empty();
 
     let mut unknown = rules.unknown.clone();
     unknown.extend(rules.style.ports.into_iter().chain([v4, v6]).filter(|name| is_unknown(name)));
@@ -458,23 +486,25 @@ fn with_peers<'a>(
     }
 
     // A rule resource cannot have both a source group and these peers, although a plan omits the unset group.
-    let may_name_groups = !rules.block.is_empty() || (peers.is_empty() && !is_unknown(v4));
+    let may_name_groups = is_inline || (peers.is_empty() && !is_unknown(v4));
     peers.extend(texts(lists).into_iter().map(Peer::PrefixList));
     if is_unknown(lists) {
         let ids = follow(lists, PREFIX_LIST);
         // An unknown array may hold further ids.
-        let is_settled = lists == VPC.peers[2] && ids.as_ref().is_some_and(|ids| ids.len() <= 1);
-        unknown.extend((!is_settled).then_some(lists));
+        let is_settled = lists == "prefix_list_id" && ids.as_ref().is_some_and(|ids| ids.len() <= 1);
+        if !is_settled {
+            unknown.push(lists);
+        }
         peers.extend(ids.into_iter().flatten().map(Peer::PrefixList));
     }
 
     if may_name_groups {
         let mut ids = texts(groups);
         if is_unknown(groups) {
-            let found = follow(groups, GROUP)
-                .filter(|ids| if rules.block.is_empty() { ids.len() <= 1 } else { !ids.is_empty() });
+            let found = follow(groups, GROUP).filter(|ids| if is_inline { !ids.is_empty() } else { ids.len() <= 1 });
             ids.extend(found.unwrap_or_else(|| vec![format!("{UNKNOWN_GROUP} {}.{groups})", rules.place())]));
         }
+        // An id with a dot is a Terraform address.
         peers.extend(
             ids.into_iter()
                 .map(|id| Peer::Group(if id.contains('.') { Reference::Id(id) } else { reader.reference_to(&id) })),

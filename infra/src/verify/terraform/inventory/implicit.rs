@@ -45,7 +45,9 @@ pub(super) fn read<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
         description: String::new(),
     };
 
-    group.sensitive_peers.extend(item.is_sensitive(&[attribute]).then(|| place.clone()));
+    if item.is_sensitive(&[attribute]) {
+        group.sensitive_peers.insert(place.clone());
+    }
     match source {
         Some(_) => group.rules.push((place, rule)),
         None => group.possible_rules.push(PossibleRule { unknown: place.clone(), place, worst_case: rule }),
@@ -66,12 +68,14 @@ fn node_group_rule<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
     if access.get("ec2_ssh_key").is_some_and(|key| key.as_str().is_none_or(str::is_empty)) {
         return None;
     }
-    match access.get(SOURCES) {
-        None if reader.document().is_plan => {
-            reader.candidates(item, &["remote_access", "0", SOURCES], GROUP).is_empty().then(|| rule(None))
-        }
-        sources => sources.and_then(Value::as_array).is_none_or(Vec::is_empty).then(|| rule(Some(EVERYONE.to_owned()))),
+
+    let sources = access.get(SOURCES);
+    if sources.is_none() && reader.document().is_plan {
+        let refers_to_groups = !reader.candidates(item, &["remote_access", "0", SOURCES], GROUP).is_empty();
+        return if refers_to_groups { None } else { Some(rule(None)) };
     }
+    let is_unrestricted = sources.and_then(Value::as_array).is_none_or(Vec::is_empty);
+    is_unrestricted.then(|| rule(Some(EVERYONE.to_owned())))
 }
 
 /// Elastic Beanstalk opens SSH for an environment that has a key, to everyone unless the source is restricted.
@@ -81,21 +85,27 @@ fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
     if item.unknown["setting"] == true || array_items(&item.unknown, "setting").any(|marks| marks["name"] == true) {
         return Some(rule(SSH, SSH, None));
     }
+
     let option = |name: &str| {
-        let is_match = |one: &&Value| one["namespace"] == "aws:autoscaling:launchconfiguration" && one["name"] == name;
-        settings.iter().find(is_match).map(|one| one["value"].as_str()).filter(|value| *value != Some(""))
+        let is_match =
+            |setting: &&Value| setting["namespace"] == "aws:autoscaling:launchconfiguration" && setting["name"] == name;
+        settings.iter().find(is_match).map(|setting| &setting["value"]).filter(|value| value.as_str() != Some(""))
     };
-    if option("EC2KeyName").is_none() || option("DisableDefaultEC2SecurityGroup") == Some(Some("true")) {
+    if option("EC2KeyName").is_none()
+        || option("DisableDefaultEC2SecurityGroup").and_then(Value::as_str) == Some("true")
+    {
         return None;
     }
+
     let Some(restriction) = option("SSHSourceRestriction") else {
         return Some(rule(SSH, SSH, Some(EVERYONE.to_owned())));
     };
-    match restriction.unwrap_or_default().split(',').map(str::trim).collect::<Vec<_>>()[..] {
+    match restriction.as_str().unwrap_or_default().split(',').map(str::trim).collect::<Vec<_>>()[..] {
         // A source without a prefix length is a security group.
-        [_, from, to, source] => source
-            .contains('/')
-            .then(|| rule(from.parse().unwrap_or(SSH), to.parse().unwrap_or(SSH), Some(source.to_owned()))),
+        [_, _, _, source] if !source.contains('/') => None,
+        [_protocol, from, to, source] => {
+            Some(rule(from.parse().unwrap_or(SSH), to.parse().unwrap_or(SSH), Some(source.to_owned())))
+        }
         _ => Some(rule(SSH, SSH, None)),
     }
 }

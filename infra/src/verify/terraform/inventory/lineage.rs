@@ -9,17 +9,17 @@ use crate::verify::exposure::inventory::{Inventory, InventoryGroup};
 
 /// Gives each prior group that the plan deletes the label of the new group with its name, as a `moved` block would.
 pub(super) fn follow_names(planned: &Inventory, prior: &mut Inventory) {
-    let kept: BTreeSet<&String> = planned.groups.iter().map(|group| &group.id).collect();
+    let planned_ids: BTreeSet<&String> = planned.groups.iter().map(|group| &group.id).collect();
     let created = labels_by_unique_name(planned.groups.iter().filter(|group| group.is_new));
-    let deleted = labels_by_unique_name(prior.groups.iter().filter(|group| !kept.contains(&group.id)));
+    let deleted = labels_by_unique_name(prior.groups.iter().filter(|group| !planned_ids.contains(&group.id)));
     let moves: BTreeMap<&String, &String> =
         deleted.iter().filter_map(|(name, old)| Some((old, created.get(name)?))).collect();
-    let taken: BTreeSet<&String> = moves.values().copied().collect();
+    let reassigned_labels: BTreeSet<&String> = moves.values().copied().collect();
     for group in &mut prior.groups {
         match moves.get(&group.label) {
             Some(&label) if *label == group.label => {}
             Some(&label) => group.aliases.push(std::mem::replace(&mut group.label, label.clone())),
-            None if taken.contains(&group.label) => group.label.push_str(" (deleted)"),
+            None if reassigned_labels.contains(&group.label) => group.label.push_str(" (deleted)"),
             None => {}
         }
     }
@@ -39,7 +39,7 @@ pub(super) fn keep_former_names(planned: &mut Inventory, prior: &Inventory) {
     let by_label: BTreeMap<&str, &InventoryGroup> = prior.groups.iter().map(|old| (old.label.as_str(), old)).collect();
     for group in &mut planned.groups {
         let Some(old) = by_label.get(group.label.as_str()) else { continue };
-        let former = [&old.id, &old.name].into_iter().chain(&old.aliases).filter(|word| !word.is_empty());
-        group.aliases.extend(former.filter(|word| **word != group.id && **word != group.name).cloned());
+        let former = [&old.id, &old.name].into_iter().chain(&old.aliases).filter(|alias| !alias.is_empty());
+        group.aliases.extend(former.filter(|alias| **alias != group.id && **alias != group.name).cloned());
     }
 }

@@ -32,8 +32,8 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
 
         if places.contains(&item.address) {
             let alias = item.text(if item.kind == SCALING_GROUP { "name" } else { "private_ip" });
-            for word in alias.map(str::to_owned).into_iter().chain([reader.id(item), item.address.clone()]) {
-                forwarding.places.insert(word, item.address.clone());
+            for identifier in alias.map(str::to_owned).into_iter().chain([reader.id(item), item.address.clone()]) {
+                forwarding.places.insert(identifier, item.address.clone());
             }
         }
     }
@@ -102,10 +102,10 @@ fn target_group(item: &TerraformResource) -> TargetGroup {
 
 /// The targets that a resource registers, which may be the resource itself.
 fn registrations<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<TargetRegistration> {
-    let mut all = Vec::new();
+    let mut registered = Vec::new();
     let mut register = |group_path: &[&str], target: Option<String>, own_port: Option<u16>| {
         for target_group in reader.ids_at(item, group_path, TARGET_GROUPS).into_iter().flatten() {
-            all.push(TargetRegistration { target_group, target: target.clone(), own_port });
+            registered.push(TargetRegistration { target_group, target: target.clone(), own_port });
         }
     };
     let itself = || Some(item.address.clone());
@@ -136,5 +136,5 @@ fn registrations<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
         }
         _ => {}
     }
-    all
+    registered
 }

@@ -25,29 +25,33 @@ const ATTRIBUTES: [&str; 9] = [
 
 /// Fills in the omitted attributes of deferred data sources.
 pub(super) fn resolve_deferred(document: &mut TerraformJson) {
-    for at in 0..document.data.len() {
-        let lookup = &document.data[at];
+    for index in 0..document.data.len() {
+        let lookup = &document.data[index];
         if !has_mark(&lookup.unknown) || !TYPES.contains(&lookup.kind.as_str()) {
             continue;
         }
 
-        let read = document.data.iter().filter(|one| !has_mark(&one.unknown));
-        let mut found = document.items.iter().chain(read).filter(|one| one.kind == lookup.kind && matches(lookup, one));
-        let Some(target) = found.next() else { continue };
+        let resolved_lookups = document.data.iter().filter(|resource| !has_mark(&resource.unknown));
+        let mut candidates = document
+            .items
+            .iter()
+            .chain(resolved_lookups)
+            .filter(|resource| resource.kind == lookup.kind && matches(lookup, resource));
+        let Some(target) = candidates.next() else { continue };
         // Several matches are still one result if they have the same id, like a resource and its data source.
-        if found.any(|other| other.text("id").is_none() || other.text("id") != target.text("id")) {
+        if candidates.any(|other| other.text("id").is_none() || other.text("id") != target.text("id")) {
             continue;
         }
 
-        let shown = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
+        let insensitive = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
         let mut values: BTreeMap<&str, Value> =
-            shown.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
+            insensitive.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
         // A resource's address stands in for its id until it exists.
         if target.text("id").is_none() {
             values.insert("id", target.address.clone().into());
         }
 
-        let lookup = &mut document.data[at];
+        let lookup = &mut document.data[index];
         for (name, value) in values {
             lookup.values.insert(name.to_owned(), value);
             if let Some(marks) = lookup.unknown.as_object_mut() {

@@ -4,11 +4,13 @@
 //! the AWS provider uses throughout. They may also use any other group, unless they are known to have no interfaces, so
 //! no packet is reported as stopped when it might arrive there.
 
+use std::net::IpAddr;
+
 use serde_json::Value;
 
 use super::addressing::{INTERFACE_OWNERS, PublicAddressing};
 use super::subnets::SUBNETS;
-use crate::verify::exposure::inventory::GroupMember;
+use crate::verify::exposure::inventory::{Addressing, GroupMember};
 use crate::verify::terraform::document::{TerraformResource, has_mark};
 use crate::verify::terraform::reader::{GROUP, ResourceReader, value_at_path};
 
@@ -78,25 +80,27 @@ struct MemberReader<'r, 'a> {
 
 /// All members. A resource in several subnets is one member in each.
 pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
-    let all = MemberReader { reader, addressing: PublicAddressing::read(reader) };
+    let member_reader = MemberReader { reader, addressing: PublicAddressing::read(reader) };
     let items = &reader.document().items;
     // A template launches nothing by itself. It stands for its instances only if a reference to one cannot be followed.
-    let skips_templates = !items.iter().any(|item| all.has_unknown_template(item));
+    let skips_templates = !items.iter().any(|item| member_reader.has_unknown_template(item));
 
     let mut members = Vec::new();
     for item in items {
         match item.kind.as_str() {
-            "aws_instance" | "aws_spot_instance_request" | "aws_network_interface" => members.push(all.instance(item)),
-            "aws_lb" | "aws_alb" | "aws_elb" => members.extend(all.load_balancer(item)),
-            "aws_db_instance" => members.extend(all.by_attribute_names(item)),
+            "aws_instance" | "aws_spot_instance_request" | "aws_network_interface" => {
+                members.push(member_reader.instance(item));
+            }
+            "aws_lb" | "aws_alb" | "aws_elb" => members.extend(member_reader.load_balancer(item)),
+            "aws_db_instance" => members.extend(member_reader.by_attribute_names(item)),
             LAUNCH_TEMPLATE | LAUNCH_CONFIGURATION if skips_templates => members.push(unknown_member(item)),
             "aws_vpc" | "aws_route" | GROUP_ATTACHMENT => {}
             kind if WITHOUT_INTERFACES.iter().any(|prefix| kind.starts_with(prefix)) => {}
-            _ => members.extend(all.by_attribute_names(item).into_iter().chain([unknown_member(item)])),
+            _ => members.extend(member_reader.by_attribute_names(item).into_iter().chain([unknown_member(item)])),
         }
     }
     for attachment in items.iter().filter(|item| item.kind == GROUP_ATTACHMENT) {
-        all.attach_group(attachment, &mut members);
+        member_reader.attach_group(attachment, &mut members);
     }
     members
 }
@@ -135,27 +139,39 @@ fn attribute_paths<'i>(item: &'i TerraformResource, names: &[&'i str]) -> Vec<Ve
 }
 
 /// Whether a resource asks for a public address. Launch templates hold the flag as a string.
-fn requests_public_address(item: &TerraformResource) -> Option<bool> {
-    attribute_paths(item, PUBLIC_ATTRIBUTES).iter().find_map(|path| match value_at_path(item, path)? {
-        Value::String(text) => text.parse().ok(),
+fn requested_addressing(item: &TerraformResource) -> Addressing {
+    let flag = attribute_paths(item, PUBLIC_ATTRIBUTES).iter().find_map(|path| match value_at_path(item, path)? {
+        Value::String(text) => text.parse::<bool>().ok(),
         other => other.as_bool(),
-    })
+    });
+    flag.map_or(Addressing::Unknown, Addressing::public_if)
 }
 
 /// Whether the instances of a launch template get an IPv6 address, given what they have without the template.
-fn ipv6_with_template(template: Option<&TerraformResource>, otherwise: Option<bool>) -> Option<bool> {
+fn ipv6_with_template(template: Option<&TerraformResource>, otherwise: Addressing) -> Addressing {
     let Some(template) = template else { return otherwise };
 
     let mut result = otherwise;
     for path in attribute_paths(template, IPV6_ATTRIBUTES) {
         match value_at_path(template, &path) {
-            Some(Value::Number(count)) if count.as_u64() != Some(0) => return Some(true),
-            Some(Value::Array(addresses)) if !addresses.is_empty() => return Some(true),
-            None if result == Some(false) => result = None,
+            Some(Value::Number(count)) if count.as_u64() != Some(0) => return Addressing::Public,
+            Some(Value::Array(addresses)) if !addresses.is_empty() => return Addressing::Public,
+            None if result == Addressing::Private => result = Addressing::Unknown,
             _ => {}
         }
     }
     result
+}
+
+/// The addresses of an instance or interface. It has none if one is sensitive, because a witness would reveal it.
+fn visible_addresses(item: &TerraformResource) -> Vec<IpAddr> {
+    if item.is_sensitive(&["private_ip"]) || item.is_sensitive(&["ipv6_addresses"]) {
+        return Vec::new();
+    }
+
+    let ipv6 = item.values.get("ipv6_addresses").and_then(Value::as_array).into_iter().flatten();
+    let texts = item.text("private_ip").into_iter().chain(ipv6.filter_map(Value::as_str));
+    texts.filter_map(|address| address.parse().ok()).collect()
 }
 
 impl<'a> MemberReader<'_, 'a> {
@@ -185,45 +201,51 @@ impl<'a> MemberReader<'_, 'a> {
             groups = Some(self.default_groups());
         }
 
-        let ipv6 = item.values.get("ipv6_addresses").and_then(Value::as_array).into_iter().flatten();
-        let mut addresses = Vec::new();
-        // A witness would reveal a sensitive address.
-        if !item.is_sensitive(&["private_ip"]) && !item.is_sensitive(&["ipv6_addresses"]) {
-            let texts = item.text("private_ip").into_iter().chain(ipv6.filter_map(Value::as_str));
-            addresses = texts.filter_map(|address| address.parse().ok()).collect();
-        }
-
         // A separate interface gets a public IPv4 address only from an Elastic IP.
-        let has_public_ipv4 = if item.kind == "aws_network_interface" {
-            self.addressing.with_elastic_ips(item, Some(false))
+        let ipv4 = if item.kind == "aws_network_interface" {
+            self.addressing.with_elastic_ips(item, Addressing::Private)
         } else if template.is_some_and(|template| self.may_request_public_address(template)) {
-            self.addressing.with_elastic_ips(item, None)
+            self.addressing.with_elastic_ips(item, Addressing::Unknown)
         } else {
-            self.addressing.instance_ipv4(item, subnet.as_deref(), template.and_then(requests_public_address))
+            let requested = template.map_or(Addressing::Unknown, requested_addressing);
+            self.addressing.instance_ipv4(item, subnet.as_deref(), requested)
         };
-        let has_public_ipv6 = ipv6_with_template(template, self.addressing.ipv6(item, subnet.as_deref()));
+        let ipv6 = ipv6_with_template(template, self.addressing.ipv6(item, subnet.as_deref()));
 
-        GroupMember { place: item.address.clone(), groups, subnet, addresses, has_public_ipv4, has_public_ipv6 }
+        GroupMember {
+            place: item.address.clone(),
+            groups,
+            subnet,
+            addresses: visible_addresses(item),
+            has_public_ipv4: ipv4.is_public(),
+            has_public_ipv6: ipv6.is_public(),
+        }
     }
 
     fn load_balancer(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
-        let is_known = !self.reader.is_unknown_and_set(item, "internal");
-        let is_public = is_known.then(|| item.flag("internal") != Some(true));
+        let ipv4 = if self.reader.is_unknown_and_set(item, "internal") {
+            Addressing::Unknown
+        } else {
+            Addressing::public_if(item.flag("internal") != Some(true))
+        };
         let is_dual_stack = item.text("ip_address_type").is_some_and(|kind| kind != "ipv4");
+        let ipv6 = if is_dual_stack { ipv4 } else { Addressing::Private };
+
         let member = GroupMember {
             groups: self.groups(item),
-            has_public_ipv4: is_public,
-            has_public_ipv6: if is_dual_stack { is_public } else { Some(false) },
+            has_public_ipv4: ipv4.is_public(),
+            has_public_ipv6: ipv6.is_public(),
             ..unknown_member(item)
         };
         let mut members = in_subnets(member, self.ids(item, SUBNET_ATTRIBUTES, SUBNETS));
         // A network load balancer may also forward packets to private targets that another stack registers.
-        if item.text("load_balancer_type") == Some("network") && is_public != Some(false) {
+        if item.text("load_balancer_type") == Some("network") && ipv4 != Addressing::Private {
             members.push(unknown_member(item));
         }
         members
     }
 
+    /// Reads a resource of any other type. Its launch template or RDS cluster may supply some of its settings.
     fn by_attribute_names(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
         let template = self.launch_template(item);
         let cluster = self.named(item, &["cluster_identifier"], "aws_rds_cluster");
@@ -232,6 +254,7 @@ impl<'a> MemberReader<'_, 'a> {
         if groups.as_ref().is_some_and(Vec::is_empty) {
             return Vec::new();
         }
+
         let subnet_group = owners()
             .find_map(|owner| self.named(owner, &["db_subnet_group_name"], "aws_db_subnet_group"))
             .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
@@ -239,21 +262,25 @@ impl<'a> MemberReader<'_, 'a> {
         if subnets.as_ref().is_some_and(Vec::is_empty) {
             subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
         }
-        let requested = owners().find_map(requests_public_address);
+
+        let requested = owners().map(requested_addressing).fold(Addressing::Unknown, Addressing::or);
         let may_request = owners().any(|owner| self.may_request_public_address(owner));
         let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
         for member in &mut members {
-            member.has_public_ipv4 = match requested {
-                None if may_request => None,
-                None if template.is_some() => self.addressing.subnet_assigns_ipv4(member.subnet.as_deref()),
-                _ => Some(requested == Some(true)),
+            let default_ipv4 = if may_request {
+                Addressing::Unknown
+            } else if template.is_some() {
+                self.addressing.subnet_ipv4(member.subnet.as_deref())
+            } else {
+                Addressing::Private
             };
+            member.has_public_ipv4 = requested.or(default_ipv4).is_public();
 
             // Instances and tasks take an IPv6 address from their subnet, but databases and the like do not.
             let follows_subnet = template.is_some() || item.kind == "aws_ecs_service";
             let is_assigned =
-                follows_subnet && self.addressing.subnet_assigns_ipv6(member.subnet.as_deref()) == Some(true);
-            member.has_public_ipv6 = ipv6_with_template(template, Some(is_assigned));
+                follows_subnet && self.addressing.subnet_ipv6(member.subnet.as_deref()) == Addressing::Public;
+            member.has_public_ipv6 = ipv6_with_template(template, Addressing::public_if(is_assigned)).is_public();
         }
         members
     }
@@ -282,9 +309,9 @@ impl<'a> MemberReader<'_, 'a> {
     fn ids(&self, item: &'a TerraformResource, names: &[&'static str], types: &[&str]) -> Option<Vec<String>> {
         let mut paths = attribute_paths(item, names);
         paths.extend(names.iter().filter(|name| self.reader.is_configured(item, name)).map(|name| vec![*name]));
-        let all: Vec<Vec<String>> =
+        let ids_per_path: Vec<Vec<String>> =
             paths.iter().map(|path| self.reader.ids_at(item, path, types)).collect::<Option<_>>()?;
-        let mut ids = all.concat();
+        let mut ids = ids_per_path.concat();
         ids.sort();
         ids.dedup();
         Some(ids)
@@ -292,12 +319,13 @@ impl<'a> MemberReader<'_, 'a> {
 
     /// In a default VPC, `security_groups` holds names. An existing instance lists their ids too.
     fn groups(&self, item: &'a TerraformResource) -> Option<Vec<String>> {
-        let is_id = |word: &String| word.starts_with("sg-") || word.contains("security_group");
+        let is_id = |identifier: &String| identifier.starts_with("sg-") || identifier.contains("security_group");
         let (mut ids, names): (Vec<String>, Vec<String>) =
             self.ids(item, GROUP_ATTRIBUTES, GROUP)?.into_iter().partition(is_id);
         if item.text("id").is_none() || ids.is_empty() {
             for name in names {
-                let mut groups = self.reader.document().items.iter().filter(|one| GROUP.contains(&one.kind.as_str()));
+                let mut groups =
+                    self.reader.document().items.iter().filter(|resource| GROUP.contains(&resource.kind.as_str()));
                 let group = groups.find(|group| group.text("name") == Some(&name));
                 ids.push(group.map_or(name, |group| self.reader.id(group)));
             }
@@ -338,10 +366,14 @@ impl<'a> MemberReader<'_, 'a> {
                 if has_mark(&item.unknown[path[0]]) { self.reader.candidates(item, path, &[kind]) } else { Vec::new() };
             return if let [only] = candidates[..] { Some(only) } else { None };
         };
-        let word = value.as_str().filter(|word| !word.is_empty())?;
-        let has_name = |one: &TerraformResource| {
-            ["id", "name", "cluster_identifier"].iter().any(|name| one.text(name) == Some(word))
+        let identifier = value.as_str().filter(|identifier| !identifier.is_empty())?;
+        let has_name = |resource: &TerraformResource| {
+            ["id", "name", "cluster_identifier"].iter().any(|name| resource.text(name) == Some(identifier))
         };
-        self.reader.document().items.iter().find(|one| one.kind == kind && one.address != item.address && has_name(one))
+        self.reader
+            .document()
+            .items
+            .iter()
+            .find(|resource| resource.kind == kind && resource.address != item.address && has_name(resource))
     }
 }

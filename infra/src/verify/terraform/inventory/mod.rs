@@ -92,16 +92,18 @@ pub fn read_unit(
     candidates: &[&dyn SourceFiles],
     undecided_blocks: UndecidedBlocks,
 ) -> Result<AllGroups, ReadError> {
-    let mut whole = formats::parse_json(text)?;
-    let mut document = TerraformJson::from_json(&mut whole)?;
-    let mut before = prior::read_prior_resources(&whole)?;
-    let mut gap = prior::complete_document(&whole, &before, &mut document);
+    let mut json = formats::parse_json(text)?;
+    let mut document = TerraformJson::from_json(&mut json)?;
+    let mut prior_resources = prior::read_prior_resources(&json)?;
+    let mut gap = prior::complete_document(&json, &prior_resources, &mut document);
     // OpenTofu, and Terraform before 1.8, do not say whether a plan is complete.
-    let may_be_targeted = document.is_plan && whole.get("complete").is_none();
-    drop(whole);
+    let may_be_targeted = document.is_plan && json.get("complete").is_none();
+    drop(json);
 
     let prefix = if unit.is_empty() { String::new() } else { format!("{unit}/") };
-    for item in document.items.iter_mut().chain(&mut document.data).chain(&mut document.superseded).chain(&mut before) {
+    for item in
+        document.items.iter_mut().chain(&mut document.data).chain(&mut document.superseded).chain(&mut prior_resources)
+    {
         item.address.insert_str(0, &prefix);
     }
 
@@ -119,7 +121,9 @@ pub fn read_unit(
     let mut undecided = Vec::new();
     if may_be_targeted && gap.is_none() {
         let omissions = omissions::find(&document, evaluator.as_ref());
-        gap = omissions.is_certain.then_some(InputGap::Partial);
+        if omissions.is_certain {
+            gap = Some(InputGap::Partial);
+        }
         undecided = omissions.undecided;
         undecided.iter_mut().for_each(|block| block.address.insert_str(0, &prefix));
         notes.extend(undecided.first().map(|block| undecided_note(&block.address, source.is_some(), undecided_blocks)));
@@ -131,7 +135,7 @@ pub fn read_unit(
     let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
     inventory.tolerates_unseen_groups = undecided_blocks == UndecidedBlocks::TurnedOff;
     if document.is_plan {
-        let mut prior = prior_inventory(&document, before);
+        let mut prior = prior_inventory(&document, prior_resources);
         // `keep_former_names` pairs the groups by label, so the prior labels must be moved first.
         lineage::follow_names(&inventory, &mut prior);
         lineage::keep_former_names(&mut inventory, &prior);
@@ -139,7 +143,9 @@ pub fn read_unit(
     }
 
     if !unit.is_empty() {
-        notes.extend(gap.map(|_| format!("the input for {unit} is not complete")));
+        if gap.is_some() {
+            notes.push(format!("the input for {unit} is not complete"));
+        }
         // A `denied` row may name an address in every unit.
         for group in &mut inventory.groups {
             group.aliases.extend(group.label.strip_prefix(&prefix).map(str::to_owned));

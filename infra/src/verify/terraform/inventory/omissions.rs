@@ -29,7 +29,7 @@ struct OmissionSearch<'a> {
 }
 
 pub(super) fn find<'a>(document: &'a TerraformJson, evaluator: Option<&'a Evaluator<'a>>) -> Omissions {
-    let planned = document.items.iter().map(|one| (&one.modules[..], &*one.kind, &*one.name, one.key.as_deref()));
+    let planned = document.items.iter().map(|item| (&item.modules[..], &*item.kind, &*item.name, item.key.as_deref()));
     let mut search = OmissionSearch { document, evaluator, planned: planned.collect(), found: Omissions::default() };
     // A plan that destroys everything has no instances either.
     let is_destroy = document.items.is_empty() && !document.superseded.is_empty();
@@ -61,17 +61,23 @@ impl OmissionSearch<'_> {
     fn check_resource(&mut self, block: &Value, path: &[ModuleSegment], module_exists: bool) {
         let kind = block["type"].as_str().unwrap_or_default();
         let name = block["name"].as_str().unwrap_or_default();
-        let is_filter = kind.contains("security_group") || kind.contains("prefix_list");
-        let from_first = self.planned.range((path, kind, name, None)..);
-        let instances: Vec<Option<&str>> =
-            from_first.take_while(|one| (one.0, one.1, one.2) == (path, kind, name)).map(|one| one.3).collect();
+        let affects_rules = kind.contains("security_group") || kind.contains("prefix_list");
+        let instances: Vec<Option<&str>> = self
+            .planned
+            .range((path, kind, name, None)..)
+            .take_while(|&&(other_path, other_kind, other_name, _)| {
+                (other_path, other_kind, other_name) == (path, kind, name)
+            })
+            .map(|&(.., key)| key)
+            .collect();
+
         match self.instance_keys(path, &format!("resource.{kind}.{name}"), block) {
             // Without the source, `enabled` is invisible, so only the types that matter most are required.
-            Some(_) if !is_filter && self.evaluator.is_none() => {}
+            Some(_) if !affects_rules && self.evaluator.is_none() => {}
             Some(keys) if module_exists || keys.is_empty() => {
                 self.found.is_certain |= keys.iter().any(|key| !instances.contains(&key.as_deref()));
             }
-            _ if is_filter && instances.is_empty() && !self.is_deleted(path, kind, name) => {
+            _ if affects_rules && instances.is_empty() && !self.is_deleted(path, kind, name) => {
                 let address = format!("{}{kind}.{name}", path.iter().map(module_prefix).collect::<String>());
                 self.found.undecided.extend(TerraformResource::of_block(address, path, block));
             }

@@ -129,7 +129,7 @@ fn managed_list<'a>(
     {
         list.has_unknown = written.is_empty();
         for block in written {
-            let cidr = block.attributes.get("cidr").filter(|_| block.exists);
+            let cidr = if block.exists { block.attributes.get("cidr") } else { None };
             list.add(&cidr.and_then(|cidr| completion.convert(cidr)).unwrap_or_default());
         }
     }

@@ -14,27 +14,31 @@ use crate::verify::terraform::document::{
 };
 
 /// Returns the managed resources before the plan, under their addresses after any `moved` block.
-pub(super) fn read_prior_resources(whole: &Value) -> Result<Vec<TerraformResource>, ReadError> {
-    let stated = resources_in(&whole["prior_state"]["values"], "managed")?;
-    let mut all: BTreeMap<String, TerraformResource> =
-        stated.into_iter().map(|one| (one.address.clone(), one)).collect();
-    let changes = || array_items(whole, "resource_changes").filter(|change| change.get("deposed").is_none());
+pub(super) fn read_prior_resources(plan: &Value) -> Result<Vec<TerraformResource>, ReadError> {
+    let in_state = resources_in(&plan["prior_state"]["values"], "managed")?;
+    let mut by_address: BTreeMap<String, TerraformResource> =
+        in_state.into_iter().map(|resource| (resource.address.clone(), resource)).collect();
+
+    // Drop the old addresses of moved resources, and the addresses at which the plan creates a resource.
+    let changes = || array_items(plan, "resource_changes").filter(|change| change.get("deposed").is_none());
     for change in changes() {
-        all.remove(change["previous_address"].as_str().unwrap_or_default());
+        by_address.remove(change["previous_address"].as_str().unwrap_or_default());
         if change["change"]["actions"] == Value::from(vec!["create"]) {
-            all.remove(change["address"].as_str().unwrap_or_default());
+            by_address.remove(change["address"].as_str().unwrap_or_default());
         }
     }
+
+    // A change's own prior values take precedence, but what the state marks as sensitive stays so.
     for mut before in changes().filter_map(resource_before) {
-        before.sensitive.extend(all.remove(&before.address).into_iter().flat_map(|stated| stated.sensitive));
-        all.insert(before.address.clone(), before);
+        before.sensitive.extend(by_address.remove(&before.address).into_iter().flat_map(|in_state| in_state.sensitive));
+        by_address.insert(before.address.clone(), before);
     }
-    Ok(all.into_values().collect())
+    Ok(by_address.into_values().collect())
 }
 
 /// Adds the prior resources that the plan leaves alone to the document, and returns what the document lacks.
 pub(super) fn complete_document(
-    whole: &Value,
+    json: &Value,
     prior: &[TerraformResource],
     document: &mut TerraformJson,
 ) -> Option<InputGap> {
@@ -42,7 +46,7 @@ pub(super) fn complete_document(
         return (document.items.is_empty() && document.data.is_empty()).then_some(InputGap::Empty);
     }
 
-    let actions: BTreeMap<&str, &Value> = array_items(whole, "resource_changes")
+    let actions: BTreeMap<&str, &Value> = array_items(json, "resource_changes")
         .filter(|change| change["mode"] == "managed")
         .filter_map(|change| Some((change["address"].as_str()?, &change["change"]["actions"])))
         .collect();
@@ -52,18 +56,22 @@ pub(super) fn complete_document(
 
     let planned: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
     let is_removed = |actions: &Value| actions.get(1).is_none() && (actions[0] == "delete" || actions[0] == "forget");
-    let mut is_partial = whole["complete"] == false
-        || array_items(whole, "deferred_changes").next().is_some()
+    let mut is_partial = json["complete"] == false
+        || array_items(json, "deferred_changes").next().is_some()
         || actions.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
 
     // Without a list of changes, the planned values alone say what remains.
     let lists_changes = is_partial || planned.is_empty() || !actions.is_empty();
     let mut kept = Vec::new();
-    for one in prior.iter().filter(|one| lists_changes && !planned.contains(one.address.as_str())) {
-        let action = actions.get(one.address.as_str());
-        // A resource that still exists and has no action was left out of the plan.
-        is_partial |= action.is_none();
-        kept.extend(action.is_none_or(|actions| actions[0] == "forget").then(|| one.clone()));
+    if lists_changes {
+        for resource in prior.iter().filter(|resource| !planned.contains(resource.address.as_str())) {
+            let action = actions.get(resource.address.as_str());
+            // A resource that still exists and has no action was left out of the plan.
+            is_partial |= action.is_none();
+            if action.is_none_or(|actions| actions[0] == "forget") {
+                kept.push(resource.clone());
+            }
+        }
     }
     document.items.extend(kept);
 

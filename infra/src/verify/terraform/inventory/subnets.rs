@@ -59,6 +59,14 @@ const NETWORK_ACLS: ListSchema<SnapshotAclEntry> = ListSchema {
     read_row: read_acl_entry,
 };
 
+/// What is assumed about a route table or ACL that is not a resource of the document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfUndescribed {
+    Unknown,
+    /// It is a VPC's default list as AWS creates it: a table without routes, or an ACL that allows everything.
+    AwsDefault,
+}
+
 /// All route tables, or all network ACLs. The default list of a VPC that does not exist yet has the VPC's id.
 struct SubnetLists<'r, 'a, Row> {
     reader: &'r ResourceReader<'a>,
@@ -90,8 +98,8 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
     // A subnet of another configuration is known only through its associations.
     let mut subnets = BTreeMap::new();
     for id in tables.by_subnet.keys().chain(acls.by_subnet.keys()) {
-        let routes = tables.by_subnet.get(id).map(|table| tables.routes(table, false));
-        let acl = acls.by_subnet.get(id).and_then(|acl| acls.entries(acl, false));
+        let routes = tables.by_subnet.get(id).map(|table| tables.routes(table, IfUndescribed::Unknown));
+        let acl = acls.by_subnet.get(id).and_then(|acl| acls.entries(acl, IfUndescribed::Unknown));
         subnets.insert(id.clone(), InventorySubnet { block: None, routes, acl });
     }
 
@@ -114,10 +122,11 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
             // Only the main table of a VPC that the plan creates is known to start empty.
             let is_new = vpc.is_some_and(|vpc| vpc.kind == "aws_vpc" && !vpc.is_data() && vpc.text("id").is_none());
             let table = main_tables.get(&vpc_id).map(String::as_str).or_else(|| attribute("main_route_table_id"));
-            subnet.routes = Some(tables.routes(table.unwrap_or(&vpc_id), is_new && table.is_none()));
+            let fallback = if is_new && table.is_none() { IfUndescribed::AwsDefault } else { IfUndescribed::Unknown };
+            subnet.routes = Some(tables.routes(table.unwrap_or(&vpc_id), fallback));
         }
         if acls.uses_default(&id) {
-            subnet.acl = acls.entries(attribute(acls.schema.default_id).unwrap_or(&vpc_id), true);
+            subnet.acl = acls.entries(attribute(acls.schema.default_id).unwrap_or(&vpc_id), IfUndescribed::AwsDefault);
         }
     }
 
@@ -141,9 +150,10 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         };
 
         let document = reader.document();
+        let [list_type, default_list_type, _] = lists.schema.types;
         let mut items: Vec<&TerraformResource> =
-            document.items.iter().filter(|item| lists.schema.types[..2].contains(&item.kind.as_str())).collect();
-        // An unchanged ACL still lists a subnet that the plan moves to another one.
+            document.items.iter().filter(|item| item.kind == list_type || item.kind == default_list_type).collect();
+        // New and changed lists come last and win: an unchanged ACL still lists a subnet that the plan moves away.
         items.sort_by_key(|item| item.text("id").is_none() || document.previous(item).is_some());
         items.into_iter().for_each(|item| lists.add_list(item));
         lists.add_separate_rows();
@@ -163,11 +173,13 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
     }
 
     fn add_list(&mut self, item: &'a TerraformResource) {
+        let [_, default_list_type, _] = self.schema.types;
         let mut id = self.reader.id(item);
         // A default list is stored under the id by which its VPC refers to it.
-        if item.kind == self.schema.types[1] {
+        if item.kind == default_list_type {
             let default = self.reader.single_id(item, self.schema.default_id, VPCS).unwrap_or_else(|| id.clone());
-            self.adopted.insert(std::mem::replace(&mut id, default.clone()), default);
+            self.adopted.insert(id, default.clone());
+            id = default;
         } else {
             self.associate(item, "subnet_ids", &id);
         }
@@ -183,7 +195,8 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         if !self.reader.declares_blocks(item, name) {
             for old in self.inbound_rows(&self.reader.document().superseded) {
                 if old.text(self.schema.list_id) == Some(&id) {
-                    rows.remove(&self.separate_row(old).0);
+                    let (key, _) = self.separate_row(old);
+                    rows.remove(&key);
                 }
             }
         }
@@ -241,11 +254,18 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
 
 impl SubnetLists<'_, '_, RouteTarget> {
     /// Routes that are not known appear as one with an unreadable destination, which may hold any sender.
-    fn routes(&self, table: &str, starts_empty: bool) -> (String, BTreeMap<String, RouteTarget>) {
+    fn routes(&self, table: &str, fallback: IfUndescribed) -> (String, BTreeMap<String, RouteTarget>) {
         let unknown = || RouteTarget::Other(UNKNOWN.to_owned());
-        let rows = self.rows.get(table).into_iter().flatten().filter(|_| table != UNKNOWN);
-        let mut routes: BTreeMap<String, RouteTarget> =
-            rows.map(|(destination, target)| (destination.clone(), target.clone().unwrap_or_else(unknown))).collect();
+        let mut routes = BTreeMap::new();
+        if table != UNKNOWN
+            && let Some(rows) = self.rows.get(table)
+        {
+            for (destination, target) in rows {
+                routes.insert(destination.clone(), target.clone().unwrap_or_else(unknown));
+            }
+        }
+
+        let starts_empty = fallback == IfUndescribed::AwsDefault;
         if self.has_stray_row() || !(starts_empty || self.described.contains(table)) {
             routes.insert(UNKNOWN.to_owned(), unknown());
         }
@@ -254,13 +274,15 @@ impl SubnetLists<'_, '_, RouteTarget> {
 }
 
 impl SubnetLists<'_, '_, SnapshotAclEntry> {
-    fn entries(&self, acl: &str, is_default: bool) -> Option<(String, Vec<SnapshotAclEntry>)> {
+    /// The ACL's id and its inbound entries, if all of them are known.
+    fn entries(&self, acl: &str, fallback: IfUndescribed) -> Option<(String, Vec<SnapshotAclEntry>)> {
         let is_described = self.described.contains(acl);
-        if self.has_stray_row() || !(is_described || is_default) {
+        if self.has_stray_row() || (!is_described && fallback == IfUndescribed::Unknown) {
             return None;
         }
         let mut rows = self.rows.get(acl).cloned().unwrap_or_default();
         if !is_described {
+            // AWS allows all of IPv4 with rule 100, and all of IPv6 with rule 101.
             for (cidr, number) in all_addresses().into_iter().zip(100_u16..) {
                 let protocol = "-1".to_owned();
                 let entry =

@@ -29,58 +29,59 @@ impl AllGroups {
     }
 }
 
+/// Drops the inline rules of `groups` that repeat a rule which another unit adds to the group.
 fn drop_copies(groups: &mut [InventoryGroup], others: &[InventoryGroup]) {
-    let is_same = |one: &SecurityGroupRule, other: &SecurityGroupRule| {
-        (one.direction, &one.protocol, one.ports, &one.peer)
+    let is_same = |rule: &SecurityGroupRule, other: &SecurityGroupRule| {
+        (rule.direction, &rule.protocol, rule.ports, &rule.peer)
             == (other.direction, &other.protocol, other.ports, &other.peer)
     };
     for foreign in others.iter().filter(|group| group.is_foreign) {
         for group in groups.iter_mut().filter(|group| group.id == foreign.id && !group.is_foreign) {
-            let inline = format!("{}.", group.label);
+            let inline_prefix = format!("{}.", group.label);
             let is_copy = |rule: &SecurityGroupRule| foreign.rules.iter().any(|(_, other)| is_same(rule, other));
-            group.rules.retain(|(place, rule)| !(place.starts_with(&inline) && is_copy(rule)));
+            group.rules.retain(|(place, rule)| !(place.starts_with(&inline_prefix) && is_copy(rule)));
         }
     }
 }
 
-fn merge_inventory(all: &mut Inventory, other: Inventory) {
+fn merge_inventory(merged: &mut Inventory, other: Inventory) {
     let mut groups: BTreeMap<String, InventoryGroup> = BTreeMap::new();
-    for mut group in std::mem::take(&mut all.groups).into_iter().chain(other.groups) {
-        if let Some(mut more) = groups.remove(&group.id) {
+    for mut group in std::mem::take(&mut merged.groups).into_iter().chain(other.groups) {
+        if let Some(mut duplicate) = groups.remove(&group.id) {
             // The version from the unit that owns the group is kept, with its label and name.
             if group.is_foreign {
-                std::mem::swap(&mut group, &mut more);
+                std::mem::swap(&mut group, &mut duplicate);
             }
-            group.rules.append(&mut more.rules);
-            group.possible_rules.append(&mut more.possible_rules);
-            group.unknown.append(&mut more.unknown);
-            group.sensitive_peers.append(&mut more.sensitive_peers);
-            group.has_sensitive_ports |= more.has_sensitive_ports;
-            group.has_sensitive_id |= more.has_sensitive_id;
+            group.rules.append(&mut duplicate.rules);
+            group.possible_rules.append(&mut duplicate.possible_rules);
+            group.unknown.append(&mut duplicate.unknown);
+            group.sensitive_peers.append(&mut duplicate.sensitive_peers);
+            group.has_sensitive_ports |= duplicate.has_sensitive_ports;
+            group.has_sensitive_id |= duplicate.has_sensitive_id;
         }
         groups.insert(group.id.clone(), group);
     }
-    all.groups = groups.into_values().collect();
+    merged.groups = groups.into_values().collect();
 
     for (id, subnet) in other.subnets {
-        let known = all.subnets.entry(id).or_default();
+        let known = merged.subnets.entry(id).or_default();
         known.block = known.block.or(subnet.block);
         known.routes = known.routes.take().or(subnet.routes);
         known.acl = known.acl.take().or(subnet.acl);
     }
 
-    all.members.extend(other.members);
-    all.prefix_lists.extend(other.prefix_lists);
-    all.own_addresses.extend(other.own_addresses);
-    all.locations.extend(other.locations);
-    all.looked_up_names.extend(other.looked_up_names);
-    all.forwarding.listeners.extend(other.forwarding.listeners);
-    all.forwarding.target_groups.extend(other.forwarding.target_groups);
-    all.forwarding.registrations.extend(other.forwarding.registrations);
-    all.forwarding.places.extend(other.forwarding.places);
+    merged.members.extend(other.members);
+    merged.prefix_lists.extend(other.prefix_lists);
+    merged.own_addresses.extend(other.own_addresses);
+    merged.locations.extend(other.locations);
+    merged.looked_up_names.extend(other.looked_up_names);
+    merged.forwarding.listeners.extend(other.forwarding.listeners);
+    merged.forwarding.target_groups.extend(other.forwarding.target_groups);
+    merged.forwarding.registrations.extend(other.forwarding.registrations);
+    merged.forwarding.places.extend(other.forwarding.places);
 
     // No waiver accepts a failed plan, so that gap must not be hidden by another.
-    if all.gap.is_none() || other.gap == Some(InputGap::Errored) {
-        all.gap = other.gap;
+    if merged.gap.is_none() || other.gap == Some(InputGap::Errored) {
+        merged.gap = other.gap;
     }
 }

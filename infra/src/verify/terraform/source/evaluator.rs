@@ -22,7 +22,8 @@ use crate::verify::terraform::document::{ModuleSegment, TerraformJson, Terraform
 /// The deepest nesting of expressions and references, which bounds the stack.
 const MAX_DEPTH: usize = 96;
 /// The evaluation steps allowed for a plan, and for each of its resources. After that, everything is unknown.
-const MAX_STEPS: (usize, usize) = (1_000_000, 10_000);
+const BASE_STEPS: usize = 1_000_000;
+const STEPS_PER_RESOURCE: usize = 10_000;
 /// String attributes that AWS assigns during the apply, and that are worth following.
 const ASSIGNED_ATTRIBUTES: [&str; 8] = [
     "id",
@@ -89,11 +90,16 @@ impl<'a> Evaluator<'a> {
                 .or_default()
                 .push(at);
         }
-        let steps_left = Cell::new(MAX_STEPS.0 + MAX_STEPS.1 * document.items.len());
-        let cache = RefCell::default();
-        let lowest_binding = Cell::new(usize::MAX);
-        let depth = Cell::new(0);
-        Self { document, source, instances, cache, lowest_binding, depth, steps_left }
+
+        Self {
+            document,
+            source,
+            instances,
+            cache: RefCell::default(),
+            lowest_binding: Cell::new(usize::MAX),
+            depth: Cell::new(0),
+            steps_left: Cell::new(BASE_STEPS + STEPS_PER_RESOURCE * document.items.len()),
+        }
     }
 
     /// The instance with this number. Managed resources have their index in the document, and data sources follow.
@@ -137,16 +143,24 @@ impl<'a> Evaluator<'a> {
             return keys.iter().map(|key| key.known_text().map(Some)).collect();
         }
         let enabled = body.get_blocks("lifecycle").find_map(|block| argument(&block.body, "enabled"));
-        Some(if enabled.map_or(Some(true), |flag| flag.parse())? { vec![None] } else { Vec::new() })
+        let is_enabled = match enabled {
+            Some(flag) => flag.parse::<bool>()?,
+            None => true,
+        };
+        // A block without `count` or `for_each` has one instance, which has no key.
+        Some(if is_enabled { vec![None] } else { Vec::new() })
     }
 
     /// Whether the resource's `ignore_changes` covers an attribute.
     pub(in crate::verify::terraform) fn ignores_changes(&self, item: &TerraformResource, name: &str) -> bool {
         let lifecycle = self.definition(item).and_then(|block| block.body.get_blocks("lifecycle").next());
-        let is = |one: &Expression, word: &str| one.as_variable().is_some_and(|found| found.as_str() == word);
+        let is_keyword =
+            |expression: &Expression, word: &str| expression.as_variable().is_some_and(|found| found.as_str() == word);
         let ignored = lifecycle.and_then(|block| expression_of(&block.body, "ignore_changes"));
-        ignored
-            .is_some_and(|all| is(all, "all") || all.as_array().is_some_and(|all| all.iter().any(|one| is(one, name))))
+        ignored.is_some_and(|list| {
+            is_keyword(list, "all")
+                || list.as_array().is_some_and(|list| list.iter().any(|expression| is_keyword(expression, name)))
+        })
     }
 
     /// Evaluates a resource's nested blocks of one name, whether they are static, dynamic or written as a list.
@@ -161,10 +175,10 @@ impl<'a> Evaluator<'a> {
         if let Some(attribute) = resource.body.get_attribute(name) {
             let List(items, _) = self.evaluate(&scope, &attribute.value) else { return None };
             let offset = attribute.key.span().map(|span| span.start);
-            let block = |one: &PartialValue| match one {
-                Map(all) => Some(NestedBlock {
+            let block = |element: &PartialValue| match element {
+                Map(attributes) => Some(NestedBlock {
                     offset,
-                    attributes: BTreeMap::clone(all),
+                    attributes: BTreeMap::clone(attributes),
                     attribute_offsets: BTreeMap::new(),
                     exists: true,
                 }),
@@ -173,36 +187,40 @@ impl<'a> Evaluator<'a> {
             return items.iter().map(block).collect();
         }
 
-        let mut all = Vec::new();
+        let mut blocks = Vec::new();
         for block in resource.body.blocks() {
-            let mut add = |scope: &EvaluationScope<'_>, body: &Body, exists| {
-                let attributes =
-                    body.attributes().map(|one| (one.key.as_str().to_owned(), self.evaluate(scope, &one.value)));
-                let own = if block.has_ident(name) { Some(body.attributes()) } else { None };
-                let position = |one: &Attribute| Some((one.key.as_str().to_owned(), one.key.span()?.start));
-                all.push(NestedBlock {
-                    attribute_offsets: own.into_iter().flatten().filter_map(position).collect(),
-                    offset: block.ident.span().map(|span| span.start),
-                    attributes: attributes.collect(),
-                    exists,
-                });
-            };
-
             if block.has_ident(name) {
-                add(&scope, &block.body, true);
+                let position =
+                    |attribute: &Attribute| Some((attribute.key.as_str().to_owned(), attribute.key.span()?.start));
+                let attribute_offsets = block.body.attributes().filter_map(position).collect();
+                blocks.push(NestedBlock { attribute_offsets, ..self.evaluate_block(&scope, block, &block.body) });
             } else if block.has_ident("dynamic") && block.labels.first()?.as_str() == name {
                 let iterator = expression_of(&block.body, "iterator").and_then(Expression::as_variable);
                 let iterator = iterator.map_or(name, hcl_edit::Ident::as_str);
                 let content = block.body.get_blocks("content").next()?;
                 let entries = self.evaluate(&scope, expression_of(&block.body, "for_each")?).entries();
+                // For an unknown collection, one instance that may not exist stands for all of them.
                 let exists = entries.is_some();
                 for (key, value) in entries.map_or_else(|| vec![(Unknown, Unknown)], |(entries, _)| entries) {
-                    add(&scope.clone().with(iterator, key_and_value(key, value)), &content.body, exists);
+                    let element_scope = scope.clone().with(iterator, key_and_value(key, value));
+                    blocks.push(NestedBlock { exists, ..self.evaluate_block(&element_scope, block, &content.body) });
                 }
             }
         }
 
-        Some(all)
+        Some(blocks)
+    }
+
+    /// Evaluates one instance of a nested block. `content` is the block's body, or the `content` of a dynamic block.
+    fn evaluate_block(&self, scope: &EvaluationScope<'_>, block: &Block, content: &Body) -> NestedBlock {
+        let evaluate =
+            |attribute: &Attribute| (attribute.key.as_str().to_owned(), self.evaluate(scope, &attribute.value));
+        NestedBlock {
+            offset: block.ident.span().map(|span| span.start),
+            attributes: content.attributes().map(evaluate).collect(),
+            attribute_offsets: BTreeMap::new(),
+            exists: true,
+        }
     }
 
     /// Binds `count` or `each` for one instance of a resource or module call.
@@ -232,9 +250,11 @@ impl<'a> Evaluator<'a> {
         if let Some(known) = self.cache.borrow().get(&key) {
             return known.clone();
         }
-        let outer = self.lowest_binding.get();
+
+        // The value is computed in a scope of its own, so the bindings that it reads are not the caller's.
+        let outer_lowest_binding = self.lowest_binding.get();
         let value = compute().filter(|value| *value != Error).unwrap_or(Unknown);
-        self.lowest_binding.set(outer);
+        self.lowest_binding.set(outer_lowest_binding);
         self.cache.borrow_mut().insert(key, value.clone());
         value
     }
@@ -244,19 +264,24 @@ impl<'a> Evaluator<'a> {
             return Unknown;
         }
         self.steps_left.set(self.steps_left.get() - 1);
+
         // Only an expression below a binding is evaluated repeatedly.
-        let key = (!scope.bindings.is_empty()).then(|| (scope.path.to_vec(), format!("{expression:p}")));
+        let key = if scope.bindings.is_empty() { None } else { Some((scope.path.to_vec(), format!("{expression:p}"))) };
         if let Some(known) = key.as_ref().and_then(|key| self.cache.borrow().get(key).cloned()) {
             return known;
         }
-        let outer = self.lowest_binding.replace(usize::MAX);
+
+        let outer_lowest_binding = self.lowest_binding.replace(usize::MAX);
         self.depth.set(self.depth.get() + 1);
         let value = self.compute(scope, expression).unwrap_or(Unknown);
         self.depth.set(self.depth.get() - 1);
-        if let Some(key) = key.filter(|_| self.lowest_binding.get() >= scope.bindings.len()) {
+
+        // A value that read none of the scope's bindings is the same for every instance.
+        let is_invariant = self.lowest_binding.get() >= scope.bindings.len();
+        if is_invariant && let Some(key) = key {
             self.cache.borrow_mut().insert(key, value.clone());
         }
-        self.lowest_binding.set(outer.min(self.lowest_binding.get()));
+        self.lowest_binding.set(outer_lowest_binding.min(self.lowest_binding.get()));
         value
     }
 
@@ -297,13 +322,13 @@ impl<'a> Evaluator<'a> {
     }
 
     fn object(&self, scope: &EvaluationScope<'_>, object: &Object) -> Option<PartialValue> {
-        let mut all = BTreeMap::new();
+        let mut entries = BTreeMap::new();
         for (key, value) in object.iter() {
             let key =
                 literal_key(key).map(str::to_owned).or_else(|| self.evaluate(scope, key.as_expr()?).known_text())?;
-            all.insert(key, self.evaluate(scope, value.expr()));
+            entries.insert(key, self.evaluate(scope, value.expr()));
         }
-        Some(PartialValue::map(all))
+        Some(PartialValue::map(entries))
     }
 
     fn template(&self, scope: &EvaluationScope<'_>, template: &StringTemplate) -> Option<PartialValue> {
@@ -320,28 +345,35 @@ impl<'a> Evaluator<'a> {
     }
 
     fn call(&self, scope: &EvaluationScope<'_>, call: &FuncCall) -> Option<PartialValue> {
-        let mut args: Vec<PartialValue> = call.args.iter().map(|one| self.evaluate(scope, one)).collect();
+        let mut args: Vec<PartialValue> = call.args.iter().map(|argument| self.evaluate(scope, argument)).collect();
         if call.args.expand_final() {
             let last = args.pop()?;
             args.extend_from_slice(last.ordered()?);
         }
-        functions::call(call.name.name.as_str(), &args).filter(|_| !call.name.is_namespaced())
+        if call.name.is_namespaced() { None } else { functions::call(call.name.name.as_str(), &args) }
     }
 
     fn for_expression(&self, scope: &EvaluationScope<'_>, each: &ForExpr) -> Option<PartialValue> {
-        let (entries, order) =
-            self.evaluate(scope, &each.intro.collection_expr).entries().filter(|_| !each.grouping)?;
+        let (entries, order) = self.evaluate(scope, &each.intro.collection_expr).entries()?;
+        if each.grouping {
+            return None;
+        }
+
         let mut items = Vec::new();
         let mut keyed = BTreeMap::new();
         for (key, value) in entries {
             let key_name = each.intro.key_var.as_ref().map_or("", |name| name.as_str());
             let scope = scope.clone().with(key_name, key).with(each.intro.value_var.as_str(), value);
-            if !each.cond.as_ref().map_or(Some(true), |condition| self.evaluate(&scope, &condition.expr).parse())? {
+            if let Some(condition) = &each.cond
+                && !self.evaluate(&scope, &condition.expr).parse::<bool>()?
+            {
                 continue;
             }
             let value = self.evaluate(&scope, &each.value_expr);
             match &each.key_expr {
-                Some(key) => drop(keyed.insert(self.evaluate(&scope, key).known_text()?, value)),
+                Some(key) => {
+                    keyed.insert(self.evaluate(&scope, key).known_text()?, value);
+                }
                 None => items.push(value),
             }
         }
@@ -363,7 +395,7 @@ impl<'a> Evaluator<'a> {
         };
         let name = name_at(0)?;
         let module = self.source.module(path)?;
-        let (key, used) = match root {
+        let (key, consumed_operators) = match root {
             "var" => (format!("variable.{name}"), 1),
             "local" | "module" => (format!("{root}.{name}"), 1),
             "data" => (format!("data.{name}.{}", name_at(1)?), 2),
@@ -376,7 +408,7 @@ impl<'a> Evaluator<'a> {
             "module" => self.module_instances(path, name, &module.block(&key)?.body),
             _ => self.resource_instances(path, &key, &module.block(&key)?.body),
         });
-        self.apply(scope, value, &operators[used..])
+        self.apply(scope, value, &operators[consumed_operators..])
     }
 
     fn apply(
@@ -394,18 +426,21 @@ impl<'a> Evaluator<'a> {
                 splat => {
                     // After `.*`, an index in brackets applies to the resulting list.
                     let is_legacy = matches!(splat, TraversalOperator::AttrSplat(_));
-                    let end = rest.iter().position(|one| {
+                    let end = rest.iter().position(|next| {
                         is_legacy
-                            && matches!(one.value(), TraversalOperator::Index(_) | TraversalOperator::FullSplat(_))
+                            && matches!(next.value(), TraversalOperator::Index(_) | TraversalOperator::FullSplat(_))
                     });
-                    let (inner, after) = rest.split_at(end.unwrap_or(rest.len()));
+                    let (per_element, after) = rest.split_at(end.unwrap_or(rest.len()));
                     operators = after;
-                    let each = |item: &PartialValue| self.apply(scope, item.clone(), inner).unwrap_or(Unknown);
+                    let apply_to_element =
+                        |item: &PartialValue| self.apply(scope, item.clone(), per_element).unwrap_or(Unknown);
                     match &value {
                         Unknown | Error => return Some(value),
                         Null => PartialValue::list(Vec::new(), Order::Indexed),
-                        List(items, order) => PartialValue::list(items.iter().map(each).collect(), order.as_list()),
-                        single => PartialValue::list(vec![each(single)], Order::Indexed),
+                        List(items, order) => {
+                            PartialValue::list(items.iter().map(apply_to_element).collect(), order.as_list())
+                        }
+                        single => PartialValue::list(vec![apply_to_element(single)], Order::Indexed),
                     }
                 }
             };
@@ -423,7 +458,10 @@ impl<'a> Evaluator<'a> {
             Module(path) => {
                 let key = format!("output.{}", key.known_text()?);
                 let body = &self.source.module(path)?.block(&key)?.body;
-                let expression = expression_of(body, "value").filter(|_| !is_sensitive(body))?;
+                if is_sensitive(body) {
+                    return None;
+                }
+                let expression = expression_of(body, "value")?;
                 Some(self.shared(path, key, || Some(self.evaluate(&EvaluationScope::of(path), expression))))
             }
             _ => None,
@@ -440,8 +478,10 @@ impl<'a> Evaluator<'a> {
                 Some(PartialValue::list(all.iter().map(PartialValue::from_json).collect(), Order::Unknown))
             }
             Some(known) => Some(PartialValue::from_json(known)),
-            None => (item.kind.starts_with("aws_") && ASSIGNED_ATTRIBUTES.contains(&name))
-                .then(|| PartialValue::placeholder(number, name)),
+            None if item.kind.starts_with("aws_") && ASSIGNED_ATTRIBUTES.contains(&name) => {
+                Some(PartialValue::placeholder(number, name))
+            }
+            None => None,
         }
     }
 
@@ -452,10 +492,11 @@ impl<'a> Evaluator<'a> {
         let constant = |expression: &Expression| self.evaluate(&EvaluationScope::of(path), expression);
         let given = match path.split_last() {
             None => Some(PartialValue::from_json(self.document.variables.get(name)?.get("value")?)),
-            Some((last, outer)) => {
-                let call = self.source.module(outer)?.block(&format!("module.{}", last.name))?;
-                expression_of(&call.body, name)
-                    .map(|one| self.evaluate(&self.instance_scope(outer, call, last.key.as_deref()), one))
+            Some((own_segment, caller_path)) => {
+                let call = self.source.module(caller_path)?.block(&format!("module.{}", own_segment.name))?;
+                expression_of(&call.body, name).map(|argument| {
+                    self.evaluate(&self.instance_scope(caller_path, call, own_segment.key.as_deref()), argument)
+                })
             }
         };
         let is_nullable = expression_of(body, "nullable").and_then(Expression::as_bool) != Some(false);

@@ -14,9 +14,11 @@ pub(super) fn call(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
     match (name, args) {
         // An unknown part may hide an error.
         ("try", _) => {
-            Some(args.iter().find(|one| **one != Error).unwrap_or(&Error)).filter(|one| !one.has_unknown()).cloned()
+            let Some(chosen) = args.iter().find(|argument| **argument != Error) else { return Some(Error) };
+            if chosen.has_unknown() { None } else { Some(chosen.clone()) }
         }
-        ("can", [one]) => (!one.has_unknown()).then(|| Bool(*one != Error)),
+        ("can", [argument]) if argument.has_unknown() => None,
+        ("can", [argument]) => Some(Bool(*argument != Error)),
         _ if args.contains(&Error) => Some(Error),
         _ => select(name, args).or_else(|| build_collection(name, args)).or_else(|| build_text(name, args)),
     }
@@ -24,43 +26,74 @@ pub(super) fn call(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
 
 /// Functions that return a part or a property of their arguments.
 fn select(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
-    let first = |is_empty: &dyn Fn(&PartialValue) -> Option<bool>| {
-        let Some(chosen) = args.iter().find(|one| is_empty(one) != Some(true)) else { return Some(Error) };
-        is_empty(chosen).map(|_| chosen.clone())
-    };
     Some(match (name, args) {
-        ("lookup", [Map(all), key, default @ ..]) => {
-            all.get(&key.known_text()?).or(default.first()).unwrap_or(&Error).clone()
+        ("lookup", [Map(entries), key, default @ ..]) => {
+            entries.get(&key.known_text()?).or(default.first()).unwrap_or(&Error).clone()
         }
         ("element", [list, index]) => {
             let items = list.ordered()?;
             index.parse::<usize>()?.checked_rem(items.len()).map_or(Error, |at| items[at].clone())
         }
         ("one", [List(items, _)]) if items.len() <= 1 => items.first().cloned().unwrap_or(Null),
-        ("coalesce", _) => first(&|one| Some(*one == Null || one.equals(&Text(String::new()))?))?,
-        ("coalescelist", _) => first(&|one| if let List(items, _) = one { Some(items.is_empty()) } else { None })?,
-        ("length", [Map(all)]) => Number(all.len().try_into().ok()?),
+        ("coalesce", _) => coalesce(args)?,
+        ("coalescelist", _) => coalesce_lists(args)?,
+        ("length", [Map(entries)]) => Number(entries.len().try_into().ok()?),
         // Terraform counts grapheme clusters.
         ("length", [Text(text)]) if text.is_ascii() && !text.contains('\r') => Number(text.len().try_into().ok()?),
         ("length", [list]) => Number(list.ordered()?.len().try_into().ok()?),
-        ("alltrue", [List(items, _)]) => combine(items, false)?,
-        ("anytrue", [List(items, _)]) => combine(items, true)?,
+        ("alltrue", [List(items, _)]) => all_true(items)?,
+        ("anytrue", [List(items, _)]) => any_true(items)?,
         ("startswith", [text, start]) => Bool(text.known_text()?.starts_with(&start.known_text()?)),
         ("endswith", [text, end]) => Bool(text.known_text()?.ends_with(&end.known_text()?)),
         ("contains", [List(items, _), wanted]) => {
-            Bool(items.iter().map(|one| one.equals(wanted)).collect::<Option<Vec<_>>>()?.contains(&true))
+            Bool(items.iter().map(|item| item.equals(wanted)).collect::<Option<Vec<_>>>()?.contains(&true))
         }
         _ => return None,
     })
 }
 
-/// Combines conditions, of which one with the `decisive` value settles the result even if others are unknown.
-fn combine(conditions: &[PartialValue], decisive: bool) -> Option<PartialValue> {
-    let flags: Vec<Option<bool>> = conditions.iter().map(PartialValue::parse).collect();
-    if flags.contains(&Some(decisive)) && !conditions.contains(&Error) {
-        return Some(Bool(decisive));
+fn coalesce(args: &[PartialValue]) -> Option<PartialValue> {
+    for argument in args {
+        let is_blank = *argument == Null || argument.equals(&Text(String::new()))?;
+        if !is_blank {
+            return Some(argument.clone());
+        }
     }
-    (!flags.contains(&None)).then_some(Bool(!decisive))
+    Some(Error)
+}
+
+fn coalesce_lists(args: &[PartialValue]) -> Option<PartialValue> {
+    for argument in args {
+        let List(items, _) = argument else { return None };
+        if !items.is_empty() {
+            return Some(argument.clone());
+        }
+    }
+    Some(Error)
+}
+
+/// One false condition settles the result, even if others are unknown.
+fn all_true(conditions: &[PartialValue]) -> Option<PartialValue> {
+    if conditions.iter().any(is_false) && !conditions.contains(&Error) {
+        return Some(Bool(false));
+    }
+    conditions.iter().all(is_true).then_some(Bool(true))
+}
+
+/// One true condition settles the result, even if others are unknown.
+fn any_true(conditions: &[PartialValue]) -> Option<PartialValue> {
+    if conditions.iter().any(is_true) && !conditions.contains(&Error) {
+        return Some(Bool(true));
+    }
+    conditions.iter().all(is_false).then_some(Bool(false))
+}
+
+fn is_true(condition: &PartialValue) -> bool {
+    condition.parse::<bool>() == Some(true)
+}
+
+fn is_false(condition: &PartialValue) -> bool {
+    condition.parse::<bool>() == Some(false)
 }
 
 fn build_collection(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
@@ -69,22 +102,23 @@ fn build_collection(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
         ("tolist", [List(items, order)]) => List(items.clone(), order.as_list()),
         ("toset", [List(items, _)]) => PartialValue::set(items.to_vec()),
         ("tomap", [map @ Map(_)]) => map.clone(),
-        ("keys", [Map(all)]) => indexed(all.keys().cloned().map(Text).collect()),
-        ("values", [Map(all)]) => indexed(all.values().cloned().collect()),
+        ("keys", [Map(entries)]) => indexed(entries.keys().cloned().map(Text).collect()),
+        ("values", [Map(entries)]) => indexed(entries.values().cloned().collect()),
         ("concat", _) => concat(args)?,
         ("flatten", [list @ List(..)]) => flatten(list)?,
+        ("compact", [List(items, _)]) if items.contains(&Unknown) => return None,
         ("compact", [List(items, order)]) => {
-            let kept = items.iter().filter(|one| **one != Null && **one != Text(String::new())).cloned().collect();
-            (!items.contains(&Unknown)).then(|| PartialValue::list(kept, order.as_list()))?
+            let kept = items.iter().filter(|item| **item != Null && **item != Text(String::new())).cloned().collect();
+            PartialValue::list(kept, order.as_list())
         }
         ("distinct" | "sort", [List(items, _)]) => {
             List(items.clone(), if items.len() > 1 { Order::Unknown } else { Order::Indexed })
         }
         ("merge", _) => {
             let mut merged = BTreeMap::new();
-            for one in args.iter().filter(|one| **one != Null) {
-                let Map(all) = one else { return None };
-                merged.extend(BTreeMap::clone(all));
+            for item in args.iter().filter(|item| **item != Null) {
+                let Map(entries) = item else { return None };
+                merged.extend(BTreeMap::clone(entries));
             }
             PartialValue::map(merged)
         }
@@ -93,13 +127,13 @@ fn build_collection(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
 }
 
 fn concat(lists: &[PartialValue]) -> Option<PartialValue> {
-    let mut all = Vec::new();
+    let mut joined = Vec::new();
     for list in lists {
         let List(items, _) = list else { return None };
-        all.extend(items.iter().cloned());
+        joined.extend(items.iter().cloned());
     }
     let is_ordered = lists.iter().all(|list| list.ordered().is_some());
-    Some(PartialValue::list(all, if is_ordered { Order::Indexed } else { Order::Unknown }))
+    Some(PartialValue::list(joined, if is_ordered { Order::Indexed } else { Order::Unknown }))
 }
 
 fn flatten(value: &PartialValue) -> Option<PartialValue> {
@@ -107,6 +141,7 @@ fn flatten(value: &PartialValue) -> Option<PartialValue> {
         Unknown => None,
         List(items, order) => {
             let mut lists = items.iter().map(flatten).collect::<Option<Vec<_>>>()?;
+            // The empty list passes the outer list's order on to `concat`.
             lists.push(PartialValue::list(Vec::new(), *order));
             concat(&lists)
         }
@@ -116,22 +151,25 @@ fn flatten(value: &PartialValue) -> Option<PartialValue> {
 
 fn build_text(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
     Some(match (name, args) {
-        ("tostring", [one]) => Text(one.to_text()?),
-        ("tonumber", [one]) => Number(one.parse()?),
-        ("lower", [one]) => Text(one.known_text()?.to_lowercase()),
+        ("tostring", [value]) => Text(value.to_text()?),
+        ("tonumber", [value]) => Number(value.parse()?),
+        ("lower", [value]) => Text(value.known_text()?.to_lowercase()),
         ("join", [separator, list]) => {
             let texts = list.ordered()?.iter().map(PartialValue::to_text).collect::<Option<Vec<_>>>()?;
             Text(texts.join(&separator.known_text()?))
         }
         // No id or address contains a comma, but it may contain any other separator.
-        ("split", [separator, whole @ Text(text)]) => {
-            let separator =
-                separator.known_text().filter(|one| one == "," || (!one.is_empty() && whole.known_text().is_some()))?;
+        ("split", [separator, input @ Text(text)]) => {
+            let separator = separator.known_text()?;
+            let can_split = separator == "," || (!separator.is_empty() && input.known_text().is_some());
+            if !can_split {
+                return None;
+            }
             PartialValue::list(text.split(&separator).map(|part| Text(part.to_owned())).collect(), Order::Indexed)
         }
         ("format", [pattern, values @ ..]) => format(pattern, values)?,
         ("formatlist", [pattern, List(items, order)]) => {
-            let texts = items.iter().map(|one| format(pattern, std::slice::from_ref(one)));
+            let texts = items.iter().map(|value| format(pattern, std::slice::from_ref(value)));
             PartialValue::list(texts.collect::<Option<_>>()?, order.as_list())
         }
         // A part of a block that AWS assigns is treated as the whole block.
@@ -158,8 +196,8 @@ pub(super) fn operate(operator: BinaryOperator, left: &PartialValue, right: &Par
     let compute =
         |result: fn(i64, i64) -> Option<i64>| numbers().and_then(|(left, right)| result(left, right)).map(Number);
     match operator {
-        BinaryOperator::And => combine(&[left.clone(), right.clone()], false),
-        BinaryOperator::Or => combine(&[left.clone(), right.clone()], true),
+        BinaryOperator::And => all_true(&[left.clone(), right.clone()]),
+        BinaryOperator::Or => any_true(&[left.clone(), right.clone()]),
         _ if *left == Error || *right == Error => Some(Error),
         BinaryOperator::Eq => left.equals(right).map(Bool),
         BinaryOperator::NotEq => left.equals(right).map(|is_equal| Bool(!is_equal)),

@@ -74,9 +74,12 @@ impl ParsedModule {
                 if is_override {
                     module.has_overrides |= !block.has_ident("provider") && !block.has_ident("terraform");
                 } else if block.has_ident("locals") {
-                    module
-                        .locals
-                        .extend(block.body.into_attributes().map(|one| (one.key.as_str().to_owned(), one.value)));
+                    module.locals.extend(
+                        block
+                            .body
+                            .into_attributes()
+                            .map(|attribute| (attribute.key.as_str().to_owned(), attribute.value)),
+                    );
                 } else {
                     let key = block
                         .labels
@@ -120,13 +123,15 @@ impl ParsedModule {
 
 /// The files that the tool reads. Terraform ignores `main.tofu`, and OpenTofu reads it instead of `main.tf`.
 fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Vec<(String, String)> {
-    let twin = |path: &str| {
+    let shadowed_tf_name = |path: &str| {
         let (rest, json) = path.strip_suffix(".json").map_or((path, ""), |rest| (rest, ".json"));
         Some(format!("{}.tf{json}", rest.rsplit('/').next()?.strip_suffix(".tofu")?))
     };
-    let shadowed: BTreeSet<String> = files.iter().filter_map(|(path, _)| twin(path)).collect();
-    if is_from_terraform && shadowed.len() < files.len() {
-        files.retain(|(path, _)| twin(path).is_none());
+    let shadowed: BTreeSet<String> = files.iter().filter_map(|(path, _)| shadowed_tf_name(path)).collect();
+
+    let has_tf_files = shadowed.len() < files.len();
+    if is_from_terraform && has_tf_files {
+        files.retain(|(path, _)| shadowed_tf_name(path).is_none());
     } else {
         files.retain(|(path, _)| !shadowed.contains(path.rsplit('/').next().unwrap_or_default()));
     }
@@ -140,23 +145,25 @@ fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Ve
 fn parse_file(original: &str) -> Result<Body, usize> {
     const OPERATORS: [char; 5] = ['?', ':', '&', '|', '+'];
     let mut text = original.to_owned();
-    let mut offset = 0;
+    let mut error_offset = 0;
     for _ in 0..MAX_JOINED_LINES {
         match hcl_edit::parser::parse_body(&text) {
             Ok(body) => return Ok(body),
-            Err(error) => offset = text.floor_char_boundary(error.location().offset()),
+            Err(error) => error_offset = text.floor_char_boundary(error.location().offset()),
         }
-        let continues = |at: &usize| {
-            let line = text[..*at].rsplit('\n').next().unwrap_or_default();
-            let has_operator = line.trim_end().ends_with(OPERATORS) || text[*at..].trim_start().starts_with(OPERATORS);
+        let is_inside_expression = |line_end: &usize| {
+            let line = text[..*line_end].rsplit('\n').next().unwrap_or_default();
+            let has_operator =
+                line.trim_end().ends_with(OPERATORS) || text[*line_end..].trim_start().starts_with(OPERATORS);
             // A comment would swallow the next line.
             has_operator && !line.contains('#') && !line.contains("//")
         };
-        let breaks = [text[..offset].rfind('\n'), text[offset..].find('\n').map(|at| offset + at)];
-        let Some(at) = breaks.into_iter().flatten().find(continues) else { break };
-        text.replace_range(at..=at, " ");
+        let adjacent_line_ends =
+            [text[..error_offset].rfind('\n'), text[error_offset..].find('\n').map(|line_end| error_offset + line_end)];
+        let Some(line_end) = adjacent_line_ends.into_iter().flatten().find(is_inside_expression) else { break };
+        text.replace_range(line_end..=line_end, " ");
     }
-    Err(original[..offset].matches('\n').count() + 1)
+    Err(original[..error_offset].matches('\n').count() + 1)
 }
 
 /// A module at one place in the tree of calls.
@@ -165,6 +172,15 @@ struct CalledModule {
     can_be_evaluated: bool,
     /// The call in the user's own files, if the module was downloaded.
     remote_call: Option<SourceLocation>,
+}
+
+/// A module call whose files are still to be read.
+struct PendingModule<'a> {
+    key: String,
+    /// `None` if the module has not been downloaded.
+    dir: Option<PathBuf>,
+    remote_call: Option<SourceLocation>,
+    configuration: Option<&'a Value>,
 }
 
 /// The modules of a configuration.
@@ -188,7 +204,9 @@ impl TerraformSource {
         let mut chosen = None;
         for files in candidates {
             let source = Self::load(*files, document);
-            if !document.items.is_empty() && !document.items.iter().any(|item| source.locate(item, None).is_some()) {
+            let is_unrelated =
+                !document.items.is_empty() && !document.items.iter().any(|item| source.locate(item, None).is_some());
+            if is_unrelated {
                 unparsed.extend(source.unparsed);
             } else if source.is_same_as(document) {
                 chosen = Some(source);
@@ -215,13 +233,19 @@ impl TerraformSource {
     fn load(files: &dyn SourceFiles, document: &TerraformJson) -> Self {
         let manifest: Value =
             files.read_manifest().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-        let downloaded: BTreeMap<&str, &str> =
-            array_items(&manifest, "Modules").filter_map(|one| one["Key"].as_str().zip(one["Dir"].as_str())).collect();
+        let downloaded: BTreeMap<&str, &str> = array_items(&manifest, "Modules")
+            .filter_map(|entry| entry["Key"].as_str().zip(entry["Dir"].as_str()))
+            .collect();
 
         let mut source = Self { modules: BTreeMap::new(), notes: Vec::new(), unparsed: Vec::new() };
         let mut by_dir: BTreeMap<Option<PathBuf>, Rc<ParsedModule>> = BTreeMap::new();
-        let mut pending = vec![(String::new(), Some(PathBuf::new()), None, document.configuration.as_ref())];
-        while let Some((key, dir, remote_call, configuration)) = pending.pop() {
+        let mut pending = vec![PendingModule {
+            key: String::new(),
+            dir: Some(PathBuf::new()),
+            remote_call: None,
+            configuration: document.configuration.as_ref(),
+        }];
+        while let Some(PendingModule { key, dir, remote_call, configuration }) = pending.pop() {
             if source.modules.len() >= MAX_MODULE_CALLS || key.matches('.').count() > MAX_DEPTH {
                 break;
             }
@@ -234,14 +258,20 @@ impl TerraformSource {
 
             for (name, block) in parsed.blocks_of("module") {
                 let child = if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
-                let path = block.body.get_attribute("source").and_then(|one| one.value.as_str()).unwrap_or_default();
+                let path =
+                    block.body.get_attribute("source").and_then(|entry| entry.value.as_str()).unwrap_or_default();
                 let (dir, call) = if path.starts_with("./") || path.starts_with("../") {
                     (dir.as_ref().map(|dir| dir.join(path)), None)
                 } else {
                     (downloaded.get(child.as_str()).map(PathBuf::from), parsed.locate(&format!("module.{name}"), None))
                 };
                 let configuration = configuration.map(|module| &module["module_calls"][name]["module"]);
-                pending.push((child, dir, remote_call.clone().or(call), configuration));
+                pending.push(PendingModule {
+                    key: child,
+                    dir,
+                    remote_call: remote_call.clone().or(call),
+                    configuration,
+                });
             }
 
             let can_be_evaluated =

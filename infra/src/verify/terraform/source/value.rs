@@ -68,8 +68,9 @@ impl PartialValue {
         if entries.values().any(|value| *value == Self::Error) { Self::Error } else { Self::Map(Rc::new(entries)) }
     }
 
+    /// Builds a set. Its order is known only if all elements are known strings, or if there is just one.
     pub(super) fn set(items: Vec<Self>) -> Self {
-        let texts = items.iter().map(|item| item.known_text().filter(|_| matches!(item, Self::Text(_))));
+        let texts = items.iter().map(|item| if matches!(item, Self::Text(_)) { item.known_text() } else { None });
         match texts.collect::<Option<BTreeSet<String>>>() {
             Some(texts) => Self::list(texts.into_iter().map(Self::Text).collect(), Order::Set),
             None if items.len() == 1 => Self::list(items, Order::Set),
@@ -83,8 +84,10 @@ impl PartialValue {
             Value::Bool(flag) => Self::Bool(*flag),
             Value::Number(number) => number.as_i64().map_or(Self::Unknown, Self::Number),
             Value::String(text) => Self::text(text),
-            Value::Array(all) => Self::list(all.iter().map(Self::from_json).collect(), Order::Indexed),
-            Value::Object(all) => Self::map(all.iter().map(|(key, one)| (key.clone(), Self::from_json(one))).collect()),
+            Value::Array(children) => Self::list(children.iter().map(Self::from_json).collect(), Order::Indexed),
+            Value::Object(children) => {
+                Self::map(children.iter().map(|(key, child)| (key.clone(), Self::from_json(child))).collect())
+            }
         }
     }
 
@@ -130,25 +133,26 @@ impl PartialValue {
             _ if self.as_placeholder().is_some() || other.as_placeholder().is_some() => None,
             (Self::Null, _) | (_, Self::Null) => Some(self == other),
             _ if self.known_text()? != other.known_text()? => Some(false),
+            _ if self == other => Some(true),
             // Terraform may have converted one of 1 and "1" to the other's type.
-            _ => (self == other).then_some(true),
+            _ => None,
         }
     }
 
     /// The keys and values over which `for` and `dynamic` iterate, and the order of the result.
     pub(super) fn entries(&self) -> Option<(Vec<(Self, Self)>, Order)> {
         let (items, order) = match self {
-            Self::Map(all) => {
+            Self::Map(map) => {
                 return Some((
-                    all.iter().map(|(key, one)| (Self::Text(key.clone()), one.clone())).collect(),
+                    map.iter().map(|(key, value)| (Self::Text(key.clone()), value.clone())).collect(),
                     Order::Indexed,
                 ));
             }
             Self::List(items, order) => (items, *order),
             _ => return None,
         };
-        let entry = |(item, at): (&Self, i64)| match order {
-            Order::Indexed => (Self::Number(at), item.clone()),
+        let entry = |(item, index): (&Self, i64)| match order {
+            Order::Indexed => (Self::Number(index), item.clone()),
             Order::Set => (item.clone(), item.clone()),
             Order::Unknown => (Self::Unknown, item.clone()),
         };
@@ -173,12 +177,14 @@ impl PartialValue {
             ("bool", _) => Self::Bool(self.parse()?),
             ("list", Self::List(items, order)) => Self::list(items.iter().map(element).collect(), order.as_list()),
             ("set", Self::List(items, _)) => Self::set(items.iter().map(element).collect()),
-            ("map", Self::Map(all)) => Self::map(all.iter().map(|(key, one)| (key.clone(), element(one))).collect()),
-            ("object", Self::Map(all)) => {
+            ("map", Self::Map(entries)) => {
+                Self::map(entries.iter().map(|(key, entry)| (key.clone(), element(entry))).collect())
+            }
+            ("object", Self::Map(entries)) => {
                 let mut converted = BTreeMap::new();
                 for (key, kind) in inner?.as_object()?.iter() {
                     let key = literal_key(key)?;
-                    let value = all.get(key).unwrap_or(&Self::Null).convert(kind.expr(), default);
+                    let value = entries.get(key).unwrap_or(&Self::Null).convert(kind.expr(), default);
                     converted.insert(key.to_owned(), value.unwrap_or(Self::Unknown));
                 }
                 Self::map(converted)

@@ -33,6 +33,9 @@ pub(super) fn plan_between(before: &[Value], after: &[Value]) -> Value {
 }
 
 /// The check and severity of each finding, and then each change.
+///
+/// `001 High` is a finding of KV-OPEN-001, and `007?High` an undetermined one that is high at worst. `+` precedes
+/// traffic that the plan opens, `-` traffic that it closes, and `+?` or `-?` traffic for which that is not certain.
 fn review(plan: &Value, source: &str, rows: &str) -> String {
     let inventory = read(plan, &[("", source)]);
     let (policy, _) = parse_policy(&format!("denied: [{rows}]")).expect("a policy");
@@ -92,74 +95,127 @@ pub(super) fn instance(subnet: &str, is_public: bool, group: &str) -> Value {
     resource("aws_instance.i", values)
 }
 
+/// Reviews a plan that turns the resources `before` into those `after`, both within [`network`].
+fn review_edit(before: Vec<Value>, after: Vec<Value>) -> String {
+    review(&plan_between(&[network(), before].concat(), &[network(), after].concat()), "", "")
+}
+
+const PUBLIC_SUBNET: &str = "subnet-1";
+const PRIVATE_SUBNET: &str = "subnet-2";
+/// A subnet that the plan does not show.
+const UNSEEN_SUBNET: &str = "subnet-9";
+const WEB_GROUP: &str = "sg-1";
+const SSH_GROUP: &str = "sg-2";
+const OTHER_SSH_GROUP: &str = "sg-3";
+const DATABASE_GROUP: &str = "sg-4";
+/// A group that the plan does not show.
+const UNSEEN_GROUP: &str = "sg-9";
+
+fn public_instance(group: &str) -> Value {
+    instance(PUBLIC_SUBNET, true, group)
+}
+
+fn private_instance(group: &str) -> Value {
+    instance(PUBLIC_SUBNET, false, group)
+}
+
+/// An instance that the plan launches, so that its subnet decides whether it gets a public address.
+fn new_instance(subnet: &str, group: &str) -> Value {
+    resource("aws_instance.i", json!({"subnet_id": subnet, "vpc_security_group_ids": [group]}))
+}
+
 #[test]
 fn newly_exposed_resource_is_an_opening() {
-    let open = "001 High; +tcp/22 from 0.0.0.0/0 to instance.i";
-    let maybe = "007?High; +?tcp/22 from 0.0.0.0/0 to instance.i";
-    let public = |group| instance("subnet-1", true, group);
-    let hidden = |group| instance("subnet-1", false, group);
-    let unrouted = instance("subnet-2", true, "sg-2");
-    let outside = instance("subnet-9", true, "sg-2");
-    let launch = |subnet| resource("aws_instance.i", json!({"subnet_id": subnet, "vpc_security_group_ids": ["sg-2"]}));
+    let web = || public_instance(WEB_GROUP);
+    let bastion = || public_instance(SSH_GROUP);
+    let unrouted = || instance(PRIVATE_SUBNET, true, SSH_GROUP);
     let address = resource("aws_eip.i", json!({"instance": "i-1"}));
     let route = resource("aws_route.r", json!({"route_table_id": "rtb-0", "destination_cidr_block": "0.0.0.0/0"}));
     let attachment = resource(
         "aws_network_interface_sg_attachment.a",
-        json!({"security_group_id": "sg-2", "network_interface_id": "eni-1"}),
+        json!({"security_group_id": SSH_GROUP, "network_interface_id": "eni-1"}),
     );
     let deny = json!({"id": "n", "network_acl_id": "acl-0", "rule_number": 1, "rule_action": "deny", "protocol": "6", "from_port": 22, "to_port": 22, "cidr_block": "0.0.0.0/0"});
+
+    for (edit, before, after) in [
+        ("swap the group", vec![web()], vec![bastion()]),
+        ("launch in a public subnet", vec![], vec![new_instance(PUBLIC_SUBNET, SSH_GROUP)]),
+        ("add an Elastic IP", vec![private_instance(SSH_GROUP)], vec![private_instance(SSH_GROUP), address]),
+        ("add a default route", vec![unrouted()], vec![unrouted(), route]),
+        ("attach a second group", vec![web()], vec![web(), attachment]),
+        ("delete the ACL's denial", vec![bastion(), resource("aws_network_acl_rule.n", deny)], vec![bastion()]),
+        ("replace an unseen group", vec![public_instance(UNSEEN_GROUP)], vec![new_instance(PUBLIC_SUBNET, SSH_GROUP)]),
+    ] {
+        assert_eq!(review_edit(before, after), "001 High; +tcp/22 from 0.0.0.0/0 to instance.i", "{edit}");
+    }
+}
+
+#[test]
+fn edit_that_exposes_nothing_new_is_no_opening() {
+    let launch = |subnet| new_instance(subnet, SSH_GROUP);
+    let relaunched =
+        with(public_instance(UNSEEN_GROUP), json!({"values": new_instance(PUBLIC_SUBNET, UNSEEN_GROUP)["values"]}));
+
+    for (edit, before, after) in [
+        ("swap equal groups", vec![public_instance(OTHER_SSH_GROUP)], public_instance(SSH_GROUP)),
+        ("swap the group of a private instance", vec![private_instance(WEB_GROUP)], private_instance(SSH_GROUP)),
+        ("launch in a private subnet", vec![], launch(PRIVATE_SUBNET)),
+        ("relaunch an exposed instance", vec![public_instance(SSH_GROUP)], launch(PUBLIC_SUBNET)),
+        ("relaunch in an unseen public subnet", vec![instance(UNSEEN_SUBNET, true, SSH_GROUP)], launch(UNSEEN_SUBNET)),
+        (
+            "relaunch in an unseen private subnet",
+            vec![instance(UNSEEN_SUBNET, false, SSH_GROUP)],
+            launch(UNSEEN_SUBNET),
+        ),
+        ("relaunch with the same unseen group", vec![public_instance(UNSEEN_GROUP)], relaunched),
+    ] {
+        assert_eq!(review_edit(before, vec![after]), "", "{edit}");
+    }
+}
+
+#[test]
+fn exposure_through_an_unseen_subnet_or_group_is_undetermined() {
+    let in_unseen_subnet = |group| vec![instance(UNSEEN_SUBNET, true, group)];
+    let may_open_ssh = "007?High; +?tcp/22 from 0.0.0.0/0 to instance.i";
+    assert_eq!(review_edit(in_unseen_subnet(WEB_GROUP), in_unseen_subnet(SSH_GROUP)), may_open_ssh);
+
+    let result = review_edit(vec![public_instance(WEB_GROUP)], vec![public_instance(UNSEEN_GROUP)]);
+    let may_open_anything = "007?Critical; +?";
+    assert!(result.starts_with(may_open_anything), "{result}");
+}
+
+#[test]
+fn databases_services_and_scaling_groups_are_exposed_like_instances() {
     let database = |is_public| {
         resource(
             "aws_db_instance.d",
-            json!({"id": "db", "db_subnet_group_name": "d", "publicly_accessible": is_public, "vpc_security_group_ids": ["sg-4"]}),
+            json!({"id": "db", "db_subnet_group_name": "d", "publicly_accessible": is_public, "vpc_security_group_ids": [DATABASE_GROUP]}),
         )
     };
     let service = |is_public| {
         resource(
             "aws_ecs_service.s",
-            json!({"id": "s", "network_configuration": [{"assign_public_ip": is_public, "security_groups": ["sg-2"], "subnets": ["subnet-1"]}]}),
+            json!({"id": "s", "network_configuration": [{"assign_public_ip": is_public, "security_groups": [SSH_GROUP], "subnets": [PUBLIC_SUBNET]}]}),
         )
     };
-    let template = resource("aws_launch_template.t", json!({"id": "lt-1", "vpc_security_group_ids": ["sg-2"]}));
+    let template = resource("aws_launch_template.t", json!({"id": "lt-1", "vpc_security_group_ids": [SSH_GROUP]}));
     let scaling = resource(
         "aws_autoscaling_group.a",
-        json!({"launch_template": [{"id": "lt-1"}], "vpc_zone_identifier": ["subnet-1"]}),
+        json!({"launch_template": [{"id": "lt-1"}], "vpc_zone_identifier": [PUBLIC_SUBNET]}),
     );
-    for (before, after, expected) in [
-        (vec![public("sg-1")], vec![public("sg-2")], open),
-        (vec![public("sg-3")], vec![public("sg-2")], ""),
-        (vec![hidden("sg-1")], vec![hidden("sg-2")], ""),
-        (vec![], vec![launch("subnet-1")], open),
-        (vec![], vec![launch("subnet-2")], ""),
-        (vec![public("sg-2")], vec![launch("subnet-1")], ""),
-        (vec![hidden("sg-2")], vec![hidden("sg-2"), address], open),
-        (vec![unrouted.clone()], vec![unrouted, route], open),
-        (vec![public("sg-1")], vec![public("sg-1"), attachment], open),
-        (vec![public("sg-2"), resource("aws_network_acl_rule.n", deny)], vec![public("sg-2")], open),
-        (vec![instance("subnet-9", true, "sg-1")], vec![outside.clone()], maybe),
-        (vec![outside], vec![launch("subnet-9")], ""),
-        (vec![instance("subnet-9", false, "sg-2")], vec![launch("subnet-9")], ""),
-        (vec![public("sg-9")], vec![launch("subnet-1")], open),
-        (
-            vec![public("sg-9")],
-            vec![with(
-                public("sg-9"),
-                json!({"values": with(launch("subnet-1")["values"].clone(), json!({"vpc_security_group_ids": ["sg-9"]}))}),
-            )],
-            "",
-        ),
-        (vec![public("sg-1")], vec![public("sg-9")], "007?Critical; +?"),
-        (vec![database(false)], vec![database(true)], "002 Critical; +tcp/5432 from 0.0.0.0/0 to db_instance.d"),
-        (vec![service(false)], vec![service(true)], "001 High; +tcp/22 from 0.0.0.0/0 to ecs_service.s"),
-        (vec![template.clone()], vec![template, scaling], "001 High; +tcp/22 from 0.0.0.0/0 to autoscaling_group.a"),
-    ] {
-        let plan = plan_between(&[network(), before.clone()].concat(), &[network(), after.clone()].concat());
-        let result = review(&plan, "", "");
-        assert!(
-            result == expected || (expected.ends_with('?') && result.starts_with(expected)),
-            "{result}: {before:?} to {after:?}"
-        );
-    }
+
+    assert_eq!(
+        review_edit(vec![database(false)], vec![database(true)]),
+        "002 Critical; +tcp/5432 from 0.0.0.0/0 to db_instance.d"
+    );
+    assert_eq!(
+        review_edit(vec![service(false)], vec![service(true)]),
+        "001 High; +tcp/22 from 0.0.0.0/0 to ecs_service.s"
+    );
+    assert_eq!(
+        review_edit(vec![template.clone()], vec![template, scaling]),
+        "001 High; +tcp/22 from 0.0.0.0/0 to autoscaling_group.a"
+    );
 }
 
 #[test]
