@@ -62,11 +62,11 @@ verify: ## formatting, lints and licences, without any test
 	sh .ci/deny.sh
 	sh .ci/lint.sh
 
-fix: ## format the code, and regenerate the OpenAPI document, the command reference and terraform/cluster
+fix: ## format the code, and regenerate the OpenAPI document, the command reference, the network tables and terraform/cluster
 	$(CARGO) fmt --all
 	$(CARGO) fmt --manifest-path kvnode/fuzz/Cargo.toml
 	KVSTORE_REGENERATE=1 $(CARGO) test -p kvnode --lib --locked openapi
-	KVSTORE_REGENERATE=1 $(CARGO) test --workspace --no-default-features --test it --locked -- command_reference terraform_module
+	KVSTORE_REGENERATE=1 $(CARGO) test --workspace --no-default-features --test it --locked -- command_reference network_tables terraform_module
 
 bench: build ## measure puts and gets of 1 KiB at 1, 16 and 64 connections on a temporary cluster
 	sh .ci/bench.sh

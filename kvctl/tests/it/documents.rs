@@ -5,6 +5,7 @@
 
 mod book;
 mod command_reference;
+mod network_tables;
 mod terraform_module;
 
 use std::collections::{BTreeMap, BTreeSet};
