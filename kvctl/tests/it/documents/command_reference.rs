@@ -2,6 +2,7 @@
 //!
 //! The pages are checked in, so that a git host shows them and the book needs no compiler. `make fix` rewrites them.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::{Arg, ArgAction, Command, CommandFactory};
@@ -10,6 +11,9 @@ use super::repository_root;
 
 /// The first line of a generated page.
 pub(super) const GENERATED_NOTICE: &str = "<!-- Generated from the program's help by `make fix`. Do not edit. -->";
+
+/// For each table row of an option, the first command whose section has it.
+type PrintedOptions = BTreeMap<String, String>;
 
 #[test]
 fn command_reference_is_current() {
@@ -30,15 +34,30 @@ fn help_text_is_not_read_as_markup() {
     assert_eq!(table_row("`a|b`", "one\ntwo"), "| `a\\|b` | one two |\n");
 }
 
+#[test]
+fn shared_option_groups_are_printed_once() {
+    let option = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
+    let group = [Arg::new("name").help("Which cluster"), option("zones", "How wide"), option("nodes", "How many")];
+    let page = render_page(Command::new("tool").subcommands([
+        Command::new("plan").args(group.clone()),
+        Command::new("up").args(group),
+        Command::new("down").args([option("zones", "How wide"), option("nodes", "Which to stop")]),
+    ]));
+    assert!(page.contains("with [`tool plan`](#tool-plan): `--zones`, `--nodes`.\n"), "{page}");
+    for (help, count) in [("How many", 1), ("Which cluster", 2), ("How wide", 2), ("Which to stop", 1)] {
+        assert_eq!(page.matches(help).count(), count, "{help} in {page}");
+    }
+}
+
 fn render_page(mut program: Command) -> String {
     program.build();
     let mut page = format!("{GENERATED_NOTICE}\n");
-    render_command(&mut page, &program, &[]);
+    render_command(&mut page, &program, &[], &mut PrintedOptions::new());
     page
 }
 
 /// Appends the sections of a command and its subcommands. `parents` starts with the program.
-fn render_command(page: &mut String, command: &Command, parents: &[&Command]) {
+fn render_command(page: &mut String, command: &Command, parents: &[&Command], printed: &mut PrintedOptions) {
     let path = [parents, &[command]].concat();
     let name = path.iter().map(|it| it.get_name()).collect::<Vec<_>>().join(" ");
     let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
@@ -56,33 +75,65 @@ fn render_command(page: &mut String, command: &Command, parents: &[&Command]) {
         let link = format!("[`{0}`](#{1}-{0})", subcommand.get_name(), name.replace(' ', "-"));
         page.push_str(&table_row(&link, &subcommand.get_about().map(ToString::to_string).unwrap_or_default()));
     }
-    render_arguments(page, command, parents);
+    let mut arguments = own_arguments(command, parents);
+    let links = link_shared_options(&mut arguments, &name, printed);
+    render_arguments(page, arguments);
+    page.push_str(&links);
     if let Some(examples) = command.get_after_long_help().or(command.get_after_help()) {
         render_after_help(page, &examples.to_string());
     }
     for subcommand in subcommands {
-        render_command(page, subcommand, &path);
+        render_command(page, subcommand, &path, printed);
     }
 }
 
-/// Appends one table for each heading of the help. A global option appears only where it is declared.
-fn render_arguments(page: &mut String, command: &Command, parents: &[&Command]) {
+/// Returns the visible arguments of a command. A global option appears only where it is declared.
+fn own_arguments<'a>(command: &'a Command, parents: &[&Command]) -> Vec<&'a Arg> {
     let is_inherited = |argument: &Arg| {
         let mut of_parents = parents.iter().flat_map(|parent| parent.get_arguments());
         argument.is_global_set() && of_parents.any(|it| it.get_id() == argument.get_id())
     };
     let is_help = |argument: &Arg| matches!(argument.get_action(), ArgAction::Help);
-    let mut arguments: Vec<&Arg> =
-        command.get_arguments().filter(|it| !it.is_hide_set() && !is_help(it) && !is_inherited(it)).collect();
+    command.get_arguments().filter(|it| !it.is_hide_set() && !is_help(it) && !is_inherited(it)).collect()
+}
+
+/// Removes the groups of options that an earlier command describes, and returns paragraphs that link to them.
+///
+/// A single shared option stays, because its row is hardly longer than a link.
+fn link_shared_options(arguments: &mut Vec<&Arg>, command: &str, printed: &mut PrintedOptions) -> String {
+    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for &argument in arguments.iter() {
+        let Some(long) = argument.get_long() else { continue };
+        let first = printed.entry(argument_row(argument)).or_insert_with(|| command.to_owned());
+        groups.entry(first.clone()).or_default().push(long);
+    }
+    groups.remove(command);
+
+    let mut links = String::new();
+    for (first, options) in groups.iter().filter(|(_, options)| options.len() > 1) {
+        arguments.retain(|it| it.get_long().is_none_or(|long| !options.contains(&long)));
+        let (anchor, list) = (first.replace(' ', "-"), options.join("`, `--"));
+        writeln!(links, "\nThis command shares these options with [`{first}`](#{anchor}): `--{list}`.")
+            .expect("a string");
+    }
+    links
+}
+
+/// Appends one table for each heading of the help.
+fn render_arguments(page: &mut String, mut arguments: Vec<&Arg>) {
     arguments.sort_by_key(|it| (it.get_help_heading().is_some(), !it.is_positional()));
     while let Some(first) = arguments.first().copied() {
         let heading = first.get_help_heading();
         writeln!(page, "\n| {} | meaning |\n|---|---|", heading.unwrap_or("argument")).expect("a string");
         for argument in arguments.extract_if(.., |it| it.get_help_heading() == heading) {
-            let short = argument.get_short().map(|letter| format!("`-{letter}`, ")).unwrap_or_default();
-            page.push_str(&table_row(&format!("{short}`{argument}`"), &describe(argument)));
+            page.push_str(&argument_row(argument));
         }
     }
+}
+
+fn argument_row(argument: &Arg) -> String {
+    let short = argument.get_short().map(|letter| format!("`-{letter}`, ")).unwrap_or_default();
+    table_row(&format!("{short}`{argument}`"), &describe(argument))
 }
 
 fn describe(argument: &Arg) -> String {
