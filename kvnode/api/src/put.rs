@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::{media, times};
 
-/// The default and highest limit on the size of a value.
+/// The default and highest limit on the size of a value. Every replica holds a whole value in memory.
 pub const MAX_VALUE_BYTES: usize = 1024 * 1024;
 /// The valid TTLs. The longest, about ten years, is far from overflowing a hybrid timestamp.
 pub const TTL_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(10 * 366 * 86_400);

@@ -45,7 +45,7 @@ REQUESTS = {
     "compare-and-set": SESSIONS | {"task": "swap"},
     "put and watch": SESSIONS | {"task": "watch"},
 }
-# What docs/operations/limits.md allows besides the cache and the key index: twice the smallest budget, and the process.
+# What docs/operations/sizing.md allows besides the cache and the key index: twice the smallest budget, and the process.
 OTHER_MEMORY_MIB = 2 * 128 + 200
 WAIT_SECONDS = 3600
 

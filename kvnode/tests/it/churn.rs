@@ -23,7 +23,7 @@ const TTL: Duration = Duration::from_secs(60);
 const VOTE_RETENTION: Duration = Duration::from_secs(122);
 const GC_TIMEOUT: Duration = Duration::from_secs(1800);
 const MIB: f64 = 1_048_576.0;
-/// The peak of `docs/operations/limits.md` for a cache of 128 MiB: the cache, the key index, two budgets and the process.
+/// The peak of `docs/operations/sizing.md` for a cache of 128 MiB: the cache, the key index, two budgets and the process.
 const DOCUMENTED_PEAK_MIB: f64 = 3.0 * 128.0 + 16.0 + 2.0 * 128.0 + 200.0;
 
 fn new_key(prefix: &str) -> Vec<u8> {

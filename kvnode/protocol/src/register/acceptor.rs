@@ -16,7 +16,8 @@ use super::history::{self, UpdateHistory};
 /// Number of outcomes that a proposal retains. It is enough for a timely retry, and costs a few hundred bytes for each
 /// key that has conditional writes.
 pub const RETAINED_OUTCOMES: usize = 8;
-/// Maximum number of older, [pinned](Proposal::pinning_last) writes that a proposal retains in addition.
+/// Maximum number of older, [pinned](Proposal::pinning_last) writes that a proposal retains in addition. All its
+/// results then take about 5 KB.
 pub const MAX_PINNED_OUTCOMES: usize = 64;
 
 /// A Paxos ballot, which orders proposals. A proposer never reuses one.

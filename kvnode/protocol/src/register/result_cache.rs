@@ -17,6 +17,7 @@ const GENERATION_DURATION: Duration = Duration::from_secs(15);
 /// Results stay cached longer than the history's retry window plus its time granularity and a generation.
 const CACHE_RETENTION: Duration = Duration::from_secs(105);
 const GENERATION_ENTRIES: usize = 50_000;
+/// Bounds the cache's memory, at 600 000 results.
 const MAX_GENERATIONS: usize = 12;
 
 /// The cache lookup that a proposer needs before it can apply a batch.

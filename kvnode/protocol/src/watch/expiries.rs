@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use crate::key::Key;
 use crate::stamp::Stamp;
 
-/// Maximum number of keys whose expiry is tracked.
+/// Maximum number of keys whose expiry is tracked. It bounds the node's memory.
 pub const MAX_TRACKED_EXPIRIES: usize = 256 * 1024;
 
 /// The expiry of one value.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::ObservedVersion;
 use crate::key::Key;
 
-/// Maximum number of queued keys per watcher.
+/// Maximum number of queued keys per watcher. It bounds the memory that a slow client holds.
 pub const MAX_QUEUED_KEYS: usize = 4096;
 /// Maximum bytes of queued values per watcher. A single value always fits.
 pub const MAX_QUEUED_BYTES: usize = 4 << 20;

@@ -26,7 +26,7 @@ use crate::node::operation::{FailedOperation, OperationOptions};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
-/// How long GC waits for the round on one key.
+/// How long GC waits for the round on one key. A replica may be down.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The caller for which the votes of a key are settled.

@@ -22,7 +22,7 @@ use crate::runtime::safeguard::Safeguard;
 use crate::storage::{MAX_DOCUMENT_BYTES, Storage};
 
 const FORMAT: u8 = 1;
-/// How long saving the result cache may delay a shutdown.
+/// How long saving the result cache may delay a shutdown. The disk may hang.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct ResultCache {

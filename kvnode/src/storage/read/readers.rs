@@ -27,6 +27,7 @@ const SLOW_READ_THRESHOLD: Duration = Duration::from_micros(50);
 const SMALL_STORE_BYTES: u64 = 8 << 20;
 /// Threads are started as needed. This many keep an SSD busy.
 const MAX_THREADS: usize = 16;
+/// Bounds the memory of queued reads. Beyond it, the other replicas have to respond.
 const MAX_WAITING: usize = 16_384;
 /// Reads do not queue behind a batch that has already taken this long, because the disk may hang.
 const MAX_AWAITED_SYNC: Duration = Duration::from_millis(20);

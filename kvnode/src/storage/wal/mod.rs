@@ -39,6 +39,7 @@ use super::integrity::tally;
 use crate::runtime::wal_file;
 
 const MIN_HALF_BYTES: u64 = 64 << 10;
+/// Bounds the time that a start spends replaying the log.
 const MAX_HALF_BYTES: u64 = 32 << 20;
 /// Below the hard floor a half grows only to this size, so that the log does not use up the reserve.
 const SHORT_HALF_BYTES: u64 = 4 << 20;

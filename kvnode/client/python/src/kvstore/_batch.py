@@ -76,7 +76,7 @@ def build_call(operations: Sequence[Operation]) -> Call:
     encoded = [_encode(operation) for operation in operations]
     writes = [each for each in encoded if each["op"] != "get"]
     call = Call("POST", "/v1/batch", headers={"Content-Type": "application/json"}, is_harmless=not writes)
-    # Nodes accept idempotency keys only on conditional puts and deletes. One other write forbids any retry.
+    # Only conditional puts and deletes take the field `operation`. One other write forbids any retry.
     if writes and all(each["op"] != "renew" and each.keys() & {"if_match", "if_none_match"} for each in writes):
         call.named = NamedWrite(None, is_update=False)
         for each in writes:

@@ -60,7 +60,7 @@ def put(
         call.headers["If-None-Match"] = "*"
     if content_type:
         call.headers["Content-Type"] = content_type
-    # Nodes accept no idempotency key on a plain write.
+    # A plain write gets no idempotency key, which would cost it further disk syncs.
     return call.idempotent(key, is_update=keep_ttl) if create or keep_ttl or if_match is not None else call
 
 

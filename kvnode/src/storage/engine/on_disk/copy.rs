@@ -17,7 +17,7 @@ use crate::storage::format::keyspace;
 
 /// Bytes copied in one step, for which writes wait.
 const STEP_BYTES: usize = 256 << 10;
-/// Bytes of writes that are kept for a copy while it opens.
+/// Bytes of writes that are kept for a copy while it opens. They are in memory, so more of them fail the copy.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 /// No row begins with this byte.
 const AFTER_ALL_ROWS: &[u8] = &[u8::MAX];
