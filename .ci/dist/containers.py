@@ -20,7 +20,7 @@ from signal import SIGINT, SIGKILL, SIGTERM
 
 from container_host import Container, ContainerHost, Service, address, forward_port, shell
 
-MANUAL = Path(__file__).parents[2] / "docs/operations/install.md"
+MANUAL = Path(__file__).parents[2] / "docs/operations/containers.md"
 NODES = ["a1", "b1", "c1"]
 CLIENT_ADDRESS = 200
 

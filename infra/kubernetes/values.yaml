@@ -1,4 +1,4 @@
-# docs/operations/containers.md explains how the chart installs, upgrades and resizes a cluster.
+# docs/operations/kubernetes.md explains how the chart installs, upgrades and resizes a cluster.
 
 image:
   # Push the image of `docker build` or `make dist` to your registry, and name it here.

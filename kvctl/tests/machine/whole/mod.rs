@@ -2,8 +2,8 @@
 //!
 //! `account` is the emulated account and the operator's machine, `hypervisor` runs the machines, and the Python files
 //! add the SSM agent, the metadata service and the load balancer. The scenario is the acceptance run in
-//! `kvctl/tests/acceptance`, the same program that `make test-real-aws` runs. `docs/aws/assumptions.md` lists what is
-//! real.
+//! `kvctl/tests/acceptance`, the same program that `make test-real-aws` runs. `docs/internals/aws-testing.md` lists
+//! what is real.
 
 mod account;
 mod existing;
