@@ -17,6 +17,7 @@ from urllib.parse import unquote, urlsplit
 
 ROOT = Path(__file__).resolve().parent.parent
 SUMMARY = Path("docs/SUMMARY.md")
+ADR_INDEX = Path("docs/adr/README.md")
 # Code comes first, so that text in it is not taken for a link.
 CODE_OR_LINK = re.compile(r"(?s:```.*?```)|`[^`]*`|\[(?P<text>[^\[\]]*)\]\((?P<url>[^)\s]+)\)")
 
@@ -50,6 +51,16 @@ def collect_page(page: Path, out: Path) -> None:
     write(out / page, CODE_OR_LINK.sub(follow, (ROOT / page).read_text(encoding="utf-8")))
 
 
+def summary_with_adrs() -> str:
+    """Returns the summary with the ADRs nested below their index, because mdBook renders only listed pages."""
+    index = (ROOT / ADR_INDEX).read_text(encoding="utf-8")
+    records = [line for line in index.splitlines(keepends=True) if line.startswith("- [")]
+    nested = "".join("  " + record.replace("](", "](adr/") for record in records)
+
+    index_link = "(adr/README.md)\n"
+    return (ROOT / SUMMARY).read_text(encoding="utf-8").replace(index_link, index_link + nested)
+
+
 def collect(out: Path) -> None:
     def add_page(link: re.Match[str]) -> str:
         page = local_target(SUMMARY, link["url"]) if link["url"] else None
@@ -61,7 +72,7 @@ def collect(out: Path) -> None:
         return f"[{link['text']}]({page})"
 
     shutil.copytree(ROOT / "docs", out / "docs", ignore=shutil.ignore_patterns("*.md"))
-    write(out / "SUMMARY.md", CODE_OR_LINK.sub(add_page, (ROOT / SUMMARY).read_text(encoding="utf-8")))
+    write(out / "SUMMARY.md", CODE_OR_LINK.sub(add_page, summary_with_adrs()))
 
 
 class RenderedPage(HTMLParser):

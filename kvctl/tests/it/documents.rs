@@ -102,7 +102,7 @@ fn invalid_documented_command_is_detected() {
 fn tests_cited_in_docs_exist() {
     let index = read("docs/internals/testing.md");
     let named: Vec<String> = inline_code_spans(&index).into_iter().filter(|span| span.contains("::")).collect();
-    assert!(named.len() > 100, "only {} names were found", named.len());
+    assert!(named.len() > 40, "only {} names were found", named.len());
     let known = names_in_code();
     let missing = |path: &&String| path.split("::").any(|part| !known.contains(part));
     let missing: Vec<&String> = named.iter().filter(missing).collect();

@@ -10,18 +10,20 @@ use super::{anchors, extract_links, find_files, link_resolves, load_markdown_fil
 
 #[test]
 fn summary_lists_every_page_once() {
-    let listed = extract_links(&read("docs/SUMMARY.md"));
+    let mut listed = extract_links(&read("docs/SUMMARY.md"));
+    // The book takes the ADRs from their index.
+    listed.extend(extract_links(&read("docs/adr/README.md")).iter().map(|link| format!("adr/{link}")));
+
     let mut wrong = Vec::new();
     for document in load_markdown_files() {
         let Ok(page) = document.path.strip_prefix("docs") else { continue };
         let count = listed.iter().filter(|link| Path::new(link) == page).count();
-        // A moved page leaves a pointer for the links of earlier releases.
-        let is_page = page != Path::new("SUMMARY.md") && !document.text.contains("\nThis page has moved to ");
+        let is_page = page != Path::new("SUMMARY.md");
         if count != usize::from(is_page) {
             wrong.push(format!("{} is listed {count} times", page.display()));
         }
     }
-    assert!(wrong.is_empty(), "correct docs/SUMMARY.md:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "correct docs/SUMMARY.md or docs/adr/README.md:\n{}", wrong.join("\n"));
 }
 
 #[test]
