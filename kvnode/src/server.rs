@@ -196,7 +196,7 @@ async fn run_with_store(
     signals: Signals,
 ) -> Result<(), Error> {
     let quarantined = storage.quarantined().cloned();
-    let found = storage.batch_number();
+    let batch_at_open = storage.batch_number();
     let kept = identity::load(&config.name, &storage)?;
     let loaded = credentials::load(config)?;
     credentials::api_certificate::verify(config)?;
@@ -204,7 +204,7 @@ async fn run_with_store(
     let running = TaskGroups::default();
 
     let local = PeerIdentity { name: config.name.clone(), id: kept.node };
-    let claim = lineage::claim_node_id(&kept, config.addresses.advertise_peer, &storage, found)?;
+    let claim = lineage::claim_node_id(&kept, config.addresses.advertise_peer, &storage, batch_at_open)?;
     let trust = start::peer_trust(&loaded)?;
     let local = Arc::new(LocalIdentity::new(local, None).authenticating(claim, Arc::clone(&trust)));
     let peer_tls = Arc::new(PeerTls::new(&config.name, &loaded.pem)?);
@@ -220,15 +220,17 @@ async fn run_with_store(
         seed_tasks: &running.ports,
     })?;
     on_started(AdvertisedAddresses(gossip.clone()), &running.ports);
+
     running.core.spawn("scrub", scrub::run(node.clone(), storage, running.core.clone()));
     let relay = RelayReceiver::new(node.clone(), running.core.clone());
     let peers = start::peer_server(relay.clone(), &peer_tls, &local, listeners.peer, &running);
+
     // A quarantined store stays on disk until an operator removes it, even long after the rebuild.
-    let quarantined = quarantined.filter(|_| node.view().local.put_aside.is_some());
+    let quarantined = if node.view().local.put_aside.is_some() { quarantined } else { None };
     match &quarantined {
         // Do not bootstrap: that involves voting, and this node has lost its promises.
-        Some(aside) => tracing::error!(
-            at = aside.at, reason = aside.reason, folder = %aside.folder.display(),
+        Some(store) => tracing::error!(
+            at = store.at, reason = store.reason, folder = %store.folder.display(),
             "this node's store was quarantined: it has a new id, holds no data, and does not vote until it is rebuilt"
         ),
         None => running.core.spawn("first ring", form_ring(node.clone(), config.clone())),
@@ -239,6 +241,8 @@ async fn run_with_store(
     let api = Api::new(node.clone(), access.clone(), start::api_limits(config), node.metrics(), rand::random());
     running.core.spawn("token expiry", access.clone().warn_of_expiry());
     running.core.spawn("past requests", record_request_history(node.metrics()));
+
+    // Opening waits for quorums, so it runs beside the wait for a stop signal.
     let open = async {
         open_api(config, &node, listeners.api, api.clone(), &api_tls, &running).await?;
         relay.open(api);
@@ -246,10 +250,12 @@ async fn run_with_store(
         announce_if_standalone(config, &loaded.files, quarantined.as_ref(), announce);
         Ok(())
     };
+
     let api_tls = Arc::clone(&api_tls);
     let reload = Arc::new(Notify::new());
     let users = CredentialUsers { access, peer_tls, api_tls, trust, gossip: gossip.clone(), node: node.clone() };
     running.core.spawn("credentials", CredentialReloader::new(config, &loaded, users).run(Arc::clone(&reload)));
+
     let outcome = tokio::select! {
         outcome = wait_for_shutdown(signals, &reload, &running, store_failure) => outcome,
         displaced = node.displaced() => Err(displaced.into()),

@@ -9,7 +9,7 @@ use kvnode_runtime::clock;
 use protocol::key::Key;
 use serde::Serialize;
 
-use crate::cluster::credentials::rotation::{self, TokenRotation};
+use crate::cluster::credentials::rotation::{self, NewExpiry, TokenRotation};
 use crate::cluster::credentials::tokens::{self, NewToken};
 use crate::cluster::dispatch::Target;
 pub use crate::compat::commands::run_token as run;
@@ -124,13 +124,9 @@ fn parse_prefix(text: &str) -> Result<String, String> {
     Err(format!("a key must have 1 to {} bytes", Key::MAX_BYTES))
 }
 
-fn now_seconds() -> u64 {
-    clock::wall_micros() / 1_000_000
-}
-
 /// Parses the value of `--expires`. Returns `None` for `never`.
 fn parse_expires_flag(text: &str) -> Result<Option<u64>, CommandError> {
-    parse_expiry(text, now_seconds()).map_err(|problem| CommandError::usage(format!("--expires: {problem}")))
+    parse_expiry(text, clock::wall_seconds()).map_err(|problem| CommandError::usage(format!("--expires: {problem}")))
 }
 
 #[derive(Serialize)]
@@ -184,8 +180,11 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
         }
         Command::List => list(session, &tokens::list(session, target)?)?,
         Command::Rotate(TokenRotateArgs { ref name, end_old, ref expires, rate, pacing, dry_run }) => {
-            let expires_at = expires.as_deref().map(parse_expires_flag).transpose()?;
-            let rotation = TokenRotation { name: name.clone(), revoke_old: end_old, expires_at, rate, pacing, dry_run };
+            let expiry = match expires {
+                Some(text) => NewExpiry::Given(parse_expires_flag(text)?),
+                None => NewExpiry::Inherited,
+            };
+            let rotation = TokenRotation { name: name.clone(), revoke_old: end_old, expiry, rate, pacing, dry_run };
             rotation::run(session, target, &rotation, reveal).await?;
         }
         Command::Revoke(ref revoke) => tokens::revoke(session, target, &revoke.name, revoke.dry_run).await?,
@@ -212,7 +211,7 @@ fn note_expiring_tokens(session: &Session, entries: &[Entry]) {
     for entry in entries.iter().filter(|entry| !entry.owner().ends_with(".previous")) {
         let name = entry.owner();
         let terms = entry.terms();
-        let now = now_seconds();
+        let now = clock::wall_seconds();
         if (terms.is_expired(now) || terms.expires_soon(now))
             && let Some(at) = terms.expiry_text()
         {

@@ -175,7 +175,7 @@ pub(crate) fn read_certificate(path: &Path) -> Option<CertificateFacts> {
 
 /// Returns the current time in Unix seconds, the unit of certificates.
 pub(crate) fn now_seconds() -> i64 {
-    (clock::wall_micros() / 1_000_000).cast_signed()
+    clock::wall_seconds().cast_signed()
 }
 
 /// Deletes the certificate and key of a removed node.

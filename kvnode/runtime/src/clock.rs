@@ -19,6 +19,13 @@ pub fn wall_micros() -> u64 {
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
+/// Returns the wall clock in whole seconds since 1970.
+#[doc(hidden)]
+#[must_use]
+pub fn wall_seconds() -> u64 {
+    wall_micros() / 1_000_000
+}
+
 #[expect(clippy::disallowed_methods, reason = "the one place that sleeps")]
 pub async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;

@@ -26,6 +26,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The expiry of a token that replaces another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NewExpiry {
+    Inherited,
+    /// Seconds since 1970, or `None` for never.
+    Given(Option<u64>),
+}
+
 /// A token to replace.
 #[derive(Debug)]
 pub(crate) struct TokenRotation {
@@ -33,8 +41,7 @@ pub(crate) struct TokenRotation {
     pub(crate) name: Option<String>,
     /// Revoke the old token as soon as the nodes know the new one.
     pub(crate) revoke_old: bool,
-    /// The new token's expiry in seconds since 1970. `None` keeps the old one, and `Some(None)` never expires.
-    pub(crate) expires_at: Option<Option<u64>>,
+    pub(crate) expiry: NewExpiry,
     /// The new token's rate limit. `None` keeps the old one.
     pub(crate) rate: Option<NonZeroU32>,
     /// Whether the new token is paced. `None` keeps the old setting.
@@ -69,13 +76,13 @@ async fn rotate(
     };
 
     let token = secrets::new_token(role)?;
-    let terms = new_terms(name, terms, rotation, clock::wall_micros() / 1_000_000)?;
+    let terms = new_terms(name, terms, rotation, clock::wall_seconds())?;
     replace_token(&mut entries, name, token.hash(), kvctl_token)?;
     for entry in entries.iter_mut().filter(|entry| entry.owner() == name) {
         *entry = entry.clone().with_terms(terms);
     }
 
-    if rotation.expires_at.is_none()
+    if rotation.expiry == NewExpiry::Inherited
         && let Some(at) = terms.expiry_text()
     {
         session.ui.note(format!("the new token expires when the old one does, at {at}; --expires sets another time"));
@@ -119,8 +126,12 @@ async fn rotate(
 
 /// The terms of the new token: those of the old one, unless the flags say otherwise.
 fn new_terms(name: &str, old: Terms, rotation: &TokenRotation, now: u64) -> Result<Terms, CommandError> {
-    let terms = Terms::new(rotation.expires_at.unwrap_or(old.expires_at), rotation.rate.or(old.rate))
-        .with_pacing(rotation.pacing.unwrap_or(!old.is_unpaced));
+    let expires_at = match rotation.expiry {
+        NewExpiry::Inherited => old.expires_at,
+        NewExpiry::Given(expires_at) => expires_at,
+    };
+    let terms =
+        Terms::new(expires_at, rotation.rate.or(old.rate)).with_pacing(rotation.pacing.unwrap_or(!old.is_unpaced));
     if name == ADMIN_TOKEN && terms != Terms::default() {
         return Err(CommandError::usage("--expires, --rate and --pacing off cannot be used for kvctl's own token")
             .hint("nothing was changed; kvctl needs this token to reach the cluster"));
@@ -253,20 +264,24 @@ mod tests {
     #[test]
     fn rotated_token_inherits_terms_unless_expired() {
         let old = Terms::new(Some(100), NonZeroU32::new(5)).with_pacing(false);
-        let terms = |name, expires_at, now| {
+        let terms = |name, expiry, now| {
             new_terms(
                 name,
                 old,
-                &TokenRotation { name: None, revoke_old: false, expires_at, rate: None, pacing: None, dry_run: false },
+                &TokenRotation { name: None, revoke_old: false, expiry, rate: None, pacing: None, dry_run: false },
                 now,
             )
             .ok()
         };
         assert_eq!(
-            [terms("app", None, 99), terms("app", None, 100), terms(ADMIN_TOKEN, None, 0)],
+            [
+                terms("app", NewExpiry::Inherited, 99),
+                terms("app", NewExpiry::Inherited, 100),
+                terms(ADMIN_TOKEN, NewExpiry::Inherited, 0)
+            ],
             [Some(old), None, None]
         );
-        assert_eq!(terms("app", Some(None), 100), Some(Terms::new(None, old.rate).with_pacing(false)));
+        assert_eq!(terms("app", NewExpiry::Given(None), 100), Some(Terms::new(None, old.rate).with_pacing(false)));
     }
 
     #[test]

@@ -142,7 +142,7 @@ fn check_memory() -> DoctorCheck {
 }
 
 fn check_clock() -> DoctorCheck {
-    let now = clock::wall_micros() / 1_000_000;
+    let now = clock::wall_seconds();
     if now < EARLIEST_PLAUSIBLE_TIME {
         return DoctorCheck::new("clock", CheckGrade::Fail, "is set to a date before 2026")
             .with_fix("set the clock, or certificates will not be valid");

@@ -76,7 +76,7 @@ fn check_earliest_expiry(assessment: &ClusterAssessment) -> Option<DoctorCheck> 
     let nodes = health.nodes.iter();
     let expiries = nodes.filter_map(|node| Some((node.name.as_str(), node.report.as_ref()?.certificate_end_seconds?)));
     let (node, end) = expiries.min_by_key(|(_, end)| *end)?;
-    let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
+    let now = clock::wall_seconds().cast_signed();
     // Only the nodes know a certificate's lifetime, and so whether a short-lived one is renewed on time.
     let is_on_time =
         health.conditions.iter().all(|condition| CredentialTopic::of(condition) != Some(CredentialTopic::NODE_EXPIRY));

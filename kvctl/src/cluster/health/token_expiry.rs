@@ -10,7 +10,7 @@ use crate::state::{ClusterDir, secrets};
 
 /// Returns a warning for each expired or expiring token. The state checks report an unreadable file.
 pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
-    let now = clock::wall_micros() / 1_000_000;
+    let now = clock::wall_seconds();
     let lost = secrets::check_admin_token(dir).err().map(|error| {
         DoctorCheck::new("admin token", CheckGrade::Warning, error.to_string()).with_fix(secrets::LOST_ADMIN_TOKEN_HINT)
     });

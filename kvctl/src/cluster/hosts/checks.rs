@@ -49,7 +49,7 @@ pub(crate) async fn doctor_checks(
     let (views, assessed) = join(views, assess(&ssh, target)).await;
     let (assessment, observations) = assessed?;
 
-    let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
+    let now = clock::wall_seconds().cast_signed();
     let mut checks = health_checks::doctor_checks(&assessment, check_data).await;
     checks.extend(observations.iter().flat_map(|observed| check_host(observed, now)));
 

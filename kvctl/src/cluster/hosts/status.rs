@@ -50,7 +50,7 @@ pub(crate) struct HostStatusRow {
 pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let (assessment, observations) = assess(&ssh, target).await?;
-    let now = i64::try_from(kvnode_runtime::clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
+    let now = kvnode_runtime::clock::wall_seconds().cast_signed();
     let rows: Vec<HostStatusRow> = observations.iter().map(|observed| row(observed, now)).collect();
     if session.is_machine_readable() {
         assessment.print_json(session, target.state.formed, &rows)?;

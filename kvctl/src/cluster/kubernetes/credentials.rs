@@ -91,7 +91,7 @@ async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(),
 }
 
 fn is_current(tls: &Secret, inputs: &str) -> bool {
-    let now = (clock::wall_micros() / 1_000_000).cast_signed();
+    let now = clock::wall_seconds().cast_signed();
     let facts = tls.text("tls.crt").ok().and_then(CertificateFacts::first);
     tls.text("inputs").ok() == Some(inputs) && facts.is_some_and(|facts| !facts.is_due(now))
 }

@@ -76,7 +76,7 @@ impl TokenFileWriter {
 
     pub(super) async fn update(&mut self, api: &KubernetesApi<'_>, secrets: &TokenSecrets) -> Result<(), CommandError> {
         let release = api.release;
-        let now = clock::wall_micros() / 1_000_000;
+        let now = clock::wall_seconds();
         if let Some(written) = &self.written
             && next_entries(&release.tokens, secrets, written, now)? == *written
         {

@@ -35,7 +35,7 @@ impl LostData {
         }
         let error = CommandError::new(Exit::Refused, &self.summary)
             .hint("no empty cluster was started; if the data still exists, put it back and run the command again");
-        Err(self.choices(clock::wall_micros() / 1_000_000).into_iter().fold(error, CommandError::hint))
+        Err(self.choices(clock::wall_seconds()).into_iter().fold(error, CommandError::hint))
     }
 
     /// Adds the loss to a plan or a status.

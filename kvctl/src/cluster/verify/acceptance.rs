@@ -16,6 +16,7 @@ use super::options::{FailureThreshold, VerifyOptions};
 use super::source::{VerifyObservation, VerifySubject};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::ui::pluralize;
 
@@ -82,7 +83,7 @@ impl AcceptanceRules {
         notes: &mut Vec<String>,
     ) -> Result<VerifyReport, CommandError> {
         // `waive::apply` makes an expired waiver a finding. In a check of a plan's changes it is only a note.
-        let now = files::now_rfc3339();
+        let now = now_rfc3339();
         let mut waivers = subject.waivers().to_vec();
         let is_expired =
             |waiver: &mut Waiver| self.only_changes && Day::parse(&now).is_some_and(|day| day > waiver.until);
@@ -170,7 +171,7 @@ pub(super) fn write_baseline(
 ) -> Result<(), CommandError> {
     let Some(path) = &verify.write_baseline else { return Ok(()) };
     let VerifyDocument { verdict, checks, findings, .. } = document.clone();
-    let baseline = Baseline::of(&VerifyReport { verdict, checks, findings }, &files::now_rfc3339());
+    let baseline = Baseline::of(&VerifyReport { verdict, checks, findings }, &now_rfc3339());
     let text = baseline.to_json().map_err(|error| CommandError::failed("cannot write the baseline").because(&error))?;
     files::write(path, &text)?;
     let count = baseline.fingerprints.len();

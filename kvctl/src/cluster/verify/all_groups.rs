@@ -11,7 +11,7 @@ use infra::verify::exposure::{inventory::Inventory, read_described_groups, unsee
 use infra::verify::snapshot::{self, SnapshotSource};
 use infra::verify::terraform::{AllGroups, SourceFiles, UndecidedBlocks, read_unit};
 
-use super::files::{now_rfc3339, read};
+use super::files::read;
 use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::source_dir::SourceDir;
@@ -19,6 +19,7 @@ use super::terragrunt;
 use crate::cluster::aws;
 use crate::cluster::spec_file::{is_stdin, read_stdin};
 use crate::error::CommandError;
+use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::ui::pluralize;
 

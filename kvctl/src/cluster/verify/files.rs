@@ -1,23 +1,13 @@
-//! Reads and writes the files of `verify`, and supplies the timestamp that they carry.
+//! Reads and writes the files of `verify`.
 //!
 //! Errors name the file.
 
 use std::path::Path;
 
 use certificates::write_private;
-use kvnode_runtime::clock;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::error::CommandError;
 use crate::state::read_bounded;
-
-/// The wall clock, RFC 3339 in UTC, whole seconds.
-pub(super) fn now_rfc3339() -> String {
-    let seconds = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or_default();
-    let now = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    now.format(&Rfc3339).unwrap_or_default()
-}
 
 /// Reads a text file of at most `max_bytes` bytes.
 ///

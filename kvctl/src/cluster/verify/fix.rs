@@ -17,7 +17,6 @@ use kvnode_runtime::clock;
 
 use super::acceptance::{self, AcceptanceRules};
 use super::files;
-use super::files::now_rfc3339;
 use super::options::VerifyOptions;
 use super::source::{VerifyObservation, VerifySubject};
 use super::{desired, output};
@@ -25,6 +24,7 @@ use crate::cluster::aws::{AwsCommand, DriftRepairer, SecretUse, in_transaction};
 use crate::cluster::aws_target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::state::read_bounded;
 use crate::ui::pluralize;

@@ -18,7 +18,7 @@ use infra::verify::snapshot::{AccountVisibility, Snapshot, SnapshotSource};
 use infra::verify::terraform::{self, TerraformReading};
 
 use super::all_groups::{AllGroupsScope, GroupsObservation};
-use super::files::{now_rfc3339, write};
+use super::files::write;
 use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::{desired, machine};
@@ -26,6 +26,7 @@ use crate::cluster::local::load_existing;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::{aws, aws_target};
 use crate::error::CommandError;
+use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::state::{ClusterDir, LocalClusterState};
 

@@ -12,12 +12,12 @@ use kvnode_runtime::clock;
 use serde::Serialize;
 
 use super::acceptance::{self, AcceptanceRules, EvaluatedReport};
-use super::files::now_rfc3339;
 use super::options::VerifyOptions;
 use super::output;
 use super::source::VerifySubject;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::ui::OutputFormat;
 

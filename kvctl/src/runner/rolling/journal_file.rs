@@ -63,7 +63,7 @@ pub(crate) fn new_id() -> Result<String, CommandError> {
 
 /// The wall clock, RFC 3339 in UTC, whole seconds.
 pub(crate) fn now_rfc3339() -> String {
-    let seconds = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or_default();
+    let seconds = clock::wall_seconds().cast_signed();
     let now = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     now.format(&Rfc3339).unwrap_or_default()
 }

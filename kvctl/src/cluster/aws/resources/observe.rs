@@ -87,7 +87,7 @@ pub(crate) fn plan_as_current_manager(desired: &[DesiredResource], observed: &Ob
 
 /// Returns the current UTC time, for example `14:01:07Z`.
 fn format_current_time() -> String {
-    let seconds = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or_default();
+    let seconds = clock::wall_seconds().cast_signed();
     let now = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     format!("{:02}:{:02}:{:02}Z", now.hour(), now.minute(), now.second())
 }

@@ -60,10 +60,6 @@ pub(super) struct RemoteState {
     is_missing: bool,
 }
 
-pub(super) fn now_seconds() -> u64 {
-    clock::wall_micros() / 1_000_000
-}
-
 fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
     let draft = target.network.draft();
     let name = target.network.record_bucket(account);
@@ -165,7 +161,7 @@ impl RemoteState {
 
     /// Fails if another operator holds the lock of `record`.
     pub(super) fn refuse_locked(&self, record: &StateRecord) -> Result<(), CommandError> {
-        let now = now_seconds();
+        let now = clock::wall_seconds();
         let Some(lock) = record.blocking_lock(&self.owner()?, now) else { return Ok(()) };
         let name = &self.target.name;
         let holder = lock.holder.escape_debug();
@@ -195,7 +191,7 @@ impl RemoteState {
 
     /// Takes the lock, or renews it if half of its lifetime has passed, as after a long prompt or a suspend.
     pub(super) async fn lock(&mut self) -> Result<(), CommandError> {
-        let is_fresh = |lock: &StateLock| lock.expires_at > now_seconds() + LOCK_LIFETIME.as_secs() / 2;
+        let is_fresh = |lock: &StateLock| lock.expires_at > clock::wall_seconds() + LOCK_LIFETIME.as_secs() / 2;
         match self.status {
             LockStatus::Unavailable => return Ok(()),
             LockStatus::Held if self.record.lock.as_ref().is_some_and(is_fresh) => return Ok(()),
@@ -262,7 +258,7 @@ impl RemoteState {
         change(&mut next);
         next.serial += 1;
         if let Some(lock) = &mut next.lock {
-            lock.expires_at = now_seconds() + LOCK_LIFETIME.as_secs();
+            lock.expires_at = clock::wall_seconds() + LOCK_LIFETIME.as_secs();
         }
         let bytes = serde_json::to_vec(&next).expect("invariant: plain structs serialize");
 

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 
 use super::cache;
 use super::pull::SecretUse;
-use super::remote::{LockStatus, RemoteState, now_seconds};
+use super::remote::{LockStatus, RemoteState};
 use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget, resolve};
 use crate::cluster::request::ClusterRequest;
@@ -122,7 +122,7 @@ async fn renew_until_lost(session: &Session, shared: &Mutex<RemoteState>) -> Com
         // An empty write renews the lock. A failed renewal matters only once the lock has expired.
         if remote.status == LockStatus::Held
             && remote.write(|_| ()).await.is_err()
-            && remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= now_seconds())
+            && remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= clock::wall_seconds())
         {
             remote.status = LockStatus::Lost;
         }

@@ -90,7 +90,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         let newest = Box::pin(backups::find_newest(session, &target, &location.account)).await;
         checks.retain(|check| check.check != "backup");
         let keys = health.as_ref().map_or(KeyPresence::Unknown, key_presence);
-        checks.push(backups::check(newest, keys, clock::wall_micros() / 1_000_000));
+        checks.push(backups::check(newest, keys, clock::wall_seconds()));
     }
 
     checks

@@ -74,7 +74,7 @@ pub(super) fn build(
         if exists {
             state_dir::copy_legacy_secrets(&target.state_entry)?;
         }
-        let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or_default();
+        let now = clock::wall_seconds().cast_signed();
         material::ensure_lasting_secrets(dir, network, exists, now)?;
     }
 
