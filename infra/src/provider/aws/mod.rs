@@ -30,7 +30,7 @@ mod topic;
 #[doc(hidden)]
 pub use alert_status::{AlarmState, TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
 pub use client::clients::{AwsClients, AwsOptions, CallerIdentity, ConnectError, configured_region};
-pub use client::connector::{CallLog, LoggedCall};
+pub use client::connector::{CallLog, LoggedCall, is_loopback};
 pub use cloud::Aws;
 pub use ec2::address_probe::probe_addresses;
 #[doc(hidden)]

@@ -44,7 +44,7 @@ pub struct KeyListArgs {
     /// Also show sizes and TTLs; the nodes must read every value for this [default: on a terminal]
     #[arg(short, long)]
     pub long: bool,
-    /// Also show values (base64 with -o json or jsonl)
+    /// Also show values in base64; needs -o json or jsonl
     #[arg(long)]
     pub values: bool,
     /// Encoding of keys in arguments and output [default: text; with -o json or jsonl, percent plus a text field]

@@ -50,7 +50,9 @@ pub enum Command {
     #[command(after_help = "Examples:\n  kvctl kv delete greeting\n  kvctl kv delete sessions/ --prefix --dry-run")]
     Delete(delete::DeleteArgs),
     /// List keys in byte order; the listing is not a snapshot
-    #[command(after_help = "Examples:\n  kvctl kv list config/ --values --limit 20\n  kvctl kv list --delimiter /")]
+    #[command(
+        after_help = "Examples:\n  kvctl kv list config/ --values --limit 20 -o jsonl\n  kvctl kv list --delimiter /"
+    )]
     List(list::KeyListArgs),
     /// Count the keys with a prefix
     #[command(after_help = "Example:\n  kvctl kv count sessions/")]

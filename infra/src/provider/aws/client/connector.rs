@@ -151,7 +151,9 @@ fn names_remote_proxy(variable: impl Fn(&str) -> Option<String>) -> bool {
     })
 }
 
-fn is_loopback(uri: &str) -> bool {
+#[doc(hidden)]
+#[must_use]
+pub fn is_loopback(uri: &str) -> bool {
     let authority = uri.split('/').nth(2).unwrap_or_default();
     let host = match authority.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),

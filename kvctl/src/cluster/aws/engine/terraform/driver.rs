@@ -347,8 +347,7 @@ impl<'a> TerraformDriver<'a> {
 /// Enforces the loopback-only mode of tests for Terraform, which takes its endpoint from the environment.
 fn enforce_loopback_only(session: &Session) -> Result<(), CommandError> {
     let aws = &session.settings.aws;
-    let is_loopback = |endpoint: &str| endpoint.starts_with("http://127.") || endpoint.starts_with("http://localhost");
-    if aws.loopback_only && !aws.endpoint.as_deref().is_some_and(is_loopback) {
+    if aws.loopback_only && !aws.endpoint.as_deref().is_some_and(infra::provider::aws::is_loopback) {
         return Err(CommandError::usage("KVCTL_AWS_LOOPBACK_ONLY is set and AWS_ENDPOINT_URL is not on loopback")
             .hint("nothing was changed"));
     }
