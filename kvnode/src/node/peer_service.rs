@@ -129,13 +129,14 @@ impl Node {
         let replica = Arc::clone(&self.groups.replica);
         let until = clock::monotonic_now() + Duration::from_millis(u64::from(wait_millis)).min(MAX_POLL_WAIT);
         self.groups.parts.tasks.spawn("changes", async move {
-            let is_stopping = || members.is_draining();
-            respond(match filter {
-                Some((follower, filter)) => PeerReply::ConfirmedChanges(
-                    confirmation::next_confirmed_page(&replica, (follower, &filter), since, until).await,
-                ),
-                None => PeerReply::Changes(replica.feed.next(since, replica.epoch_number(), until, is_stopping).await),
-            });
+            if let Some((follower, filter)) = filter {
+                let page = confirmation::next_confirmed_page(&replica, (follower, &filter), since, until).await;
+                respond(PeerReply::ConfirmedChanges(page));
+            } else {
+                let is_stopping = || members.is_draining();
+                let page = replica.feed.next(since, replica.epoch_number(), until, is_stopping).await;
+                respond(PeerReply::Changes(page));
+            }
         });
     }
 
@@ -150,13 +151,15 @@ impl Node {
         let coordinator = Arc::clone(&self.groups.coordinator);
 
         // Only listings and watches limit the bytes of a page. It may exceed that limit by one value.
-        let transfer = if request.max_bytes() == usize::MAX { TransferKind::Source } else { TransferKind::Listing };
+        let has_byte_limit = request.max_bytes() != usize::MAX;
+        let transfer = if has_byte_limit { TransferKind::Listing } else { TransferKind::Source };
         let bytes = request.max_bytes().saturating_add(LARGEST_VALUE_BYTES).min(PAGE_BYTES);
         self.groups.parts.tasks.spawn("scan", async move {
             let Some(_memory) = clock::until(deadline, capacity.reserve(transfer, bytes)).await else {
                 return respond(PeerReply::Refused(ReplicaRefusal::Expired));
             };
             let page = pages::read_on_pool(&replica, kind, request, deadline).await;
+            // A peer that copies votes is becoming a replica, and needs the cached results to recognize retries.
             if let (ScanKind::Votes, PeerReply::Scanned { items, .. }) = (kind, &page) {
                 result_lookup::hand_over_results(&coordinator, from, items, deadline).await;
             }

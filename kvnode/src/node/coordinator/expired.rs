@@ -43,6 +43,7 @@ pub(in crate::node) async fn settle_for_gc(coordinator: Arc<Coordinator>, key: K
     let route = coordinator.route(&key)?;
     let options =
         OperationOptions { consistency: Consistency::Quorum, deadline: clock::monotonic_now() + SETTLE_TIMEOUT };
+    // The round must outbid this replica's own promise. If that is unreadable, the clock alone sets the ballot.
     let promised = coordinator.storage.votes_of(route.partition, &key).map_or(Ballot::ZERO, |votes| votes.promised);
     let found = request::read(&coordinator, route.clone(), key.clone(), options).await?;
     settle(&coordinator, &route, &key, options, found, SettleFor::Gc { promised }).await.map(drop)
@@ -78,6 +79,7 @@ pub(super) async fn read_settled(
     settle(coordinator, route, key, options, found, SettleFor::Read).await
 }
 
+/// Runs Paxos rounds until no pending proposal is newer than the key's record, and returns that record.
 async fn settle(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
@@ -89,7 +91,7 @@ async fn settle(
     let turn = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
     let _turn = turn.ok_or_else(|| failure::timed_out(route, Applied::No))?;
 
-    // The ballots below outbid the kept one.
+    // These rounds outbid the ballot that this node kept from the key's last write, which makes that one useless.
     drop(coordinator.key_queues.take_kept_ballot(key));
     let mut ballot = Ballot { epoch: route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() };
     if let SettleFor::Gc { promised } = purpose {
@@ -97,7 +99,7 @@ async fn settle(
     }
 
     // A stamp from the votes that was searched for on all replicas. If that read did not find it, its record is lost.
-    let mut sought = Stamp::ZERO;
+    let mut searched_stamp = Stamp::ZERO;
     let mut reads_of_all = 0;
     let mut backoff = Backoff::new(clock::monotonic_now());
     loop {
@@ -105,16 +107,18 @@ async fn settle(
             return Ok(record);
         }
 
-        // Until then a proposer whose clock is behind may still find the value live.
-        let is_final =
-            version.ended_by(clocks::time_lower_bound_micros(&coordinator.members).saturating_sub(2 * CLOCK_BOUND));
-        match repropose_latest(coordinator, route, key, version, sought, &mut ballot, options).await {
+        // The expiry is final only once no proposer can find the value live. This clock and the proposer's may each be
+        // off by `CLOCK_BOUND`.
+        let slowest_clock = clocks::time_lower_bound_micros(&coordinator.members).saturating_sub(2 * CLOCK_BOUND);
+        let is_final = version.ended_by(slowest_clock);
+        match repropose_latest(coordinator, route, key, version, searched_stamp, &mut ballot, options).await {
             Ok(Some(chosen)) if chosen.stamp <= version.stamp => {
                 if is_final {
                     coordinator.settled.insert(key, version.stamp);
                 }
                 return Ok(record);
             }
+            // A newer write was pending, and is completed here.
             Ok(Some(Proposal { record: Some(chosen), .. })) => {
                 let options = OperationOptions { consistency: Consistency::Quorum, ..options };
                 let written = write::coordinate_write(
@@ -132,10 +136,11 @@ async fn settle(
                     request::read_all_replicas(coordinator, route, key, options.deadline, &mut reads_of_all).await
                 {
                     (record, version) = found;
-                    sought = written.stamp;
+                    searched_stamp = written.stamp;
                     continue;
                 }
             }
+            // Another proposer outbid this round.
             Ok(None) => clock::sleep_until(backoff.next_attempt_at(clock::monotonic_now(), rand::random())).await,
             Err(failed) => return Err(mark_not_applied(failed)),
         }
@@ -152,14 +157,14 @@ fn mark_not_applied(failed: FailedOperation) -> FailedOperation {
     failure::with_outcome(failed, Applied::No)
 }
 
-/// Proposes the latest proposal known to a majority again, and returns it; `None` if outbid. A quorum holds the version
-/// `read`, and all replicas were asked for the record `sought`.
+/// Proposes the latest proposal known to a majority again, and returns it; `None` if outbid. `on_quorum` is the version
+/// that a read found, and `searched_stamp` that of a record for which the caller has already asked all replicas.
 async fn repropose_latest(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
     key: &Key,
-    read: Version,
-    sought: Stamp,
+    on_quorum: Version,
+    searched_stamp: Stamp,
     ballot: &mut Ballot,
     options: OperationOptions,
 ) -> Result<Option<Proposal>, FailedOperation> {
@@ -182,16 +187,19 @@ async fn repropose_latest(
     let Some(promises) = granted(promises)? else { return Ok(None) };
 
     let mut latest = promises.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
-    if latest.record.is_none() && latest.stamp > read.stamp {
-        if latest.stamp != sought {
-            // A vote without the record would replace those that hold it, while only one replica may have written it.
+    // A vote drops its record once that is written, which may have happened on a single replica.
+    let is_record_missing = latest.record.is_none() && latest.stamp > on_quorum.stamp;
+    if is_record_missing {
+        if latest.stamp != searched_stamp {
+            // The caller must search for the record first. A new vote would overwrite those that still hold it.
             return Ok(Some(latest));
         }
-        latest = latest.without_writes_after(read.stamp);
+        // The search found the record on no replica, so the write is lost.
+        latest = latest.without_writes_after(on_quorum.stamp);
     }
 
-    // A nearly full disk refuses only votes that carry a value, so the read fails only if that value is pending.
-    latest.record.take_if(|record| record.stamp <= read.stamp);
+    // A record that a quorum already has is left out, because a nearly full disk refuses votes that carry a value.
+    latest.record.take_if(|record| record.stamp <= on_quorum.stamp);
     let (votes, _) =
         request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Proposal(own_ballot, &latest), options)
             .await;

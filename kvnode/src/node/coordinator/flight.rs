@@ -192,8 +192,7 @@ impl<M: OperationMachine> InFlightOperation<M> {
         }
     }
 
-    /// Asks one more replica if one has stalled, or is late and the budget allows it. A later round of the operation
-    /// can stall too, so the timer is set again.
+    /// Asks one more replica if one has stalled, or if one is merely late and the hedge budget allows it.
     fn try_hedge(&self, state: &mut FlightState<M>, now: Instant) -> FlightAction {
         let OperationContext { coordinator, route, started_at, .. } = &self.target;
         state.hedge_at = None;
@@ -215,12 +214,13 @@ impl<M: OperationMachine> InFlightOperation<M> {
         }
 
         let may_hedge_early = now < *started_at + hedging::MAX_HEDGE_DELAY && !self.awaits_value_in_zone(state);
-        let is_due = has_stalled || (may_hedge_early && coordinator.hedges.spend());
-        if !is_due || Safeguard::RepeatedHedges.is_on() {
+        let should_hedge = has_stalled || (may_hedge_early && coordinator.hedges.spend());
+        // The timer is set again even after a hedge, because a later round of the operation can stall too.
+        if !should_hedge || Safeguard::RepeatedHedges.is_on() {
             state.hedge_at = Some(next_check);
         }
 
-        let next = if is_due { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Event };
+        let next = if should_hedge { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Event };
         if !state.sends.is_empty() {
             self.target.count_hedge();
         }
@@ -259,10 +259,12 @@ impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
         self.proceed(state, next, outbox);
     }
 
+    /// Repeats a request in a message of its own, because it or its reply did not fit into a shared message.
     fn on_left_out(self: Arc<Self>, replica: ReplicaIndex, ask: ReplicaRequestKind, outbox: &mut Outbox) {
         let mut state = self.state.lock();
         if self.sharing == MessageSharing::Always {
-            // The batch has no memory for many large values at once, so it retries this read on its own.
+            // This read is part of a batch, which has no memory for many large values at once. The read ends without a
+            // result, and the batch retries it separately.
             return self.proceed(state, FlightAction::Finish, outbox);
         }
         state.sends.push(replicas::SendRequest { to: replica, ask });

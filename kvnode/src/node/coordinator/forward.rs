@@ -135,6 +135,8 @@ pub(super) fn wall_micros_at(deadline: Instant) -> u64 {
     clock::wall_micros().saturating_add(u64::try_from(remaining.as_micros()).unwrap_or(u64::MAX))
 }
 
+/// Forwards the operation to one replica. Returns `Next`, with any failure worth reporting, if it is safe to try
+/// another.
 async fn forward_to(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,

@@ -45,6 +45,7 @@ pub(super) async fn send(
         return send_to_peer(coordinator, route, node, key, work, options).await;
     }
     match coordinate(coordinator, route.clone(), key.clone(), work, options, on_contention).await {
+        // The local proposer fails this way when it leaves a contended key to another replica.
         Err(failed) if failed.failure.kind == FailureKind::NotReplica => HandoverResult::Declined(failed),
         result => HandoverResult::Finished(result),
     }
@@ -58,7 +59,7 @@ async fn send_to_peer(
     work: QueuedWrite,
     options: OperationOptions,
 ) -> HandoverResult {
-    let is_plain_write = matches!(work, QueuedWrite::Update(_)) && work.content().is_some();
+    let is_put_or_delete = matches!(work, QueuedWrite::Update(_)) && work.content().is_some();
     let forwarded = ForwardedWrite {
         until: forward::wall_micros_at(options.deadline),
         epoch: route.epoch_number(),
@@ -81,7 +82,7 @@ async fn send_to_peer(
             _ => return HandoverResult::Lost,
         },
         Ok(PeerReply::Forward(ForwardReply::Failed(failure))) => {
-            // Otherwise this node would propose its next write itself, and compete with the full queue.
+            // The mark keeps this node from proposing the key's next write itself, against the peer's full queue.
             if failure.kind == FailureKind::Overloaded {
                 coordinator.activities.mark_contended(key, clock::monotonic_now());
             }
@@ -97,8 +98,9 @@ async fn send_to_peer(
         Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => {
             return HandoverResult::NotStarted;
         }
-        // The peer could not decode the write. Another replica would compete with it for a contended key.
-        Ok(PeerReply::Refused(ReplicaRefusal::StoreFailed)) if is_plain_write => {
+        // The peer runs an older release, and could not decode the write. No other replica is tried, because it would
+        // compete with that peer for a contended key.
+        Ok(PeerReply::Refused(ReplicaRefusal::StoreFailed)) if is_put_or_delete => {
             return HandoverResult::Finished(Err(failure::from_kind(route, FailureKind::OldReplica, Applied::No)));
         }
         Ok(PeerReply::Refused(refusal)) => {

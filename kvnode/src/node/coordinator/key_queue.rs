@@ -160,7 +160,9 @@ impl KeyQueues {
             }
             Arc::clone(queue)
         };
+        // `place` is created before the wait, so that a cancelled wait also removes an unused queue.
         let place = QueueRef { keys: Arc::clone(&self.keys), key: key.clone(), queue: Some(Arc::clone(&queue)) };
+        // This cannot fail, because the semaphore is never closed.
         let permit = queue.acquire_owned().await.ok();
         Some(KeyGuard { _permit: permit, _place: place })
     }
@@ -168,6 +170,7 @@ impl KeyQueues {
     /// Keeps a ballot for the key's next proposal.
     pub(super) fn keep_ballot(&self, key: &Key, kept: KeptBallot) {
         let mut ballots = self.ballots.lock();
+        // The cache is bounded by keeping two generations: when the recent one is full, the older one is evicted.
         if ballots.recent_bytes >= BALLOT_GENERATION_BYTES {
             ballots.older = std::mem::take(&mut ballots.recent);
             ballots.recent_bytes = 0;
@@ -189,14 +192,15 @@ impl KeyQueues {
         self.ballots.lock().get(key).is_some_and(|kept| kept.ballot().epoch == epoch && kept.rules_out(change))
     }
 
-    /// Returns a round 0 proposer number above all earlier ones of this node. `start` is the node's start count.
-    pub(super) fn next_proposer_number(&self, start: u64) -> Option<u64> {
+    /// Returns a number for a ballot that is above all earlier ones of this node, also across restarts; `None` if the
+    /// numbers are used up. Its high bits count the node's starts, and its low bits the calls in this process.
+    pub(super) fn next_proposer_number(&self, start_count: u64) -> Option<u64> {
         let count = self.numbers.fetch_add(1, Ordering::Relaxed);
         let numbers_per_start: u64 = 1 << PROPOSER_COUNTER_BITS;
         if count >= numbers_per_start {
             return None;
         }
-        Some(start.checked_mul(numbers_per_start)? + count)
+        Some(start_count.checked_mul(numbers_per_start)? + count)
     }
 
     /// Drops a kept ballot that another proposer has outbid, because trying it would waste a round trip.

@@ -81,7 +81,8 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         for (key, MergedRecord { record, holders, lacks_value }) in round.records {
             let bytes = record.value_bytes();
             let is_live = record.version().is_live(now);
-            if items.len() == query.limit || (value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES) {
+            let exceeds_byte_limit = value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES;
+            if items.len() == query.limit || exceeds_byte_limit {
                 return Ok(ListResult { items, next: Some(key.to_bytes()), epoch: ring.number() });
             }
 
@@ -102,11 +103,13 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         }
 
         let Some(start) = next else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
+        // Items keep their whole network frames in memory, so those of a round with few results are copied out.
         if value_bytes - earlier_bytes < MIN_UNCOPIED_BYTES {
             items[earlier_items..].iter_mut().for_each(detach_from_frame);
         }
 
-        // After a doubt the next round includes tombstones, which count against its limit without filling the page.
+        // After a doubt the next round includes tombstones, which count against its limit without filling the page. So
+        // it asks for a whole page, or for the maximum if the replicas have differed before.
         let limit = if is_in_doubt {
             doubts += 1;
             if doubts > 1 { MAX_ROUND_RECORDS } else { query.limit }
@@ -115,9 +118,10 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         };
         round_query = RoundQuery { start, limit, is_live_only: !is_in_doubt };
 
-        // A short page with a cursor is progress; a deadline that passes loses all rounds.
+        // Once half of the time is used, a short page is returned, because a timeout would lose all rounds so far.
         let is_late = clock::monotonic_now() >= began + query.deadline.saturating_duration_since(began) / 2;
-        if is_late && round_query.start != query.start {
+        let has_advanced = round_query.start != query.start;
+        if is_late && has_advanced {
             break;
         }
     }
@@ -143,10 +147,13 @@ struct RoundQuery {
 impl RoundQuery {
     /// Builds the scan for one of `nodes` nodes.
     fn scan_of(&self, query: &ListQuery, ring: &RingEpoch, partitions: Vec<PartitionId>, nodes: usize) -> ScanRequest {
-        let live_only = if self.is_live_only { ScanRequest::LIVE_ONLY } else { 0 };
+        // Keys are spread evenly, so a normal round asks each node only for its expected share of the page.
         let share = scan_plan::share_of_page(self.limit, partitions.len(), ring.partitioner().count().into());
-        let items = if self.is_live_only { share } else { self.limit };
-        let limit = ScanRequest::limit_of(items, ROUND_BYTES / nodes) | live_only;
+        let max_items = if self.is_live_only { share } else { self.limit };
+
+        // On the wire, `limit` packs the item limit, the byte limit and the flags.
+        let flags = if self.is_live_only { ScanRequest::LIVE_ONLY } else { 0 };
+        let limit = ScanRequest::limit_of(max_items, ROUND_BYTES / nodes) | flags;
         let start = self.start.clone();
         let end = query.end.clone();
         ScanRequest { epoch: ring.number(), partitions, start, end, limit, with_values: query.with_values }
@@ -185,14 +192,14 @@ pub(in crate::node) struct HolderCounts {
     pub(in crate::node) newest: usize,
 }
 
-/// Whether a plan asks more than `holders` nodes for a key.
+/// Whether some node that the plan asked for the key's partition did not list the key. `holders` nodes listed it.
 pub(in crate::node) fn is_missing_on_some_replica(
     holders: usize,
     plan: &ScanPlan,
     ring: &RingEpoch,
     key: &Key,
 ) -> bool {
-    // A key that every node of the plan listed needs no hash.
+    // This shortcut saves hashing the key to find its partition.
     if holders >= plan.len() {
         return false;
     }
@@ -227,10 +234,10 @@ pub(in crate::node) async fn read_round(
 
     loop {
         // The plan avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
-        let without = |nodes: &HashSet<NodeId>| plan_scans(coordinator, ring, consistency, &(nodes | &excluded()));
-        let plan = without(&(&failed | &stalled));
-        let awaits_stalled = plan.is_err();
-        let plan = plan.or_else(|_| without(&failed))?;
+        let plan_without = |nodes: &HashSet<NodeId>| plan_scans(coordinator, ring, consistency, &(nodes | &excluded()));
+        let fast_plan = plan_without(&(&failed | &stalled));
+        let awaits_stalled = fast_plan.is_err();
+        let plan = fast_plan.or_else(|_| plan_without(&failed))?;
         let remote = match values {
             ValueSenders::All => Vec::new(),
             ValueSenders::OwnZone => scan_plan::nodes_that_only_confirm(&plan, ring, coordinator.id),
@@ -241,15 +248,16 @@ pub(in crate::node) async fn read_round(
             if let Entry::Vacant(entry) = pages.entry((node, partitions.clone())) {
                 entry.insert(None);
                 let request = request(partitions.clone(), plan.len());
-                let only_confirms = remote.contains(&node);
+                let versions_only = remote.contains(&node);
                 scans.push(async move {
-                    let page = scan_node(coordinator, node, request, only_confirms, deadline).await;
+                    let page = scan_node(coordinator, node, request, versions_only, deadline).await;
                     (page, (node, partitions))
                 });
             }
         }
         plans.push(plan);
 
+        // This loop collects pages until some plan is complete, or until a failure or a stall calls for another plan.
         let mut hedge_at = deadline.min(clock::monotonic_now() + hedge_delay);
         loop {
             let ended_scans = pages.len() - scans.len();
@@ -269,11 +277,12 @@ pub(in crate::node) async fn read_round(
                         hedge_at = hedge_at.min(clock::monotonic_now() + HEDGE_AFTER);
                     }
                 }
-                Some((None, (node, _))) => {
-                    failed.insert(node);
+                Some((None, (failed_node, _))) => {
+                    failed.insert(failed_node);
                     break;
                 }
                 None => {
+                    // The hedge timer fired, so every node that still owes a page counts as stalled.
                     stalled = pages.iter().filter(|(_, page)| page.is_none()).map(|((node, _), _)| *node).collect();
                     hedge_delay = (hedge_delay * 2).min(MAX_HEDGE_DELAY);
                     break;
@@ -282,6 +291,7 @@ pub(in crate::node) async fn read_round(
         }
 
         if clock::monotonic_now() >= deadline {
+            // The failure must name a partition, but a timeout concerns none in particular.
             return Err(quorum_failure(coordinator, ring, PartitionId(0), consistency, QuorumFailureKind::Deadline));
         }
     }
@@ -320,14 +330,15 @@ struct ReplicaPage {
     lacks_values: bool,
 }
 
+/// Reads a page from one node; `None` if the node refuses or does not reply.
 async fn scan_node(
     coordinator: &Arc<Coordinator>,
     node: NodeId,
     mut request: ScanRequest,
-    only_confirms: bool,
+    versions_only: bool,
     deadline: std::time::Instant,
 ) -> Option<ReplicaPage> {
-    let lacks_values = only_confirms && request.with_values;
+    let lacks_values = versions_only && request.with_values;
     if lacks_values {
         request.with_values = false;
     }
@@ -354,18 +365,22 @@ async fn scan_node(
 /// Merges pages by highest stamp, up to the first key that some truncated page may be missing.
 fn merge(pages: impl Iterator<Item = ReplicaPage>) -> MergedPage {
     let mut records: Vec<(Key, MergedRecord)> = Vec::new();
-    let mut horizon: Option<Vec<u8>> = None;
-    for ReplicaPage { items, more, lacks_values } in pages {
-        if more {
-            let end = items.last().map(|(key, _)| successor_key(key.as_bytes())).unwrap_or_default();
-            horizon = Some(horizon.map_or(end.clone(), |horizon| horizon.min(end)));
+    let mut complete_until: Option<Vec<u8>> = None;
+    for ReplicaPage { items, more: is_truncated, lacks_values } in pages {
+        if is_truncated {
+            // A truncated page without items covers no key, so it ends at the empty key.
+            let page_end = items.last().map(|(key, _)| successor_key(key.as_bytes())).unwrap_or_default();
+            if complete_until.as_ref().is_none_or(|end| page_end < *end) {
+                complete_until = Some(page_end);
+            }
         }
         records = merge_page(records, items, lacks_values);
     }
-    if let Some(horizon) = &horizon {
-        records.truncate(records.partition_point(|(key, _)| key.as_bytes() < horizon.as_slice()));
+
+    if let Some(end) = &complete_until {
+        records.truncate(records.partition_point(|(key, _)| key.as_bytes() < end.as_slice()));
     }
-    MergedPage { records, next: horizon.map(Bytes::from) }
+    MergedPage { records, next: complete_until.map(Bytes::from) }
 }
 
 /// Merges two sequences that are in key order, in one pass.
@@ -394,7 +409,9 @@ fn merge_page(
             // A replica that erases an expired value keeps a tombstone with the same stamp. The value wins over it,
             // because that replica's clock may have been wrong.
             let is_erased = held.record.version().is_erased_in(record.version());
-            if (held.lacks_value && !is_erased) || record.version().outranks(held.record.version()) {
+            let may_supply_value = held.lacks_value && !is_erased;
+            let replaces_erased = record.version().outranks(held.record.version());
+            if may_supply_value || replaces_erased {
                 held.record = record;
                 held.lacks_value = lacks_value;
             }

@@ -162,10 +162,11 @@ impl FollowUpSender {
     fn deliver_all(&self, recipients: Vec<ReplyRecipient>, result: Result<PeerReply, CallError>) {
         let replies = match result {
             Ok(PeerReply::Many(replies)) if replies.len() == recipients.len() => replies,
-            // A full queue may still take small requests.
+            // The message was not sent. `None` has each request retried alone, which may be small enough to get
+            // through.
             Err(CallError::QueueFull | CallError::TooLarge) => vec![None; recipients.len()],
             Ok(PeerReply::Refused(refusal)) => vec![Some(ReplicaReply::Refused(refusal)); recipients.len()],
-            Ok(_) => vec![Some(ReplicaReply::Refused(ReplicaRefusal::StoreFailed)); recipients.len()],
+            Ok(_unexpected) => vec![Some(ReplicaReply::Refused(ReplicaRefusal::StoreFailed)); recipients.len()],
             Err(error) => return self.fail_all(recipients, error),
         };
 
@@ -235,9 +236,11 @@ impl ReplicaTransport {
         hold
     }
 
+    /// Packs the requests for the same node into shared messages, and sends the others alone.
     fn group_and_send(&self, outbox: Outbox, follow_up: &FollowUpSender) {
-        // `is_sorted_by` only serves to compare neighbours: this holds if all requests belong to the same operation.
-        let is_one_operation = outbox.is_sorted_by(|a, b| Arc::ptr_eq(&a.recipient.operation, &b.recipient.operation));
+        // A single operation asks each node once, so its requests have nothing to share a message with.
+        let is_one_operation =
+            outbox.iter().all(|other| Arc::ptr_eq(&other.recipient.operation, &outbox[0].recipient.operation));
         let mut messages: Vec<SharedMessage> = Vec::new();
         for outgoing in outbox {
             let may_share = !is_one_operation || outgoing.sharing == MessageSharing::Always;
@@ -280,7 +283,7 @@ impl ReplicaTransport {
         }
 
         let (request, class) = match request {
-            // A read's write-back is sent as repair, which replicas accept down to the hard disk floor.
+            // Read repair is sent as `WriteMany`, which a nearly full replica accepts for longer than client writes.
             ReplicaRequest::Write { partition, key, record } if origin == WriteOrigin::Repair => {
                 (PeerRequest::WriteMany { epoch, records: vec![(partition, key, record)] }, TrafficClass::Repair)
             }

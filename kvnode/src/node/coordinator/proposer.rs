@@ -133,8 +133,11 @@ impl Proposer {
             CasOutcome::NotMet(version) => Ok(not_met_result(&self.coordinator, &self.route, version)),
             CasOutcome::Forgotten if cas.is_key_reused() => Ok(self.result_without_write(UpdateResult::KEY_REUSED)),
             CasOutcome::Forgotten | CasOutcome::Failed => {
+                // The outcome of an earlier attempt is unknown. If the request is merely older than the retained
+                // results, the verdict says from which issue time on a new request would succeed.
+                let issued_too_early = cas.verdict_below_mark();
                 let forgotten = UpdateResult::of(UpdateStatus::Forgotten, Stamp::ZERO);
-                Ok(self.result_without_write(cas.verdict_below_mark().unwrap_or(forgotten)))
+                Ok(self.result_without_write(issued_too_early.unwrap_or(forgotten)))
             }
         }
     }
@@ -167,29 +170,37 @@ impl Proposer {
     }
 
     fn configure(&self, cas: &mut Cas) {
+        // Only the simulator disables a rule, to prove that the rule is needed.
         for (safeguard, rule) in RETRY_RULES {
             if !safeguard.is_on() {
                 cas.disable_rule(rule);
             }
         }
 
+        // An ETag from before a restore into a new cluster must match nothing.
         if Safeguard::ClusterInEtags.is_on() {
             cas.set_cluster(self.route.epoch.cluster());
         }
+
+        // A condition of `*` can hold again when the write is retried, so its outcome is retained for longer.
         cas.pin_name();
+
+        // Stamps are tagged with the epoch, so that writes after a forced recovery do not reuse the ETags of lost ones.
         if Safeguard::EpochInEtags.is_on() {
             cas.tag_stamps();
         }
         cas.set_time(clocks::now_micros(&self.coordinator.members));
     }
 
-    /// Returns the first step of a proposal under the kept ballot or in round 0, if this node may use either.
+    /// Returns the first step of a proposal that avoids a full prepare phase, if there is one. It reuses the ballot of
+    /// the key's previous write, or else tries the lowest Paxos round, round 0.
     fn try_shortcut(&self, cas: &mut Cas) -> Option<CasStep> {
         let coordinator = &self.coordinator;
         if let Some(kept) = coordinator.key_queues.take_kept_ballot(&self.key) {
             return cas.resume(kept);
         }
 
+        // No promise protects round 0 from a second proposer, so that round is reserved for the key's first replica.
         let owns_round_zero = self.route.nodes().first() == Some(&coordinator.id);
         if !owns_round_zero && Safeguard::RoundZeroOwner.is_on() {
             return None;
@@ -205,6 +216,7 @@ impl Proposer {
         self.yield_if_contended(cas)?;
 
         self.configure(cas);
+        // A ballot that needs no prepare, or the version on the local replica, may allow a cheaper start than `first`.
         let mut step = self.try_shortcut(cas).unwrap_or(first);
         if let Some(own) = self.own_version().await {
             step = cas.predict_first_step(own, clock::wall_micros()).unwrap_or(step);
@@ -239,6 +251,8 @@ impl Proposer {
         }
     }
 
+    /// Stops competing with another proposer, if the write allows that. The failure is `NotReplica`, because that makes
+    /// this node forward the write to another replica.
     fn yield_if_contended(&self, cas: &Cas) -> Result<(), FailedOperation> {
         let is_contended = || self.coordinator.activities.is_contended(&self.key, clock::monotonic_now());
         if self.on_contention == OnContention::Yield && is_contended() {
@@ -274,14 +288,16 @@ impl Proposer {
         now.unwrap_or(0)
     }
 
-    /// A write that this proposer only found applied is on a quorum. Where replicas share a zone, that quorum may be in
-    /// a single zone, so the key's newest record is written again before it is acknowledged.
+    /// Makes sure that the applied write with this stamp is in more than one zone before it is acknowledged. If an
+    /// earlier attempt applied it, it is only known to be on a quorum, so the key's newest record is written again.
     async fn spread_over_zones(&self, stamp: Stamp) -> Result<(), FailedOperation> {
         let zones = self.route.zones();
-        let shares_zone = (1..zones.len()).any(|index| zones[..index].contains(&zones[index]));
-        if !shares_zone || self.last_receipt.as_ref().is_some_and(|receipt| receipt.stamp == stamp) {
+        let has_distinct_zones = (1..zones.len()).all(|index| !zones[..index].contains(&zones[index]));
+        let is_own_write = self.last_receipt.as_ref().is_some_and(|receipt| receipt.stamp == stamp);
+        if has_distinct_zones || is_own_write {
             return Ok(());
         }
+
         let options = OperationOptions { consistency: Consistency::Quorum, ..self.options };
         let written = write::rewrite_newest(&self.coordinator, &self.route, &self.key, options).await;
         written.map(drop).map_err(|failed| failure::with_outcome(failed, Applied::Maybe))
@@ -326,7 +342,9 @@ impl Proposer {
         let deadline = self.options.deadline;
         cas.set_record(record);
         let mut now = self.read_clock(cas);
-        if cas.sought(now).is_some() {
+        // To recognize a retry, `cas` may need earlier results that only the replicas' caches still have.
+        let needs_cached_results = cas.sought(now).is_some();
+        if needs_cached_results {
             result_lookup::look_up_results(coordinator, route, cas, now, deadline).await;
             now = self.read_clock(cas);
         }
@@ -336,7 +354,7 @@ impl Proposer {
             return step;
         }
 
-        // The votes name a record that the quorum lacks, so all replicas are asked for it.
+        // A pause after a read means that the votes refer to a record that the quorum lacks, so all replicas are asked.
         let found = request::read_all_replicas(coordinator, route, &self.key, deadline, &mut self.reads_of_all).await;
         let Some((record, version)) = found else { return CasStep::Pause };
         cas.set_record(record);
@@ -351,7 +369,8 @@ impl Proposer {
             request::vote(&self.coordinator, route, key, RequestPayload::Ballot(ballot), self.options).await;
         let mut granted = match progress {
             VoteProgress::Granted(granted) => granted,
-            // The zero ballot only asks whether the key has votes, so its refusal is no sign of contention.
+            // The zero ballot only asks whether the key has votes, so its failure is no sign of contention. `cas` moves
+            // on to a real ballot at once, whereas `self.on_outbid` would pause.
             VoteProgress::Outbid(promised) if ballot == Ballot::ZERO => return cas.on_outbid(promised),
             _ if ballot == Ballot::ZERO => return cas.on_outbid(ballot),
             VoteProgress::Outbid(promised) => return self.on_outbid(cas, promised),
@@ -361,6 +380,7 @@ impl Proposer {
             VoteProgress::Pending => return cas.on_failure(),
         };
 
+        // Paxos must finish a proposal that was already accepted. Only the simulator drops it, to prove that.
         if !Safeguard::Reproposal.is_on() {
             granted.accepted = None;
         }
@@ -380,22 +400,28 @@ impl Proposer {
         step
     }
 
-    /// Completes a read whose version the promises gave. Only updates need the value, which any one replica can supply.
+    /// Returns what a quorum read would, given the `version` that all promises reported; `None` if a real quorum read
+    /// is needed. The value is fetched only if `cas` needs it, and from a single replica.
     async fn record_of(&self, cas: &Cas, version: Version) -> Option<VersionedRecord> {
         if clocks::is_expiry_unconfirmed(&self.coordinator.members, version) {
             return None;
         }
-        if !cas.needs_value() || !version.is_value {
+        let must_fetch_value = cas.needs_value() && version.is_value;
+        if !must_fetch_value {
             return Some((None, version));
         }
-        self.read_with(Consistency::One).await.ok().filter(|(record, _)| version_of(record.as_ref()) == version)
+
+        let found = self.read_with(Consistency::One).await.ok();
+        found.filter(|(record, _)| version_of(record.as_ref()) == version)
     }
 
+    /// Runs the accept phase of Paxos, and returns the next step.
     async fn accept(&mut self, cas: &mut Cas, ballot: Ballot, proposal: Proposal) -> CasStep {
         self.has_proposed = true;
         let target = OperationContext::new(&self.coordinator, self.route.clone(), self.key.clone(), self.options);
         match deciding_vote::propose(target, ballot, proposal).await {
             AcceptOutcome::Decided(written) => {
+                // The vote also wrote the record, so the write step that `on_chosen` returns is skipped.
                 self.on_chosen(cas);
                 self.on_written(cas, written)
             }
@@ -408,6 +434,7 @@ impl Proposer {
                 self.last_failure = Some(request::to_operation_error(&self.route, failure));
                 if failure.may_be_applied { cas.on_failure() } else { cas.on_refused() }
             }
+            // The vote ended without a result, as it does at shutdown.
             AcceptOutcome::Voted(VoteProgress::Pending, _) => cas.on_failure(),
         }
     }
@@ -469,8 +496,9 @@ impl Proposer {
             return receipt.clone();
         }
 
-        // Written by another node, and perhaps replaced since: these replicas know its outcome.
+        // Another proposer wrote the record, so the receipt names the last voters, which know the write's outcome.
         let voter_names = self.voters.iter().filter_map(|replica| self.route.name(*replica)).collect();
-        forward::build_receipt(&self.route, stamp, false, voter_names)
+        let replaced = false;
+        forward::build_receipt(&self.route, stamp, replaced, voter_names)
     }
 }

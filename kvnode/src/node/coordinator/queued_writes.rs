@@ -60,6 +60,7 @@ fn is_ruled_out(coordinator: &Coordinator, route: &KeyRoute, key: &Key, write: &
     matches!(write, QueuedWrite::Change(change) if coordinator.key_queues.rules_out(key, route.epoch_number(), change))
 }
 
+/// Classifies a write by the other writes with which it may share a proposal.
 fn turn_kind(write: &QueuedWrite) -> TurnKind {
     let is_delete = matches!(write.content(), Some(Content::Tombstone));
     let QueuedWrite::Change(change) = write else {
@@ -67,8 +68,9 @@ fn turn_kind(write: &QueuedWrite) -> TurnKind {
     };
 
     match (&change.condition, change.earlier) {
+        // These writes compete for one version of the key: once one wins, a read suffices to refuse the others.
         (CasCondition::OneOf(_), _) | (CasCondition::Absent, PriorAttempt::None) => TurnKind::Racing,
-        // Without an issue time, only the lists of a write's own proposal recognize its retry.
+        // This create may be a retry, which a shared proposal recognizes only if the request has an issue time.
         (CasCondition::Absent, PriorAttempt::Perhaps) if !is_delete && change.issued.is_some() => TurnKind::Creates,
         (CasCondition::Absent | CasCondition::Present, _) => TurnKind::Single,
     }
@@ -95,11 +97,14 @@ impl TurnRequest<'_> {
             QueuePlace::Refused => return TurnResult::TooLate,
         }
 
+        let has_own_turn = kind.capacity() == 1;
         let result = match clock::until(options.deadline, &mut result_rx).await {
             Some(result) => result.ok(),
+            // The deadline passed while the work was still queued.
             None if queues.withdraw(key, ticket) => return TurnResult::TooLate,
-            // A turn of its own ends at the same deadline, and knows whether the write was proposed.
-            None if kind.capacity() == 1 => result_rx.await.ok(),
+            // The running turn ends at this same deadline, and its result tells whether the write was proposed.
+            None if has_own_turn => result_rx.await.ok(),
+            // A shared turn may run on until the later deadline of another request.
             None => None,
         };
         let applied = if kind == TurnKind::Refusals { Applied::No } else { Applied::Maybe };
@@ -127,7 +132,8 @@ async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
 
         // A replica may have become unreachable while the work was queued.
         let route = own_route(&coordinator, &key).and_then(|route| {
-            if key_guard.is_none() {
+            let has_too_many_waiters = key_guard.is_none();
+            if has_too_many_waiters {
                 return Err(failure::from_kind(&route, FailureKind::Overloaded, Applied::No));
             }
             coordinator.check_reachable(&route, turn.options.consistency).map(|()| route)
@@ -148,7 +154,7 @@ async fn run_turn(coordinator: &Arc<Coordinator>, route: KeyRoute, key: &Key, tu
         return;
     }
 
-    // Forwarded work is never passed on, so it keeps its whole turn here.
+    // Yielding passes the whole turn to another replica, which is not allowed for a write that was already forwarded.
     let may_yield = turn.work.iter().all(|queued| queued.work.on_contention == OnContention::Yield);
     let on_contention = if may_yield { OnContention::Yield } else { OnContention::Retry };
     let (writes, result_txs): (Vec<_>, Vec<_>) =
@@ -159,6 +165,7 @@ async fn run_turn(coordinator: &Arc<Coordinator>, route: KeyRoute, key: &Key, tu
         Err(failed) => return finish_all(result_txs, &Err(failed)),
     };
 
+    // The queue predicts waiting times from these durations, so only a proposal without retries is measured.
     if proposer.was_typical() {
         coordinator.key_queues.writes.record_turn(key, clock::monotonic_now() - began);
     }

@@ -85,8 +85,9 @@ struct ReadOperation {
 }
 
 impl ReadOperation {
-    /// Retries the read on the replicas with full disks. A failed write may have left a newer value on a minority,
-    /// which they cannot store. They form a quorum without it, and a new read from any quorum is linearizable.
+    /// Repeats a read whose write-back was refused by full disks, and asks the full replicas first. A failed write may
+    /// have left a newer value on a minority. The full replicas form a quorum without that value, so they need no
+    /// write-back, and a new read from any quorum is linearizable.
     fn repeat_on_full_replicas(
         self,
         OperationContext { coordinator, route, key, options, .. }: &OperationContext,
@@ -121,8 +122,10 @@ impl OperationMachine for ReadOperation {
     fn finish(self, target: &OperationContext, outbox: &mut Outbox) {
         let OperationContext { coordinator, route, options, .. } = target;
         let (record, repaired) = match self.progress {
+            // The value did not fit into a shared message. Dropping `result_tx` tells the caller to read it again.
             get::ReadProgress::Pending => return,
             get::ReadProgress::Done { record, repaired } => (record, repaired),
+            // Full disks refused the read repair, but a quorum of just those replicas may need none.
             get::ReadProgress::Failed(QuorumFailure {
                 kind: QuorumFailureKind::Refused(ReplicaRefusal::DiskFull),
                 ..
@@ -141,7 +144,8 @@ impl OperationMachine for ReadOperation {
         let version = self.machine.version(record.as_ref());
         if let Some(record) = &record {
             coordinator.replica.observe(record.stamp);
-            // A clock reading follows each new connection within a round trip, so a retry will have one.
+            // The value looks expired, but too few peers' clocks are known to be sure. The read fails as retryable,
+            // because a peer's clock is measured within a round trip of connecting.
             if options.consistency != Consistency::One && clocks::is_expiry_unconfirmed(&coordinator.members, version) {
                 return drop(self.result_tx.send(Err(failure::unreachable_replicas(route, Applied::No))));
             }
@@ -160,6 +164,7 @@ pub(super) fn start_read(
     let (result_tx, result_rx) = oneshot::channel();
     let mut sends = Sends::new();
     let mut machine = QuorumRead::start(target.route.participants(), target.options.consistency, &mut sends);
+    // The horizon keeps read repair from writing back the tombstones that GC is dropping.
     if Safeguard::ReadsSpareGc.is_on() {
         machine = machine.with_gc_horizon(target.route.epoch.floor());
     }
@@ -240,14 +245,14 @@ impl OperationMachine for VoteOperation {
             return FlightAction::Finish;
         }
 
-        match give_up_at {
-            // Round 0 is unlikely to succeed once one replica has votes, so the other replies are not awaited.
-            Some(at) if matches!(self.request, ReplicaRequest::Prepare { ballot: Ballot::ZERO, .. }) => {
-                self.on_wake(at, target)
-            }
-            Some(at) => FlightAction::WakeAt(at),
-            None => FlightAction::Event,
+        // Once a replica has outbid the vote, the others get only a short time to reply. `on_wake` then gives up.
+        let Some(give_up_at) = give_up_at else { return FlightAction::Event };
+        let asks_if_key_has_votes = matches!(self.request, ReplicaRequest::Prepare { ballot: Ballot::ZERO, .. });
+        if asks_if_key_has_votes {
+            // One replica has votes, so the others probably do too, and their replies are not worth the wait.
+            return self.on_wake(give_up_at, target);
         }
+        FlightAction::WakeAt(give_up_at)
     }
 
     fn on_wake(&mut self, _now: Instant, target: &OperationContext) -> FlightAction {
@@ -269,7 +274,7 @@ impl OperationMachine for VoteOperation {
     }
 }
 
-/// Runs a prepare or an accept. Returns the result and the replicas that agreed.
+/// Runs a prepare or an accept. Returns the result, which is `Pending` only at shutdown, and the replicas that agreed.
 pub(super) fn vote(
     coordinator: &Arc<Coordinator>,
     route: KeyRoute,

@@ -37,9 +37,11 @@ impl ResultCache {
         for name in (0..).map(document_name) {
             let Ok(Some(part)) = storage.document(&name) else { break };
             bytes.extend_from_slice(&part);
+            // A failed removal is ignored, because safety does not depend on this cache.
             storage.remove_document(&name, |_| {});
         }
 
+        // Only the simulator discards the saved cache, to prove that retries across a restart need it.
         let saved = if Safeguard::SavedResults.is_on() { decode(&bytes) } else { None };
         Self { memory: Mutex::new(saved.unwrap_or_default()), created_at: clock::monotonic_now() }
     }

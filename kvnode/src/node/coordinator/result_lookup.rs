@@ -78,8 +78,8 @@ pub(in crate::node) async fn hand_over_results(
     while in_flight.next().await.is_some() {}
 }
 
-/// Gives a proposer the cached results that it needs: this node's, and those of the other replicas if that leaves a
-/// gap.
+/// Gives `cas` the earlier results that it needs to recognize a retry. They come from this node's cache, and from the
+/// other replicas if some are missing here.
 pub(super) async fn look_up_results(
     coordinator: &Coordinator,
     route: &KeyRoute,
@@ -90,11 +90,11 @@ pub(super) async fn look_up_results(
     let Some(query) = cas.sought(now_micros) else { return };
 
     let mut recalled = coordinator.results.recall(&query);
-    let mut closes_gap = |recalled: &CachedResults| {
+    let mut supply_and_check_complete = |recalled: &CachedResults| {
         cas.set_recalled(recalled.clone());
         cas.sought(now_micros).is_none()
     };
-    if closes_gap(&recalled) {
+    if supply_and_check_complete(&recalled) {
         return;
     }
 
@@ -110,10 +110,10 @@ pub(super) async fn look_up_results(
             && let Ok(UpdateMessage::Recalled(peer_results)) = UpdateMessage::decode(body)
         {
             recalled.merge(peer_results);
-            if closes_gap(&recalled) {
+            if supply_and_check_complete(&recalled) {
                 return;
             }
-            // The remaining replica may be paused.
+            // After one reply the other replicas get only a short time, so that a hung one does not hold up the write.
             deadline = deadline.min(clock::monotonic_now() + coordinator.forward_delay(route));
         }
     }

@@ -32,6 +32,7 @@ impl KeyRoute {
         this: NodeId,
         candidate: impl Fn(&RingNode) -> ReplicaCandidate,
     ) -> Self {
+        // Only the first `count` entries of these arrays are used. The rest is filler.
         let mut nodes = [this; MAX_PARTICIPANTS];
         let mut zones = [0; MAX_PARTICIPANTS];
         let mut candidates = [ReplicaCandidate::UNKNOWN; MAX_PARTICIPANTS];
@@ -42,6 +43,7 @@ impl KeyRoute {
         let moving = epoch
             .move_of(partition)
             .map(|planned| MovingReplica { from: ReplicaIndex(planned.position), to: destination });
+        // This is always `None`, except where the simulator proves that quorums need both nodes of a move.
         let left_out = moving.and_then(excluded_from_quorum);
         let holders = || {
             let all = epoch.replicas(partition).chain(epoch.arriving(partition)).take(MAX_PARTICIPANTS).enumerate();
@@ -51,8 +53,8 @@ impl KeyRoute {
         for replica in holders() {
             nodes[count] = replica.id;
             // A zone's number is the index of its first replica.
-            let same_zone = holders().position(|other| other.zone == replica.zone);
-            zones[count] = same_zone.and_then(|first| u8::try_from(first).ok()).unwrap_or_default();
+            let first_in_zone = holders().position(|other| other.zone == replica.zone);
+            zones[count] = first_in_zone.and_then(|first| u8::try_from(first).ok()).unwrap_or_default();
             candidates[count] = candidate(replica);
             count += 1;
         }

@@ -24,28 +24,29 @@ pub(super) fn plan(
     required: usize,
 ) -> Result<ScanPlan, PartitionId> {
     let ranking = rank_nodes(nodes, candidates);
-    let mut ranks = vec![None; nodes.len()];
+    let mut rank_by_node = vec![None; nodes.len()];
     for (rank, &node) in ranking.iter().enumerate() {
-        ranks[node] = Some(rank);
+        rank_by_node[node] = Some(rank);
     }
 
-    // Each node, worst first, loses its rank, and gets it back only if a partition would have too few replicas.
+    // Only nodes with a rank are asked. Each node, worst first, is dropped unless a partition needs it for its quorum.
     for &node in ranking.iter().rev() {
-        let rank = ranks[node].take();
-        let lacks_quorum = |group: &usize| ranked_replicas(&grouped.groups[*group], &ranks).count() < required;
+        let rank = rank_by_node[node].take();
+        let lacks_quorum = |group: &usize| ranked_replicas(&grouped.groups[*group], &rank_by_node).count() < required;
         if grouped.by_node[node].iter().any(lacks_quorum) {
-            ranks[node] = rank;
+            rank_by_node[node] = rank;
         }
     }
 
+    // Each group of partitions is assigned to its best remaining replicas.
     let mut scans = vec![Vec::new(); nodes.len()];
     let mut replicas = Vec::new();
     for group in &grouped.groups {
         replicas.clear();
-        replicas.extend(ranked_replicas(group, &ranks));
+        replicas.extend(ranked_replicas(group, &rank_by_node));
         replicas.sort_unstable();
         let best_replicas = replicas.get(..required).ok_or(group.partitions[0])?;
-        for &(_, [holder, destination]) in best_replicas {
+        for &(_rank, [holder, destination]) in best_replicas {
             // A moving replica counts once, but both its source and its destination are scanned.
             scans[holder].extend_from_slice(&group.partitions);
             if destination != holder {
@@ -79,7 +80,8 @@ fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Ve
     let mut own_zone = None;
     for (node, candidate) in nodes.iter().zip(candidates) {
         let zone = zones.entry(&node.zone).or_default();
-        zone.lacks_a_node |= !candidate.is_some_and(|it| it.usable);
+        let is_usable = candidate.is_some_and(|candidate| candidate.usable);
+        zone.lacks_a_node |= !is_usable;
         zone.nodes += 1;
         if let Some(candidate) = candidate {
             zone.is_remote = !candidate.same_zone;
@@ -93,9 +95,10 @@ fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Ve
     let mut ranking: Vec<usize> = (0..nodes.len()).filter(|node| candidates[*node].is_some()).collect();
     ranking.sort_by_cached_key(|node| {
         let zone = &nodes[*node].zone;
-        // Among equal zones, each prefers the one after its own, which spreads the load.
+        // Among equal zones, a coordinator prefers the one whose name follows its own zone's, which spreads the load.
         let precedes_own_zone = Some(zone) < own_zone;
         candidates[*node].map(|candidate| {
+            // `false` sorts first: usable nodes lead, zone by zone, and within a zone this node and then the fastest.
             (!candidate.usable, zones[zone], precedes_own_zone, zone, !candidate.is_self, candidate.latency)
         })
     });

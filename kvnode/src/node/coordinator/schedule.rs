@@ -37,7 +37,7 @@ struct ScheduleState {
     sweep_at: Option<Instant>,
     last_start: Option<Instant>,
     /// Whether the last operation started so soon after another that operations share their timer's wake-ups.
-    is_busy: bool,
+    has_frequent_starts: bool,
 }
 
 /// What a sweep left in the schedule.
@@ -52,7 +52,7 @@ enum AfterSweep {
 struct ClearOnDrop(Option<Arc<OperationSchedule>>);
 
 impl ClearOnDrop {
-    fn finish(&mut self) {
+    fn disarm(&mut self) {
         self.0 = None;
     }
 }
@@ -75,7 +75,7 @@ impl OperationSchedule {
     pub(super) fn add(self: &Arc<Self>, operation: Arc<dyn OperationCallbacks>, now: Instant, due: Instant) -> usize {
         let mut state = self.state.lock();
         let previous_start = state.last_start.replace(now);
-        state.is_busy = previous_start.is_some_and(|previous| now < previous + SHORTEST_SLEEP);
+        state.has_frequent_starts = previous_start.is_some_and(|previous| now < previous + SHORTEST_SLEEP);
 
         let slot = state.free.pop().unwrap_or(state.slots.len());
         if slot == state.slots.len() {
@@ -93,10 +93,11 @@ impl OperationSchedule {
         state.sweep_at = Some(due.min(now + LONGEST_SLEEP));
         drop(state);
         let schedule = Arc::clone(self);
-        let mut running = ClearOnDrop(Some(Arc::clone(self)));
+        // The operations refer to the schedule, so they would leak if the task were cancelled.
+        let mut clear_if_cancelled = ClearOnDrop(Some(Arc::clone(self)));
         self.tasks.spawn_to_end("operations", async move {
             schedule.run().await;
-            running.finish();
+            clear_if_cancelled.disarm();
         });
         slot
     }
@@ -118,11 +119,13 @@ impl OperationSchedule {
             state.free.push(slot);
         }
 
-        let is_idle = !state.is_busy && state.free.len() == state.slots.len();
-        let idle_until = state.last_start.map(|last| last + LONGEST_SLEEP);
-        if is_idle && state.sweep_at < idle_until {
-            // The hedge timer would otherwise wake the process once more for every operation.
-            state.sweep_at = idle_until;
+        // On a quiet node the timer is postponed. It is still set for the hedge of the finished operation, and would
+        // wake the process for nothing.
+        let is_empty = state.free.len() == state.slots.len();
+        let is_quiet = is_empty && !state.has_frequent_starts;
+        let latest_sweep = state.last_start.map(|last| last + LONGEST_SLEEP);
+        if is_quiet && state.sweep_at < latest_sweep {
+            state.sweep_at = latest_sweep;
             self.changed.notify_one();
         }
         // The lock is released before the removed operation is dropped.
@@ -136,6 +139,7 @@ impl OperationSchedule {
 
         let mut state = self.state.lock();
         if state.sweep_at.is_none() {
+            // No timer task is running that could send the requests later.
             at_once.append(&mut outbox);
         } else if state.deferred.is_empty() {
             state.deferred = outbox;
@@ -159,6 +163,7 @@ impl OperationSchedule {
         self.state.lock().sweep_at
     }
 
+    /// Sends the deferred requests and calls the due operations (a sweep), until no operation is left.
     async fn run(&self) {
         while let Some(at) = self.sweep_at() {
             let mut timer = pin!(clock::sleep_until(at));

@@ -50,6 +50,7 @@ impl SettledExpiries {
         self.0.lock().contains(&(key.as_bytes().to_vec(), stamp))
     }
 
+    /// Remembers that a value's expiry is final. A full set is simply cleared, which only costs extra Paxos rounds.
     pub(super) fn insert(&self, key: &Key, stamp: Stamp) {
         let mut settled = self.0.lock();
         if settled.len() >= MAX_SETTLED {
@@ -132,17 +133,20 @@ impl Coordinator {
         node == self.id || (self.members.is_usable(node) && self.peers.is_connected(node))
     }
 
-    /// Returns a failure if only full disks keep a value from being written. Sending it would fill the others too.
+    /// Returns a failure if enough replicas are reachable, but too few of them have space. Refusing early is a
+    /// safeguard for the other disks, which would fill up with the values of writes that fail anyway.
     pub(super) fn disk_full_failure(&self, route: &KeyRoute, consistency: Consistency) -> Option<QuorumFailure> {
         let is_full = |node: NodeId| self.replica.is_disk_full(node);
-        if !route.nodes().iter().copied().any(is_full) || !Safeguard::RefusalForFullReplicas.is_on() {
+        let may_refuse = route.nodes().iter().copied().any(is_full) && Safeguard::RefusalForFullReplicas.is_on();
+        if !may_refuse {
             return None;
         }
 
         let required = consistency.required(route.participants().copies());
         let reached = route.epoch.copies_among(route.partition, |node| self.reaches(node.id));
         let with_space = route.epoch.copies_among(route.partition, |node| self.reaches(node.id) && !is_full(node.id));
-        if reached < required || with_space >= required {
+        let lacks_only_space = reached >= required && with_space < required;
+        if !lacks_only_space {
             return None;
         }
         Some(QuorumFailure {

@@ -82,19 +82,21 @@ impl<T> TurnQueue<T> {
     /// Adds work, and returns false instead if the queue is full or too long for its deadline.
     pub(super) fn push(&mut self, new: Waiting<T>) -> bool {
         let duration = self.turn_duration();
-        let is_too_long = self.durations.len() == MEASURED_TURNS
-            && !new.can_finish(new.since + duration * self.turns_before(new.kind), duration);
-        if is_too_long || self.waiting.len() >= MAX_WAITING {
+        let can_predict = self.durations.len() == MEASURED_TURNS;
+        let expected_start = || new.since + duration * self.turns_before(new.kind);
+        let would_miss_deadline = can_predict && !new.can_finish(expected_start(), duration);
+        if would_miss_deadline || self.waiting.len() >= MAX_WAITING {
             return false;
         }
         self.waiting.push_back(new);
         true
     }
 
-    /// Returns the fewest turns that start before that of new work.
+    /// Returns a lower bound for the number of turns that new work of this kind has to wait.
     fn turns_before(&self, kind: TurnKind) -> u32 {
         let count = |kind| self.waiting.iter().filter(|waiting| waiting.kind == kind).count();
         let turns = match kind.capacity() {
+            // The work needs a turn of its own. Waiting `Racing` writes do not count, because most lose without a turn.
             1 => count(TurnKind::Single),
             capacity => count(kind) / capacity,
         };

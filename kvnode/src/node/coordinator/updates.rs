@@ -50,7 +50,7 @@ pub(in crate::node) async fn write_if_until(
 ) -> Result<(ConditionalResult, Option<u64>), FailedOperation> {
     let has_idempotency_key = write.id.is_some();
     let change = to_cas_write(coordinator, write);
-    // All attempts of an unnamed write carry this content, whichever replica finishes it.
+    // With an idempotency key, an earlier request may have set another expiry time. Without one, this time is certain.
     let intended_expiry = match change.as_ref().map(|change| &change.content) {
         Ok(Content::Value(value)) if !has_idempotency_key => value.expires_at,
         _ => None,
@@ -73,10 +73,10 @@ pub(in crate::node) async fn write_if_until(
                 replicas_total: wrote.replicas_total,
             });
         }
-        _ => ConditionalResult::NotMet {
-            current: Some(verdict.stamp).filter(|stamp| *stamp != Stamp::ZERO),
-            epoch: wrote.epoch,
-        },
+        _ => {
+            let has_live_value = verdict.stamp != Stamp::ZERO;
+            ConditionalResult::NotMet { current: has_live_value.then_some(verdict.stamp), epoch: wrote.epoch }
+        }
     };
 
     Ok((result, verdict.expires_at.or(intended_expiry)))
@@ -85,12 +85,14 @@ pub(in crate::node) async fn write_if_until(
 /// Converts a client's write into a change with an id and an absolute expiry time.
 fn to_cas_write(coordinator: &Coordinator, write: ConditionalWrite) -> Result<CasWrite, FailedOperation> {
     let value = write.value.map(|value| write::to_stored_value(coordinator, value)).transpose()?;
-    let id = if Safeguard::OperationIds.is_on() { write.id } else { None };
+    // The idempotency key keeps a retry from being applied twice. Only the simulator ignores it.
+    let idempotency_key = if Safeguard::OperationIds.is_on() { write.id } else { None };
+    let may_be_retry = idempotency_key.is_some();
     Ok(CasWrite {
-        earlier: if id.is_some() { PriorAttempt::Perhaps } else { PriorAttempt::None },
-        issued: id.map(|_| issue_time(coordinator, write.issued)),
-        session: id.and(write.session),
-        id: id.unwrap_or_else(|| OperationId(rand::random())),
+        earlier: if may_be_retry { PriorAttempt::Perhaps } else { PriorAttempt::None },
+        issued: may_be_retry.then(|| issue_time(coordinator, write.issued)),
+        session: if may_be_retry { write.session } else { None },
+        id: idempotency_key.unwrap_or_else(|| OperationId(rand::random())),
         condition: write.condition,
         content: value.map_or(Content::Tombstone, Content::Value),
     })
@@ -99,7 +101,9 @@ fn to_cas_write(coordinator: &Coordinator, write: ConditionalWrite) -> Result<Ca
 /// Returns the issue time of a request with an idempotency key: the client's, or else the time of its arrival.
 fn issue_time(coordinator: &Coordinator, from_client: Option<u32>) -> IssueTime {
     match from_client {
+        // Only the client's time is the same for all attempts, and so keeps a late retry from passing as a new request.
         Some(seconds) if Safeguard::IssueTimes.is_on() => {
+            // Lower numbers are reserved as markers in the stored history.
             IssueTime { seconds: seconds.max(EARLIEST_SECONDS), issuer: Issuer::Client }
         }
         _ => conditional::current_issue_time(coordinator, Issuer::Arrival),
@@ -113,6 +117,7 @@ pub(in crate::node) async fn update(
     UpdateWrite { name, issued, condition, mut effect, ttl }: UpdateWrite,
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
+    // `name` is the idempotency key, by which a retry finds the first result. It is dropped only in the simulator.
     let name = if Safeguard::OperationIds.is_on() { name } else { None };
     let expiry = ttl.map(|ttl| write::expiry_from_ttl(coordinator, ttl)).transpose();
     let issued = name.map(|_| issue_time(coordinator, issued));
@@ -125,10 +130,8 @@ pub(in crate::node) async fn update(
     run_with_retries(coordinator, &key, work, name.is_some(), options).await
 }
 
-/// Runs a client's work.
-///
-/// Named work may itself be a retry whose first attempt can still take effect. Only a vote can rule that out, so every
-/// failure of named work has an unknown outcome.
+/// Submits a client's write, and records its result for the node's health. `work` is an error if the write could not be
+/// built, which is then reported like any other failure.
 async fn run_with_retries(
     coordinator: &Arc<Coordinator>,
     key: &Key,
@@ -145,11 +148,15 @@ async fn run_with_retries(
         Err(failed) => Err(failed),
     };
 
-    // A refused condition needs no write, so it does not show that writes work.
+    // Health must notice if conditional writes fail. A refused condition writes nothing, so it is no evidence either
+    // way.
     let is_refusal = result.as_ref().is_ok_and(|updated| !updated.verdict.ending.is_applied());
     if !is_refusal && Safeguard::VotedWritesCount.is_on() {
         client_results::record(&coordinator.client_results.writes, result.as_ref().err(), began, options);
     }
+
+    // A request with an idempotency key may be a retry whose first attempt can still take effect, so its failure must
+    // never be reported as "not applied".
     result.map_err(|mut failed: FailedOperation| {
         let may_be_retry = has_idempotency_key && Safeguard::UnknownRetries.is_on();
         failed.failure.may_be_applied |= may_be_retry;
@@ -199,6 +206,7 @@ async fn retry_briefly<T, F: Future<Output = Result<T, FailedOperation>>>(
 ) -> Result<T, FailedOperation> {
     let began = clock::monotonic_now();
     loop {
+        // Only a failure that was not applied is retried. The step is idempotent, so every failure may count as such.
         let result = step().await.map_err(|failed| failure::with_outcome(failed, Applied::No));
         if !dispatch::should_retry(coordinator, &result, began, options) {
             return result;
@@ -229,6 +237,7 @@ pub(in crate::node) fn handle_peer_message(
                 respond(handover::handle_forwarded(&task_coordinator, from, forwarded, deadline).await);
             });
         }
+        // `Learn` fills and `Recall` queries the cache of results by which retries are recognized.
         Ok(UpdateMessage::Learn(evicted)) => {
             coordinator.results.learn(&evicted);
             respond(PeerReply::Update(Bytes::new()));
@@ -237,6 +246,7 @@ pub(in crate::node) fn handle_peer_message(
             let recalled = coordinator.results.recall(&query);
             respond(handover::encode_reply(&UpdateMessage::Recalled(recalled)));
         }
+        // These are replies or undecodable bytes. `StoreFailed` also serves as the refusal of an invalid request.
         Ok(UpdateMessage::Done(..) | UpdateMessage::ContendedDone(..) | UpdateMessage::Recalled(_)) | Err(_) => {
             respond(PeerReply::Refused(ReplicaRefusal::StoreFailed));
         }

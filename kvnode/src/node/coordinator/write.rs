@@ -99,12 +99,13 @@ pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl
     let participants = target.route.participants();
     let zones = target.route.zones();
     let consistency = target.options.consistency;
-    if matches!(input, WriteInput::New(Some(_)))
-        && let Some(failure) = target.coordinator.disk_full_failure(&target.route, consistency)
-    {
+    let stores_new_value = matches!(input, WriteInput::New(Some(_)));
+    if stores_new_value && let Some(failure) = target.coordinator.disk_full_failure(&target.route, consistency) {
         return on_result(Err(to_operation_error(&target.route, failure)));
     }
 
+    // A chosen record won a Paxos vote and has its stamp. The content of a new write is kept until it gets one.
+    let is_chosen = matches!(input, WriteInput::Chosen(_));
     let mut sends = Sends::new();
     let (machine, progress, content) = match input {
         WriteInput::New(intent) if consistency == Consistency::One && !target.route.includes_self() => {
@@ -123,7 +124,6 @@ pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl
         }
     };
 
-    let is_chosen = content.is_none();
     let on_result = Some(on_result);
     let writer = WriteOperation {
         machine,
@@ -192,12 +192,13 @@ impl<A: WriteCallback> WriteOperation<A> {
             }
         }
 
+        // After a ring change, a record that has its stamp is sent again. A record that Paxos chose is not, because the
+        // next epoch may choose another.
+        let may_resend = self.machine.record().is_some() && !self.is_chosen;
         match progress {
             WriteProgress::Pending | WriteProgress::NeedStamp { .. } => {}
             WriteProgress::Done => self.reply(Ok(build_receipt(&target.route, &self.machine, self.replaced))),
-            WriteProgress::Failed(failure)
-                if is_ring_change_refusal(failure) && self.machine.record().is_some() && !self.is_chosen =>
-            {
+            WriteProgress::Failed(failure) if is_ring_change_refusal(failure) && may_resend => {
                 self.ring_change_refusal = Some(failure);
                 return FlightAction::WakeAt(clock::monotonic_now() + REFUSAL_RETRY_DELAY);
             }
@@ -240,6 +241,7 @@ impl<A: WriteCallback> WriteOperation<A> {
         let target = OperationContext::new(&previous.coordinator, route, previous.key.clone(), previous.options);
         let target = OperationContext { started_at: previous.started_at, ..target };
         let mut sends = Sends::new();
+        // The record keeps its stamp, so the write skips the round that reads versions, just as for a chosen record.
         self.machine =
             QuorumWrite::of_chosen(target.route.participants(), target.route.zones(), target.options.consistency);
         self.sent_before = true;
@@ -253,6 +255,8 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     const ORIGIN: WriteOrigin = WriteOrigin::Client;
 
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
+        // A write that times out while it waits for the next epoch reports the refusal that made it wait. The machine
+        // still gets the event, but the client gets only this first result.
         if matches!(event, QuorumEvent::Deadline)
             && let Some(failure) = self.ring_change_refusal
         {
@@ -297,9 +301,11 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
         {
             return self.restart(record, target, outbox);
         }
-        // If no replica has a chosen record when the ring changes, the next epoch may choose another one. So hints are
-        // stored only if a replica acknowledged the record; a rebuilt node gets it from that replica.
-        if !self.is_chosen || self.machine.acknowledged().next().is_some() {
+
+        // If Paxos chose the record but no replica stored it, the next epoch may choose another one. A hint must not
+        // bring the abandoned record back.
+        let may_be_abandoned = self.is_chosen && self.machine.acknowledged().next().is_none();
+        if !may_be_abandoned {
             store_hints(target, &self.machine);
         }
     }

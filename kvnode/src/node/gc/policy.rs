@@ -21,9 +21,9 @@ const HURRIED_DEAD_KEYS: u64 = 1_000_000;
 /// epoch change fails if its stamp is below the horizon, so this spares all younger writes.
 const MIN_HORIZON_AGE: Duration = Duration::from_secs(10);
 /// The age of the horizon for much garbage.
-const AMOUNT_HORIZON_AGE: Duration = Duration::from_secs(180);
+const MUCH_GARBAGE_HORIZON_AGE: Duration = Duration::from_secs(180);
 /// How long much garbage waits: until its votes are old enough for that horizon.
-const AMOUNT_WAIT: Duration = Duration::from_secs(300);
+const MUCH_GARBAGE_WAIT: Duration = Duration::from_secs(300);
 /// The shortest rest between runs, in which anti-entropy evens out the tombstones that only some replicas kept.
 const PRESSURE_WAIT: Duration = Duration::from_secs(60);
 /// How long most keys may be dead without a run that removes a tenth of them.
@@ -33,6 +33,8 @@ pub(super) const ROUTINE_RETENTION: Duration = Duration::from_secs(3600);
 /// The pause after a page of a sweep, as a multiple of its duration, for routine and for awaited work.
 const ROUTINE_PAUSE_FACTOR: u32 = 9;
 pub(super) const AWAITED_PAUSE_FACTOR: u32 = 1;
+/// A pass that keeps more than this many values for each one that it erases is followed by a rest.
+const LIVE_VALUES_PER_ERASED: u64 = 9;
 /// A rewrite needs removed rows of this fraction of the store, whose files can take ten times the size of their rows.
 const STORE_BYTES_PER_FREED_BYTE: u64 = 32;
 /// After a start, a full disk gets one rewrite if more than one in this many records is a tombstone.
@@ -68,7 +70,7 @@ pub(super) fn is_short_of_space(space: DiskSpace, store_bytes: u64) -> bool {
 
 /// Whether the run for a newly announced horizon should erase all expired values, and not only those of an hour ago.
 pub(super) fn erases_all_expired(gc_horizon: GcHorizon, now: u64) -> bool {
-    now.saturating_sub(gc_horizon.announced) < micros(AMOUNT_HORIZON_AGE / 2)
+    now.saturating_sub(gc_horizon.announced) < micros(MUCH_GARBAGE_HORIZON_AGE / 2)
 }
 
 /// Returns the horizon for an operator's request, once it is old enough.
@@ -110,14 +112,15 @@ impl GcSchedule {
         self.mostly_dead_since.is_some_and(|since| now.saturating_duration_since(since) >= BEHIND_AFTER)
     }
 
-    /// Returns the age of the horizon to announce, if a run has been due for `delay`.
+    /// Returns how far in the past the next GC horizon should lie, if a run has been due for `delay`. A run is due when
+    /// the disk is short of space, when there is much garbage, or else daily.
     pub(super) fn due_horizon_age(&self, times: RunTimes, delay: Duration) -> Option<Duration> {
         let waited = self.waiting_since.map_or(Duration::ZERO, |since| times.now.saturating_duration_since(since));
         if self.garbage.is_pressing() && waited >= PRESSURE_WAIT + delay {
             return Some(MIN_HORIZON_AGE);
         }
-        if waited >= AMOUNT_WAIT + delay {
-            return Some(AMOUNT_HORIZON_AGE);
+        if waited >= MUCH_GARBAGE_WAIT + delay {
+            return Some(MUCH_GARBAGE_HORIZON_AGE);
         }
 
         // The horizon of a daily run starts one interval old, so it is two intervals old when the next run is due.
@@ -173,11 +176,14 @@ impl ExpirySchedule {
         Self { routine_at: now + ROUTINE_RETENTION, empty_at_ttl_writes: None }
     }
 
-    /// `ttl_writes` counts the values that were written with a TTL. A pass that is never finished stays due.
+    /// Returns the pass over expired values that is due, if any. It stays due until it is finished. `ttl_writes` counts
+    /// the values that were written with a TTL.
     pub(super) fn due_pass(&mut self, now: Instant, is_short_of_space: bool, ttl_writes: u64) -> Option<ExpiryPass> {
-        if !is_short_of_space && now < self.routine_at {
+        let is_due = is_short_of_space || now >= self.routine_at;
+        if !is_due {
             return None;
         }
+        // Nothing can have expired if the last pass left no value with a TTL, and none was written since.
         if self.empty_at_ttl_writes == Some(ttl_writes) {
             self.routine_at = now + ROUTINE_RETENTION;
             return None;
@@ -187,12 +193,15 @@ impl ExpirySchedule {
         Some(ExpiryPass { which, pause_factor, began: now, ttl_writes })
     }
 
-    /// Returns how long to rest, because a disk that is filled with live values must not be scanned without a pause.
+    /// Records a finished pass. Returns how long to rest if it was an urgent pass that found little to erase, because a
+    /// disk that is full of live values would otherwise be scanned without a pause.
     pub(super) fn finish_pass(&mut self, pass: ExpiryPass, totals: SweepTotals, now: Instant) -> Option<Duration> {
-        self.empty_at_ttl_writes = (totals.postponed == 0).then_some(pass.ttl_writes);
+        let SweepTotals { selected: erased, postponed: expiring_later, .. } = totals;
+        // If no value with a TTL is left, passes are skipped until the count of TTL writes changes.
+        self.empty_at_ttl_writes = if expiring_later == 0 { Some(pass.ttl_writes) } else { None };
         self.routine_at = pass.began + ROUTINE_RETENTION;
 
-        let is_mostly_live = totals.selected * u64::from(ROUTINE_PAUSE_FACTOR) < totals.postponed;
+        let is_mostly_live = erased * LIVE_VALUES_PER_ERASED < expiring_later;
         let rest = now.saturating_duration_since(pass.began) * ROUTINE_PAUSE_FACTOR;
         (pass.which == Erase::All && is_mostly_live).then(|| rest.min(ROUTINE_RETENTION))
     }
@@ -213,8 +222,10 @@ impl RewriteSchedule {
         Self { freed_at_start: 0, is_overdue: tombstones > records / RECORDS_PER_OVERDUE_TOMBSTONE }
     }
 
-    /// A rewrite fails if the live data does not fit beside the store, so it is tried again as soon as more has gone.
+    /// Returns whether sweeps have freed enough to justify a rewrite of the store, and if so notes that one starts.
     pub(super) fn start_if_due(&mut self, last: &ReclaimProgress, freed_bytes: u64, store_bytes: u64) -> bool {
+        // A rewrite fails if the live data does not fit beside the store. A retry then risks only as much copying as
+        // the failed attempt did, so it is due sooner.
         let has_failed = matches!(last.outcome, Some(Err(_)));
         let bytes_to_copy = if has_failed { last.bytes_copied } else { store_bytes };
         let has_freed_enough = || freed_bytes - self.freed_at_start > bytes_to_copy / STORE_BYTES_PER_FREED_BYTE;
@@ -266,7 +277,7 @@ mod tests {
         assert_eq!(requested_horizon(requested, requested + 10_000_000), Some(requested));
         let gc_horizon = GcHorizon { announced: requested, in_force: 0 };
         assert!(erases_all_expired(gc_horizon, requested + 12_000_000));
-        assert!(!erases_all_expired(gc_horizon, requested + micros(AMOUNT_HORIZON_AGE)));
+        assert!(!erases_all_expired(gc_horizon, requested + micros(MUCH_GARBAGE_HORIZON_AGE)));
     }
 
     #[test]

@@ -19,8 +19,8 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
     loop {
         clock::sleep(MAINTENANCE_INTERVAL).await;
         gc.record_time();
-        let task = Arc::clone(&gc);
-        rewrites = gc.tasks.run_blocking("disk space", move || maintain(&task, rewrites)).await.unwrap_or(rewrites);
+        let task_gc = Arc::clone(&gc);
+        rewrites = gc.tasks.run_blocking("disk space", move || maintain(&task_gc, rewrites)).await.unwrap_or(rewrites);
     }
 }
 

@@ -23,15 +23,15 @@ impl SteadyClock {
     /// Takes the current wall time, and returns a time that has passed even if that one is wrong.
     pub(super) fn advance(&mut self, now: Instant, wall_micros: u64) -> u64 {
         let current = WallReading { at: now, wall_micros };
-        let readings = self.0.get_or_insert([current; 2]);
+        let [older, newer] = self.0.get_or_insert([current; 2]);
         let age = |reading: &WallReading| now.saturating_duration_since(reading.at);
-        if age(&readings[1]) >= READING_INTERVAL {
-            *readings = [readings[1], current];
+        if age(newer) >= READING_INTERVAL {
+            *older = *newer;
+            *newer = current;
         }
-        readings
-            .iter()
-            .map(|reading| reading.wall_micros.saturating_add(micros(age(reading))))
-            .fold(wall_micros, u64::min)
+
+        let extrapolate = |reading: &WallReading| reading.wall_micros.saturating_add(micros(age(reading)));
+        wall_micros.min(extrapolate(older)).min(extrapolate(newer))
     }
 }
 

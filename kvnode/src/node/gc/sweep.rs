@@ -97,6 +97,7 @@ impl<'a> Sweeper<'a> {
             // Garbage that stays is harmless, but an unfinished sweep holds up the other partitions and anti-entropy.
             Err(WriteError::Damaged) => {
                 tracing::warn!(%partition, "{job} skips the rest of a corrupt partition until the store is rebuilt");
+                // An empty page ends the partition. The postponed row tells the caller that garbage may remain.
                 Some(SweptPage { postponed: 1, ..SweptPage::default() })
             }
             Ok(page) if page.corrupt > 0 => {
@@ -114,7 +115,8 @@ impl<'a> Sweeper<'a> {
         self.totals.bytes += page.bytes;
 
         self.start = page.last.as_ref().map(|key| successor_key(key.as_bytes())).unwrap_or_default();
-        if page.last.is_none() {
+        let is_partition_done = page.last.is_none();
+        if is_partition_done {
             self.partitions.pop();
         }
 
@@ -122,10 +124,12 @@ impl<'a> Sweeper<'a> {
         self.page_rows = next_page_rows(page.scanned, page.selected.len(), self.operations - operations_before);
 
         let pause = (self.page_began.elapsed() * self.pause_factor).min(MAX_PAUSE);
-        let is_hurried =
-            self.pause_factor <= AWAITED_PAUSE_FACTOR && self.gc.repair.gc_progress.is_hurried.load(Ordering::Relaxed);
+        // Much garbage hurries only the sweeps that something waits for, and not the routine ones.
+        let is_awaited = self.pause_factor <= AWAITED_PAUSE_FACTOR;
+        let is_hurried = is_awaited && self.gc.repair.gc_progress.is_hurried.load(Ordering::Relaxed);
         let is_catching_up = self.page_rows != MIN_PAGE_ROWS;
-        if page.last.is_some() && !is_catching_up && !is_hurried {
+        let skips_pause = is_partition_done || is_catching_up || is_hurried;
+        if !skips_pause {
             clock::sleep(pause).await;
         }
     }

@@ -45,16 +45,21 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
         let Some(ring) = gc.replica.ring().filter(is_stable_member) else { continue };
 
         let gc_horizon = ring.floor();
+        // A very recent horizon means that the run is urgent, and erases all expired values. That is remembered,
+        // because the horizon ages while the run goes on.
         if gc_horizon.is_pending() && policy::erases_all_expired(gc_horizon, clocks::now_micros(&gc.members)) {
             erases_all_up_to = gc_horizon.announced;
         }
 
-        if swept_up_to < Some(gc_horizon.in_force) && drop_garbage(&gc, &ring).await.is_some() {
+        let needs_sweep = swept_up_to < Some(gc_horizon.in_force);
+        if needs_sweep && drop_garbage(&gc, &ring).await.is_some() {
             swept_up_to = Some(gc_horizon.in_force);
         }
 
         if gc_horizon.is_pending() && gc.repair.gc_progress.awaits_preparation(ring.number()) {
-            prepare(&gc, &ring, if erases_all_up_to == gc_horizon.announced { Erase::All } else { Erase::Old }).await;
+            let which = if erases_all_up_to == gc_horizon.announced { Erase::All } else { Erase::Old };
+            // After a failure the preparation is still awaited, so the next iteration repeats it.
+            prepare(&gc, &ring, which).await;
         }
 
         if let Some(next) = next_gc_epoch(&gc, &ring).await
@@ -68,6 +73,7 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
 /// Takes the steps between the full repair and the enforcement. All replicas erase the same values here: one that
 /// dropped a tombstone would otherwise copy the expired value back from another.
 async fn prepare(gc: &Gc, ring: &RingEpoch, which: Erase) -> Option<()> {
+    // An unfinished conditional write could otherwise win after the other replicas have dropped their votes.
     if Safeguard::SettledBeforeGc.is_on() {
         votes::settle_all(gc, ring).await?;
     }
@@ -82,10 +88,12 @@ async fn next_gc_epoch(gc: &Arc<Gc>, ring: &RingEpoch) -> Option<RingEpoch> {
     let gc_horizon = ring.floor();
     let is_requested = requested > gc_horizon.in_force;
     if gc_horizon.is_pending() {
-        if !is_requested && !is_first_alive(gc, ring) {
+        let is_enforcer = is_requested || is_first_alive(gc, ring);
+        if !is_enforcer {
             return None;
         }
         let next = tombstone_gc::enforce(ring)?;
+        // Every node must have repaired under this epoch, or a replica that missed a delete would bring the key back.
         let has_repaired = |repaired_epoch| repaired_epoch == ring.number() || !Safeguard::TwoPhaseCollection.is_on();
         return all_pass_barrier(gc, ring, has_repaired).await.then_some(next);
     }
@@ -94,7 +102,8 @@ async fn next_gc_epoch(gc: &Arc<Gc>, ring: &RingEpoch) -> Option<RingEpoch> {
     let requested_horizon = if is_requested { policy::requested_horizon(requested, now) } else { None };
     let up_to = requested_horizon.or_else(|| automatic_horizon(gc, ring, now))?;
     let next = tombstone_gc::announce(ring, up_to)?;
-    all_pass_barrier(gc, ring, |_| true).await.then_some(next)
+    // An announcement drops nothing, so it needs no earlier repair.
+    all_pass_barrier(gc, ring, |_repaired_epoch| true).await.then_some(next)
 }
 
 fn is_first_alive(gc: &Gc, ring: &RingEpoch) -> bool {
@@ -106,6 +115,7 @@ fn is_first_alive(gc: &Gc, ring: &RingEpoch) -> bool {
 
 /// Returns the horizon for this node's own garbage, if a run is due and could finish.
 fn automatic_horizon(gc: &Gc, ring: &RingEpoch, wall_micros: u64) -> Option<u64> {
+    // A run is usually due on all nodes at once, so they stagger their proposals by their position in the ring.
     let position = u32::try_from(ring.nodes().iter().position(|node| node.id == gc.id)?).ok()?;
     let times = RunTimes {
         now: clock::monotonic_now(),
@@ -134,11 +144,14 @@ async fn all_pass_barrier(gc: &Arc<Gc>, ring: &RingEpoch, is_ready: impl Fn(Epoc
 async fn drop_garbage(gc: &Gc, ring: &RingEpoch) -> Option<()> {
     let gc_horizon = ring.floor();
     let sweep = |sweep| Sweeper::new(gc, ring, sweep, AWAITED_PAUSE_FACTOR).run(|_| {});
+    let has_horizon = gc_horizon.in_force > 0;
     let mut deletes = 0;
-    if gc_horizon.in_force > 0 {
+    if has_horizon {
         deletes = sweep(Sweep::Tombstones(gc_horizon)).await?.selected;
     }
 
+    // The Paxos votes of keys without a record would otherwise pile up. This sweep also runs without a horizon, because
+    // it counts the votes that have to stay.
     let mut orphaned_votes = 0;
     if Safeguard::OrphanedVotesDropped.is_on() {
         let totals = sweep(Sweep::OrphanedVotes(gc_horizon)).await?;
@@ -146,7 +159,7 @@ async fn drop_garbage(gc: &Gc, ring: &RingEpoch) -> Option<()> {
         orphaned_votes = totals.selected;
     }
 
-    if gc_horizon.in_force > 0 {
+    if has_horizon {
         tracing::info!(deletes, orphaned_votes, "tombstone GC finished");
     }
     gc.schedule.lock().finish_run(deletes + orphaned_votes);

@@ -28,6 +28,8 @@ pub(super) async fn settle_all(gc: &Gc, ring: &RingEpoch) -> Option<()> {
     Some(())
 }
 
+/// Settles the keys of the current page until a new read of it shows none left; `None` if that fails. One round may not
+/// suffice, because it can succeed without this replica's own vote.
 async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
     let mut without_space = BTreeSet::new();
     for _ in 0..MAX_READS_OF_PAGE {
@@ -40,7 +42,8 @@ async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
         for found in page.selected {
             match (gc.settle_votes)(found.key.clone()).await {
                 Ok(()) => {}
-                // Full disks refuse a value that is still pending, whose votes stay anyway. GC must free their space.
+                // The key is skipped, because GC must go on to free space. That is safe: GC keeps a pending value's
+                // votes.
                 Err(failed) if failed.failure.kind == FailureKind::DiskFull => drop(without_space.insert(found.key)),
                 Err(failed) => {
                     tracing::debug!(?failed, "tombstone GC could not settle a conditional write; retrying");

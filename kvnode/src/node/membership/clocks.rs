@@ -27,6 +27,7 @@ fn collect_vote(members: &Members, own: ClockReading) -> Option<ClockVote> {
     if voters.is_empty() {
         return None;
     }
+    // Only the simulator takes these two exits, to prove that simpler ways to vote are wrong.
     if !Safeguard::ConfirmedClocks.is_on() && has_few_present_voters(members) {
         return None;
     }
@@ -133,17 +134,20 @@ pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
         }
 
         for (id, clock) in &views {
-            if clock.wrong == reported.contains(id) {
+            let was_wrong = reported.contains(id);
+            if clock.wrong == was_wrong {
                 continue;
             }
 
             let known = members.gossip.members();
             let name = known.iter().find(|record| record.member.id == *id).map(|record| record.member.name.to_string());
             let node = name.unwrap_or_else(|| id.to_string());
-            if clock.wrong && reported.insert(*id) {
+            if clock.wrong {
+                reported.insert(*id);
                 let ahead_ms = clock.ahead_micros / 1000;
                 tracing::warn!(%node, ahead_ms, "a node's clock is wrong; it refuses writes with a ttl until the clock is corrected");
-            } else if !clock.wrong && reported.remove(id) {
+            } else {
+                reported.remove(id);
                 tracing::info!(%node, "a node's clock is correct again");
             }
         }

@@ -200,16 +200,18 @@ impl Gossip {
     /// If a setting is outside its range; nothing was started.
     pub fn start(setup: GossipSetup, tasks: &Tasks) -> Result<GossipHandle, SettingOutOfRange> {
         let config = setup.config.checked()?;
+        // A node that leaves stays for two more rounds of gossip, so that the news can spread.
         let leave_delay = config.gossip_interval * 2;
 
         let started_micros = clock::wall_micros();
         let saved = setup.remembered.as_ref().map(|remembered| remembered.incarnation);
-        let incarnation = Incarnation::at_start(saved, started_micros / 1000);
+        let started_millis = started_micros / 1000;
+        let incarnation = Incarnation::at_start(saved, started_millis);
         let peers = setup.remembered.map(|remembered| remembered.peers).unwrap_or_default();
-        let start = MembershipInit { local: Member { incarnation, ..setup.local }, peers, seeds: setup.seeds };
+        let init = MembershipInit { local: Member { incarnation, ..setup.local }, peers, seeds: setup.seeds };
 
         let mut rng: StdRng = rand::make_rng();
-        let machine = Membership::new(config, start, MonotonicTime::default(), &mut rng);
+        let machine = Membership::new(config, init, MonotonicTime::default(), &mut rng);
         let armed = machine.next_deadline();
 
         let shared = Arc::new(GossipShared {
@@ -334,6 +336,7 @@ impl GossipHandle {
 }
 
 async fn run(shared: Arc<GossipShared>) {
+    // The extra byte reveals an oversized datagram, which the socket would otherwise cut to a valid length.
     let mut buffer = [0; MAX_DATAGRAM + 1];
     loop {
         let deadline = shared.arm();

@@ -39,19 +39,19 @@ struct StoredPeerProcess {
     address: SocketAddr,
 }
 
-/// Adds this start to those of the store, and returns the claim to its id. `found` is the number of the last batch that
-/// the store had when it was opened.
+/// Records this process in the store's history of starts, and returns its claim to the node id. `batch_at_start` is the
+/// number of the last batch that the store had committed when it was opened.
 pub fn claim_node_id(
     identity: &StoredIdentity,
     address: SocketAddr,
     storage: &Storage,
-    found: u64,
+    batch_at_start: u64,
 ) -> Result<NodeIdClaim, Error> {
     let mut starts = match storage.document(STARTS_DOCUMENT)? {
         Some(bytes) => serde_json::from_slice(&bytes).map_err(|_| Error::Damaged)?,
         None => StartHistory::default(),
     };
-    let lineage = starts.add(identity.writer, found, address, clock::wall_micros());
+    let lineage = starts.add(identity.writer, batch_at_start, address, clock::wall_micros());
     let bytes = serde_json::to_vec(&starts).map_err(|_| Error::Damaged)?;
     storage.put_document_blocking(STARTS_DOCUMENT, bytes.into())?;
 
@@ -73,6 +73,7 @@ pub(in crate::node) fn persist_peer_processes(storage: &Storage, served: Vec<(No
 }
 
 impl StartHistory {
+    /// Appends a start to the recent ones in `self.last`, and returns the new process with its predecessors.
     fn add(&mut self, writer: u64, batch_at_start: u64, address: SocketAddr, began_micros: u64) -> StoreLineage {
         // A process's last batch is the one that its successor found at startup.
         let last_batches = self.last.iter().skip(1).map(|(_, batch_at_start)| *batch_at_start).chain([batch_at_start]);
@@ -85,7 +86,8 @@ impl StartHistory {
 
         self.count += 1;
         self.last.push((writer, batch_at_start));
-        self.last.drain(..self.last.len().saturating_sub(StoreLineage::MAX_PAST));
+        let excess = self.last.len().saturating_sub(StoreLineage::MAX_PAST);
+        self.last.drain(..excess);
         StoreLineage {
             past,
             own: ProcessIdentity { writer, start: self.count, batch: batch_at_start, began_micros, address },

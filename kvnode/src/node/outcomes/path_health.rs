@@ -64,13 +64,15 @@ impl<const KINDS: usize> PathHealth<KINDS> {
         !work.contains(&Outcome::Succeeded) && (has_failed || now - self.succeeded_at >= IDLE_INTERVAL)
     }
 
-    /// Records a round.
+    /// Updates the failure streaks with one round's outcomes: one for each kind of real work, and that of the
+    /// self-test.
     pub(super) fn record(&mut self, work: [Outcome; KINDS], self_test: Outcome, now: Instant) {
         let has_succeeded = self_test == Outcome::Succeeded || work.contains(&Outcome::Succeeded);
         if has_succeeded {
-            // Only a path that was broken for long explains the work that failed. A lost large packet, for example, also
-            // fails the self-test behind it, until the connection is replaced.
-            if self.self_test_failure().is_some() {
+            // A lasting outage explains the failed work, so its end clears those streaks too. A brief one does not: the
+            // failing work may have caused it, as when a lost large packet holds up the self-test behind it.
+            let ends_lasting_outage = self.self_test_failure().is_some();
+            if ends_lasting_outage {
                 self.work = [const { None }; KINDS];
             }
             self.self_tests = None;
@@ -78,7 +80,7 @@ impl<const KINDS: usize> PathHealth<KINDS> {
         } else if let Outcome::Failed(error) = self_test {
             Streak::extend(&mut self.self_tests, error, now);
         } else if let Some(streak) = &mut self.self_tests {
-            // A time with a known cause must not count once that cause has ended.
+            // The round was inconclusive or had a known cause, so its time is not added to the streak.
             streak.last_at = now;
         }
 

@@ -14,6 +14,8 @@ use super::state::Outcomes;
 use crate::node::membership::gossip::MemberRecord;
 use crate::runtime::clock;
 
+/// The load of a node that advertises no failure.
+const HEALTHY_LOAD: u8 = 0;
 /// The load of a node whose store takes no writes.
 pub(super) const STORE_FAILING_LOAD: u8 = 255;
 /// The load of a node that reaches no quorum, or that clients cannot reach.
@@ -39,22 +41,25 @@ pub(super) fn advertise(outcomes: &Outcomes) {
     } else if reasons.quorum.is_some() || outcomes.connections.lock().failure().is_some() {
         REQUESTS_FAILING_LOAD
     } else {
-        0
+        HEALTHY_LOAD
     };
-    if load == 0 {
+    if load == HEALTHY_LOAD {
         *since = None;
     } else if since.is_none() {
         *since = Some(clock::monotonic_now());
     }
 
+    // A stalled disk is not a failure yet, so it leaves `since` alone. Peers hear of it early, in case they share the
+    // fault.
     let is_stalled = outcomes.storage.committer_stuck_for().is_some_and(|stuck| stuck >= DEFAULT_TIMEOUT);
-    outcomes.members.gossip.set_load(if load == 0 && is_stalled { DISK_STALLED_LOAD } else { load });
+    outcomes.members.gossip.set_load(if load == HEALTHY_LOAD && is_stalled { DISK_STALLED_LOAD } else { load });
 }
 
 /// Whether the running peers are failing too, so that neither a restart of this node nor another node would help clients.
 pub(in crate::node) fn is_fault_shared(outcomes: &Outcomes) -> bool {
-    let is_failing_peer =
-        |record: &MemberRecord| record.member.id != outcomes.id && record.state.is_present() && record.member.load > 0;
+    let is_failing_peer = |record: &MemberRecord| {
+        record.member.id != outcomes.id && record.state.is_present() && record.member.load != HEALTHY_LOAD
+    };
     outcomes.members.gossip.members().iter().any(is_failing_peer) && !has_working_peer(outcomes)
 }
 
@@ -64,8 +69,7 @@ pub(in crate::node) fn out_of_service(outcomes: &Outcomes) -> OutOfService {
     if has_given_notice && has_working_peer(outcomes) { reasons(outcomes) } else { OutOfService::default() }
 }
 
-/// Client requests count only if the self-test fails too. Otherwise one client could take a node out of service, with
-/// more than it can handle.
+/// Returns the lasting failures that justify taking this node out of service.
 fn reasons(outcomes: &Outcomes) -> OutOfService {
     let failures = outcomes.failures();
     let store = if failures.files_lost {
@@ -73,6 +77,7 @@ fn reasons(outcomes: &Outcomes) -> OutOfService {
     } else {
         failures.commits.map(|error| format!("its writes fail: {error}"))
     };
+    // Only the self-test counts here. Otherwise a client could take a node out of service by overloading it.
     let quorum = outcomes.requests.lock().self_test_failure().map(|error| format!("its requests fail: {error}"));
     OutOfService { store, quorum }
 }
@@ -82,7 +87,8 @@ fn has_working_peer(outcomes: &Outcomes) -> bool {
     let Some(ring) = outcomes.replica.ring() else { return false };
     outcomes.members.gossip.members().iter().any(|record| {
         let peer = &record.member;
-        let takes_clients = peer.load == 0 && !peer.facts.draining && !outcomes.replica.is_disk_full(peer.id);
+        let takes_clients =
+            peer.load == HEALTHY_LOAD && !peer.facts.draining && !outcomes.replica.is_disk_full(peer.id);
         peer.id != outcomes.id && takes_clients && is_running_replica(&ring, record)
     })
 }

@@ -34,43 +34,48 @@ enum RequestKind {
 
 /// Evaluates this node's commits, until shutdown.
 pub(in crate::node) async fn evaluate_commits(outcomes: Arc<Outcomes>) {
+    // Without this loop a node whose commits fail would look healthy. Only the simulator switches it off.
     while Safeguard::HealthFromOutcomes.is_on() {
         clock::sleep(ROUND_INTERVAL).await;
         reset_unless_serving(&outcomes, &outcomes.commits);
-        let work = [outcomes.storage.take_commit_results().map_or(Outcome::Unknown, commit_outcome)];
-        let is_due = outcomes.commits.lock().needs_self_test(&work, clock::monotonic_now());
+        let commit_outcomes = [outcomes.storage.take_commit_results().map_or(Outcome::Unknown, commit_outcome)];
+        let is_due = outcomes.commits.lock().needs_self_test(&commit_outcomes, clock::monotonic_now());
         let self_test = if is_due { test_commit(&outcomes).await } else { Outcome::Unknown };
-        outcomes.commits.lock().record(work, self_test, clock::monotonic_now());
+        outcomes.commits.lock().record(commit_outcomes, self_test, clock::monotonic_now());
         readiness::advertise(&outcomes);
     }
 }
 
 /// Evaluates the client requests that this node coordinates, until shutdown.
 pub(in crate::node) async fn evaluate_requests(outcomes: Arc<Outcomes>) {
-    let results = &outcomes.coordinator.client_results;
+    // The simulator switches this loop off, to prove that failing requests would otherwise go unnoticed.
     while Safeguard::HealthFromOutcomes.is_on() {
         clock::sleep(ROUND_INTERVAL).await;
         reset_unless_serving(&outcomes, &outcomes.requests);
-        let work =
-            [(RequestKind::Read, &results.reads), (RequestKind::Write, &results.writes)].map(|(kind, recent)| {
-                recent.take().map_or(Outcome::Unknown, |result| request_outcome(&outcomes, kind, result))
-            });
-        let is_due = outcomes.requests.lock().needs_self_test(&work, clock::monotonic_now());
+
+        let results = &outcomes.coordinator.client_results;
+        let reads = results.reads.take().map(|result| request_outcome(&outcomes, RequestKind::Read, result));
+        let writes = results.writes.take().map(|result| request_outcome(&outcomes, RequestKind::Write, result));
+        let client_outcomes = [reads.unwrap_or(Outcome::Unknown), writes.unwrap_or(Outcome::Unknown)];
+
+        let is_due = outcomes.requests.lock().needs_self_test(&client_outcomes, clock::monotonic_now());
         let self_test = if is_due { test_quorum(&outcomes).await } else { Outcome::Unknown };
-        outcomes.requests.lock().record(work, self_test, clock::monotonic_now());
+        outcomes.requests.lock().record(client_outcomes, self_test, clock::monotonic_now());
         evaluate_connections(&outcomes);
         readiness::advertise(&outcomes);
     }
 }
 
-/// Accepting connections has no self-test, so its failures count like those that a self-test does not reproduce.
+/// Records whether this node could accept client connections since the last round.
 fn evaluate_connections(outcomes: &Outcomes) {
     let accepts = match outcomes.metrics.accept_results.take() {
         None => Outcome::Unknown,
         Some(Ok(())) => Outcome::Succeeded,
         Some(Err(error)) => Outcome::Failed(error),
     };
-    outcomes.connections.lock().record([accepts], Outcome::Succeeded, clock::monotonic_now());
+    // Accepting has no self-test. One that always passes leaves the verdict to the real connections.
+    let self_test = Outcome::Succeeded;
+    outcomes.connections.lock().record([accepts], self_test, clock::monotonic_now());
 }
 
 /// A node that is starting or outside the ring is not expected to work, and has no failure to recover from.
@@ -80,8 +85,8 @@ fn reset_unless_serving<const KINDS: usize>(outcomes: &Outcomes, path: &Mutex<Pa
     }
 }
 
-/// Tests until a commit ends in time. A disk that finishes a sync now and then serves no request, so the commits of real
-/// work do not count meanwhile.
+/// Repeats a test commit until one ends within the request timeout, and records each slow one as a failure. The caller
+/// counts no real commits meanwhile, so a disk that finishes a sync only now and then does not look healthy.
 async fn test_commit(outcomes: &Outcomes) -> Outcome {
     loop {
         if outcomes.is_disk_full() || outcomes.storage.has_lost_files() {
@@ -94,7 +99,7 @@ async fn test_commit(outcomes: &Outcomes) -> Outcome {
         }
 
         record_slow_commit(outcomes);
-        // There is no deadline, so that tests do not pile up on a hung disk.
+        // The slow commit is awaited however long it takes, so that tests do not pile up on a hung disk.
         while clock::until(clock::monotonic_now() + ROUND_INTERVAL, &mut result).await.is_none() {
             record_slow_commit(outcomes);
         }
@@ -113,8 +118,9 @@ fn commit_outcome(result: Result<(), WriteError>) -> Outcome {
     match result {
         Ok(()) => Outcome::Succeeded,
         Err(WriteError::Overloaded | WriteError::Closed) => Outcome::Unknown,
+        // Health already reports low free space (`BelowFloor`) and lost files on their own.
         Err(WriteError::BelowFloor | WriteError::FilesLost) => Outcome::Explained,
-        // This is reported only while the disk is above its floor.
+        // Operators see this text only while the disk seems to have enough free space.
         Err(WriteError::DiskFull) => Outcome::Failed(
             "no space left on the device, although it has free bytes; it may be out of inodes or over a quota"
                 .to_owned(),
@@ -150,10 +156,12 @@ fn request_outcome(outcomes: &Outcomes, kind: RequestKind, result: Result<(), Fa
 
 /// Whether the replicas that are down, being rebuilt or unable to write are enough to explain a failure.
 fn is_known_to_lack_quorum(outcomes: &Outcomes, kind: RequestKind, failed: &FailedOperation) -> bool {
+    // Without a ring or a partition, there are no replicas that should have answered.
     let Some((ring, partition)) = outcomes.replica.ring().zip(failed.partition) else { return true };
     let members = outcomes.members.gossip.members();
     let should_work = |node: &RingNode| {
         members.iter().find(|record| record.member.id == node.id).is_some_and(|record| {
+            // A node advertises a failing store through the `load` of its gossip record.
             let takes_writes = record.member.load != STORE_FAILING_LOAD && !outcomes.replica.is_disk_full(node.id);
             readiness::is_running_replica(&ring, record) && (kind == RequestKind::Read || takes_writes)
         })

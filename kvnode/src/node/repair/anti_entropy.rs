@@ -43,13 +43,13 @@ type PulledDifferences = HashMap<(NodeId, PartitionId), u64>;
 
 /// Runs anti-entropy rounds until shutdown.
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
-    let in_force = || repair.replica.ring().as_ref().map(|ring| ring.floor().in_force);
+    let enforced_horizon = || repair.replica.ring().as_ref().map(|ring| ring.floor().in_force);
     let mut pulled = PulledDifferences::new();
-    let mut gc_horizon = in_force();
+    let mut gc_horizon = enforced_horizon();
 
     loop {
         clock::sleep(ROUND_INTERVAL).await;
-        let previous_horizon = std::mem::replace(&mut gc_horizon, in_force());
+        let previous_horizon = std::mem::replace(&mut gc_horizon, enforced_horizon());
         if previous_horizon.is_some() && previous_horizon != gc_horizon {
             // GC may have dropped a tombstone that only this node had, and left the peer's new copy. The difference is
             // then the same as before, but this node is the one that is behind.
@@ -58,12 +58,15 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
             continue;
         }
 
+        // Only the simulator skips the rounds, to prove that replicas do not converge without them.
         if !Safeguard::AntiEntropy.is_on() {
             continue;
         }
         let Some(ring) = repair.replica.ring() else { continue };
-        // Until this node has dropped its own tombstones, its digests differ from those of peers that have.
-        if repair.gc_progress.dropped_up_to() < ring.floor().in_force && ring.is_stable() {
+        // Until this node has dropped its own tombstones, its digests differ from those of peers that have. GC runs
+        // only on a stable ring, so it is not awaited during a ring change.
+        let has_tombstones_to_drop = repair.gc_progress.dropped_up_to() < ring.floor().in_force;
+        if has_tombstones_to_drop && ring.is_stable() {
             continue;
         }
 
@@ -71,13 +74,15 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
     }
 }
 
-/// Compares all shared partitions, and pulls those with a new difference. Returns the differences that are now pulled.
+/// Compares all shared partitions, and pulls those with a new difference. Returns the differences that need no further
+/// pull, which the next round gets as `pulled_before`.
 async fn run_round(repair: &Arc<Repair>, ring: &RingEpoch, pulled_before: &PulledDifferences) -> PulledDifferences {
     let mut pulled = PulledDifferences::new();
     for (source, partitions) in shared_partitions_by_peer(ring, repair.id) {
         for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
             let differences = lasting_differences(repair, ring, source, partitions).await;
             for (partition, difference) in differences.unwrap_or_default() {
+                // If a difference has survived a pull, the peer is the one that is behind, and will pull for itself.
                 let is_unchanged = pulled_before.get(&(source, partition)) == Some(&difference.root());
                 if is_unchanged || pull_newer(repair, ring, source, partition, &difference).await {
                     pulled.insert((source, partition), difference.root());
@@ -112,7 +117,9 @@ async fn pull_newer(
     difference: &PartitionDigest,
 ) -> bool {
     let current = compare_digests(repair, ring.number(), source, vec![partition]).await.unwrap_or_default();
-    if !current.get(&partition).is_some_and(|current| has_unchanged_segment(difference, current)) {
+    // A missed write leaves the same difference each time, whereas writes in flight keep changing it.
+    let has_missed_write = current.get(&partition).is_some_and(|current| has_unchanged_segment(difference, current));
+    if !has_missed_write {
         return false;
     }
     let pull = PartitionPull {
@@ -155,6 +162,7 @@ async fn lasting_differences(
             let earlier = lasting.get(&partition)?;
             Some((partition, difference.lasting(earlier)))
         });
+        // A difference whose root is 0 has no differing segment left.
         lasting = repeated.filter(|(_, difference)| difference.root() != 0).collect();
     }
     Some(lasting)
@@ -189,15 +197,16 @@ pub(in crate::node) fn handle_digest_request(
     if let Err(refusal) = roots.keys().try_for_each(|partition| repair.replica.check_fence(epoch, *partition)) {
         return respond(PeerReply::Refused(refusal));
     }
+    // A peer that has finished its GC would see a difference, and copy this node's remaining tombstones back.
     if repair.is_dropping_tombstones() {
         return respond(PeerReply::Refused(ReplicaRefusal::Overloaded));
     }
 
-    let task = Arc::clone(repair);
+    let task_repair = Arc::clone(repair);
     repair.tasks.spawn("digests", async move {
         let differs =
             |(partition, digest): &(PartitionId, PartitionDigest)| roots.get(partition) != Some(&digest.root());
-        respond(match local_digests(&task, roots.keys().copied().collect(), deadline).await {
+        respond(match local_digests(&task_repair, roots.keys().copied().collect(), deadline).await {
             Some(local) => PeerReply::Digests(local.into_iter().filter(differs).collect()),
             None => PeerReply::Refused(ReplicaRefusal::Overloaded),
         });

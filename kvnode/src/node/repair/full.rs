@@ -73,19 +73,23 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         let is_urgent = is_requested || gc_progress::is_urgent(gc_horizon, clocks::now_micros(&repair.members));
         if repair_all(&repair, &ring, latest_request, is_urgent).await {
             completed_request = latest_request;
-            // A scheduled repair gets a second attempt, so that a reconnect at the wrong moment does not cost a day.
-            let may_retry = gc_horizon.is_pending() || (!is_requested && !is_retry);
-            is_retry = may_retry && repair.full_repair_view().unread > 0;
+            // An incomplete repair is repeated for as long as GC waits for it. A scheduled one gets a second attempt,
+            // so that a reconnect at the wrong moment does not cost a day.
+            let is_first_scheduled_attempt = !is_requested && !is_retry;
+            let may_retry = gc_horizon.is_pending() || is_first_scheduled_attempt;
+            let has_unread_partitions = || repair.full_repair_view().unread > 0;
+            is_retry = may_retry && has_unread_partitions();
             due.at = clock::monotonic_now() + if is_retry { RETRY_DELAY } else { REPAIR_INTERVAL };
         }
     }
 }
 
 /// Repairs all partitions once. Returns false if aborted by a ring change or a new request.
-async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urgent: bool) -> bool {
+async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, request_number: u64, is_urgent: bool) -> bool {
     let me = repair.id;
     let held: Vec<PartitionId> = ring.partitions_of(me).collect();
-    *repair.full_repair.lock() = RepairView { number, running: true, partitions: held.len(), ..RepairView::default() };
+    *repair.full_repair.lock() =
+        RepairView { number: request_number, running: true, partitions: held.len(), ..RepairView::default() };
 
     let min_pause_factor = if is_urgent { MIN_PAUSE_FACTOR } else { BACKGROUND_PAUSE_FACTOR };
     let is_gc_pending = ring.floor().is_pending();
@@ -98,13 +102,14 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
 
     let mut groups = group_by_sources(ring, me, &held).into_iter();
     while !groups.as_slice().is_empty() {
+        // When garbage piles up, GC cannot wait: several groups are then pulled at once, and without pauses.
         let is_hurried = is_gc_pending && repair.gc_progress.is_hurried.load(Ordering::Relaxed);
         let pause_factor = if is_hurried { 0 } else { min_pause_factor };
         let next = groups.by_ref().take(if is_hurried { HURRIED_PULLS } else { 1 });
         let pulls: Vec<_> = next.map(|group| repair_group(repair, ring, group, pause_factor, &may_read)).collect();
         let results = join_all(pulls).await;
 
-        if repair.replica.epoch_number() != ring.number() || *repair.full_repair_requests.borrow() != number {
+        if repair.replica.epoch_number() != ring.number() || *repair.full_repair_requests.borrow() != request_number {
             return false;
         }
 
@@ -139,6 +144,7 @@ struct GroupResult {
     is_complete: bool,
 }
 
+/// Pulls the newer records of a group of partitions from each of their other replicas.
 async fn repair_group(
     repair: &Arc<Repair>,
     ring: &RingEpoch,
@@ -149,6 +155,7 @@ async fn repair_group(
     let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_complete: true };
     let Some(first) = partitions.first() else { return result };
 
+    // All partitions of a group have the same replicas. A merge that has just started lists them all as missing.
     for source in PartitionMerge::start(ring, repair.id, *first).missing() {
         let pull = PartitionPull {
             repair,

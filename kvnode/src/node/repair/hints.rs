@@ -56,7 +56,8 @@ struct SkippedHints {
 }
 
 impl SkippedHints {
-    /// Whether the target has pending hints or dirty partitions that are not being skipped.
+    /// Whether the target has hints or dirty partitions to be sent now. Those that it refused are skipped, until this
+    /// call forgets the refusals after [`REFUSED_RETRY_INTERVAL`].
     fn has_work(&mut self, count: &HintCount, now: Instant) -> bool {
         if self.since.is_some_and(|since| now.duration_since(since) >= REFUSED_RETRY_INTERVAL) {
             *self = Self::default();
@@ -64,9 +65,10 @@ impl SkippedHints {
         if self.backoff_until.is_some_and(|until| now < until) {
             return false;
         }
-        let skipped = self.hints.len() as u64;
+
+        let has_unskipped_hint = count.count > self.hints.len() as u64;
         let has_dirty_partition = count.dirty.iter().any(|partition| !self.partitions.contains(partition));
-        self.hints.len() < MAX_SKIPPED_HINTS && (count.count > skipped || has_dirty_partition)
+        self.hints.len() < MAX_SKIPPED_HINTS && (has_unskipped_hint || has_dirty_partition)
     }
 }
 
@@ -80,10 +82,11 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         for (target, count) in counts {
             let skipped = skipped.entry(target).or_default();
             let reachable = repair.members.is_usable(target) && repair.peers.is_connected(target);
-            // A target with a full disk gets its deletes through anti-entropy.
+            // A full target is skipped. The deletes that would free its space still reach it through anti-entropy.
             if reachable && !repair.replica.is_disk_full(target) && skipped.has_work(&count, clock::monotonic_now()) {
                 deliver(&repair, target, skipped).await;
             }
+            // The first refusal starts the timer after which the skipped hints and partitions are retried.
             if !skipped.hints.is_empty() || !skipped.partitions.is_empty() {
                 skipped.since.get_or_insert_with(clock::monotonic_now);
             }
@@ -107,7 +110,7 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
             let page = storage.hints(target, from.as_ref(), MAX_WRITE_MANY)?;
             let may_resurrect = |hint: &&HintedRecord| may_resurrect_key(&storage, &replica, &ring, hint);
             let resurrecting: Vec<_> =
-                page.hints.iter().filter(may_resurrect).map(|hint| (hint.0, hint.1.clone())).collect();
+                page.hints.iter().filter(may_resurrect).map(|(partition, key, _)| (*partition, key.clone())).collect();
             Ok::<_, ReadError>((page, resurrecting))
         };
         let Some(Ok((page, resurrecting))) = repair.tasks.run_blocking("hints", read).await else { return };
@@ -165,19 +168,21 @@ fn has_moved_away(repair: &Repair, target: NodeId, partition: PartitionId) -> bo
     stable_ring.is_some_and(|ring| !ring.is_replica(partition, target))
 }
 
-/// Whether a hint must be dropped because its key may have been deleted and collected since. A hint below the GC
-/// horizon is sent only if the local record has the same stamp. That record must pass the fence, because deletes did
-/// not reach the remains of a partition that moved away, even if it is moving back now.
+/// Whether a hint must be dropped because its key may have been deleted and its tombstone collected since. A hint below
+/// the GC horizon is safe only if the local replica still has the same record.
 fn may_resurrect_key(
     storage: &Storage,
     replica: &Replica,
     ring: &RingEpoch,
     (partition, key, record): &HintedRecord,
 ) -> bool {
-    if !ring.floor().has_passed(record.stamp) || !Safeguard::FloorAtMerge.is_on() {
+    // Only the simulator sends such old hints unchecked.
+    let needs_check = ring.floor().has_passed(record.stamp) && Safeguard::FloorAtMerge.is_on();
+    if !needs_check {
         return false;
     }
-    // The fence comes first: a stale partition may be emptied and admitted while it is being read.
+    // Data left from a partition that moved away has missed deletes, and proves nothing. This check precedes the read,
+    // because such a partition may be emptied and put back into service in between.
     if may_send_from(replica, ring, *partition).is_err() {
         return true;
     }
@@ -202,10 +207,12 @@ fn split_obsolete(
     hints: Vec<HintedRecord>,
     resurrecting: &[(PartitionId, Key)],
 ) -> (Vec<HintedRecord>, Vec<(PartitionId, Key, Stamp)>) {
-    let may_resurrect =
-        |hint: &HintedRecord| resurrecting.iter().any(|(partition, key)| *partition == hint.0 && *key == hint.1);
-    let (obsolete, deliverable): (Vec<HintedRecord>, Vec<HintedRecord>) =
-        hints.into_iter().partition(|hint| has_moved_away(repair, target, hint.0) || may_resurrect(hint));
+    let is_obsolete = |(partition, key, _): &HintedRecord| {
+        let is_this_hint =
+            |(other_partition, other_key): &(PartitionId, Key)| other_partition == partition && other_key == key;
+        has_moved_away(repair, target, *partition) || resurrecting.iter().any(is_this_hint)
+    };
+    let (obsolete, deliverable): (Vec<HintedRecord>, Vec<HintedRecord>) = hints.into_iter().partition(is_obsolete);
     (deliverable, obsolete.into_iter().map(|(partition, key, record)| (partition, key, record.stamp)).collect())
 }
 
@@ -232,9 +239,10 @@ async fn push_partition(
         let Some(ring) = repair.replica.ring() else { return PushResult::TargetUnavailable };
         match may_send_from(&repair.replica, &ring, partition) {
             Ok(()) => {}
-            // The remains may hold values whose tombstones are gone. The replicas bring the target up to date.
+            // The partition moved away, and its leftover data could bring deleted keys back. Its current replicas bring
+            // the target up to date instead.
             Err(ReplicaRefusal::NotReplica) => return PushResult::Complete,
-            // Stale, not rebuilt yet, or the epoch has just changed.
+            // The local copy is not usable yet, or the epoch has just changed, so the push is retried later.
             Err(_) => return PushResult::Partial,
         }
 
@@ -336,6 +344,7 @@ struct HintDelivery {
 
 impl HintDelivery {
     fn new(mut parts: Vec<Vec<HintedRecord>>) -> Self {
+        // The parts are used as a stack, so the first one to send goes last.
         parts.reverse();
         Self {
             parts,

@@ -112,8 +112,8 @@ impl PartitionPull<'_> {
                 self.page(PullDataKind::Votes, &start, None, PageValues::Included).await?;
             if let Some((first, _)) = items.first() {
                 self.pause(began).await;
-                // A vote drops its value once the record is written, which may have happened after the records were
-                // read.
+                // A vote drops its value once the record is written, perhaps after this node copied the records. So the
+                // records in this page's range are pulled again first. Only the simulator skips either step.
                 if Safeguard::RecordBeforeVotes.is_on() {
                     self.compare(&mut first.to_bytes(), Some(&next)).await?;
                 }
@@ -168,11 +168,17 @@ impl PartitionPull<'_> {
             let newer = self.newer_keys(&items).await?;
             self.pause(began).await;
 
-            if self.known == LocalCompleteness::Whole && self.repair.storage.disk_full() {
-                let values = self.store_newer_tombstones(items, &newer).await?;
-                // Space below the disk floor is reserved for read repair, unless tombstone GC waits for these values.
-                let may_copy = values.is_empty() || self.ring.floor().is_pending();
-                is_complete = is_complete && may_copy && self.copy_keys(&values).await.is_some();
+            if self.is_repair() && self.repair.storage.disk_full() {
+                // A full disk still takes tombstones. Its last space is kept for read repair, so values are copied only
+                // if tombstone GC waits for this repair.
+                let value_keys = self.store_newer_tombstones(items, &newer).await?;
+                let is_gc_waiting = self.ring.floor().is_pending();
+                let may_copy = value_keys.is_empty() || is_gc_waiting;
+                if is_complete && may_copy {
+                    is_complete = self.copy_keys(&value_keys).await.is_some();
+                } else {
+                    is_complete = false;
+                }
             } else {
                 self.copy_keys(&newer).await?;
             }
@@ -207,15 +213,20 @@ impl PartitionPull<'_> {
             let end = Bytes::from(successor_key(range.last()?.as_bytes()));
             self.copy(&mut first, Some(&end)).await?;
         }
-        if self.known == LocalCompleteness::Whole {
+        if self.is_repair() {
             self.repair.metrics.repaired_records.inc_by(keys.len() as u64);
         }
         Some(())
     }
 
+    /// Whether the pull repairs a complete replica, as opposed to filling a new one.
+    fn is_repair(&self) -> bool {
+        self.known == LocalCompleteness::Whole
+    }
+
     /// Counts a page as progress of a rebuild or move. Ranges with `end` do not count: every attempt reads them again.
     fn note_progress(&self, start: &Bytes, next: &Bytes, end: Option<&Bytes>) {
-        if self.known != LocalCompleteness::Whole && end.is_none() && start != next {
+        if !self.is_repair() && end.is_none() && start != next {
             self.repair.filled_pages.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
     }
@@ -223,10 +234,12 @@ impl PartitionPull<'_> {
     /// Whether to store a pulled record. A complete replica skips collectable tombstones. A new replica needs them,
     /// because the copied votes may still hold the deleted value.
     fn should_store(&self, record: &Record) -> bool {
-        let is_new_copy = self.known != LocalCompleteness::Whole && Safeguard::TombstonesMove.is_on();
+        let is_new_copy = !self.is_repair() && Safeguard::TombstonesMove.is_on();
         is_new_copy || !self.ring.floor().may_collect(record.version(), false)
     }
 
+    /// Pauses in proportion to the time since a page was requested. `began` is `None` for a page too small to throttle,
+    /// and a `min_pause_factor` of 0 turns throttling off.
     async fn pause(&self, began: Option<Instant>) {
         if let Some(began) = began
             && self.min_pause_factor > 0
@@ -244,13 +257,15 @@ impl PartitionPull<'_> {
         end: Option<&Bytes>,
         values: PageValues,
     ) -> Option<PulledPage> {
+        // On the wire, flags share the `limit` field with the number of records.
+        let flags = if self.skips_corrupt { ScanRequest::MARK_CORRUPT } else { 0 };
         for attempt in 1..=PAGE_RETRIES + 1 {
             let scan = ScanRequest {
                 epoch: self.ring.number(),
                 partitions: self.partitions.to_vec(),
                 start: start.clone(),
                 end: end.cloned().unwrap_or_default(),
-                limit: PAGE_RECORDS | if self.skips_corrupt { ScanRequest::MARK_CORRUPT } else { 0 },
+                limit: PAGE_RECORDS | flags,
                 with_values: values == PageValues::Included,
             };
             let request = match kind {
@@ -271,8 +286,9 @@ impl PartitionPull<'_> {
                 };
                 if self.skips_corrupt {
                     self.log_markers(start, &items).await;
-                    items.retain(|(_, record)| record.stamp != Stamp::ZERO);
+                    items.retain(|(_, record)| !is_corruption_marker(record));
                 }
+                // No pause follows a small last page, because its duration is only network latency.
                 let is_throttled = more || items.len() > MAX_SINGLE_FETCHES;
                 return Some(PulledPage { items, more, next, began: is_throttled.then_some(began) });
             }
@@ -287,7 +303,7 @@ impl PartitionPull<'_> {
 
     /// Logs the corrupt records and unreadable blocks that the source has marked in the page from `start` on.
     async fn log_markers(&self, start: &Bytes, items: &[(Key, Record)]) {
-        for (index, (key, marker)) in items.iter().enumerate().filter(|(_, (_, it))| it.stamp == Stamp::ZERO) {
+        for (index, (key, marker)) in items.iter().enumerate().filter(|(_, (_, record))| is_corruption_marker(record)) {
             // A value marks an unreadable block, and a tombstone a corrupt record.
             if marker.version().is_value {
                 let block_start = match items[..index].last() {
@@ -304,10 +320,12 @@ impl PartitionPull<'_> {
     /// The source cannot list the keys of an unreadable block, so this logs the key before it, and the keys in its
     /// range that this node has from elsewhere.
     async fn log_unreadable(&self, first: Vec<u8>, last: &Key) {
+        // `first` is the successor of the last readable key, which is that key with a zero byte appended.
+        let previous_key = first.strip_suffix(&[0]);
         tracing::error!(
             source = %self.source,
             partitions = ?self.partitions,
-            after_key_sha256 = first.strip_suffix(&[0]).map(key_hash_for_log),
+            after_key_sha256 = previous_key.map(key_hash_for_log),
             "copied past an unreadable block; keys that only it held are lost, so compare this partition with a backup"
         );
 
@@ -336,18 +354,21 @@ impl PartitionPull<'_> {
             .then(clock::wall_micros)
     }
 
-    /// Returns the keys whose records are newer than the local ones, or are live values that were erased here. It reads
-    /// on the blocking pool.
+    /// Returns the keys to fetch: those that are newer at the source, and those whose value is still live although this
+    /// node erased it as expired.
     async fn newer_keys(&self, items: &[(Key, Record)]) -> Option<Vec<Key>> {
         let storage = self.repair.storage.clone();
-        let now = self.time_for_restoring();
+        // Erased values are restored only if a majority confirms this node's clock. Otherwise this is `None`.
+        let confirmed_now = self.time_for_restoring();
         let kept = items.iter().filter(|(_, record)| self.should_store(record));
         let versions: Vec<_> =
             kept.map(|(key, record)| (self.ring.partition_of(key), key.clone(), record.version())).collect();
 
         let is_newer = move |(partition, key, remote): &(PartitionId, Key, Version)| {
+            // An unreadable local record counts as missing.
             let local = storage.latest_version(*partition, key).unwrap_or(Version::NONE);
-            local.stamp < remote.stamp || (remote.is_erased_in(local) && now.is_some_and(|now| remote.is_live(now)))
+            let was_erased_early = remote.is_erased_in(local) && confirmed_now.is_some_and(|now| remote.is_live(now));
+            local.stamp < remote.stamp || was_erased_early
         };
         let newer = move || versions.into_iter().filter(is_newer).map(|(_, key, _)| key).collect();
         self.repair.tasks.run_blocking("comparison", newer).await
@@ -358,8 +379,8 @@ impl PartitionPull<'_> {
         if items.is_empty() {
             return Some(());
         }
-        // Space below the disk floor is for deletes and repairs, not for whole partitions.
-        if self.known != LocalCompleteness::Whole && self.repair.storage.disk_full() {
+        // The last space of a full disk is for deletes and repairs, not for whole partitions.
+        if !self.is_repair() && self.repair.storage.disk_full() {
             return None;
         }
 
@@ -380,7 +401,7 @@ impl PartitionPull<'_> {
                 PullDataKind::Records => {
                     items.iter().for_each(|(_, _, record)| self.repair.replica.observe(record.stamp));
                     // Repairs of a complete replica go to the change feed. Filling a new replica changes no key.
-                    let feed_entries: Vec<_> = if self.known == LocalCompleteness::Whole {
+                    let feed_entries: Vec<_> = if self.is_repair() {
                         items.iter().map(|(_, key, record)| (key.clone(), record.stamp)).collect()
                     } else {
                         Vec::new()
@@ -401,6 +422,11 @@ impl PartitionPull<'_> {
 
         stored.await.ok()?.ok()
     }
+}
+
+/// Whether the source sent this record in place of data that it could not read.
+fn is_corruption_marker(record: &Record) -> bool {
+    record.stamp == Stamp::ZERO
 }
 
 /// Returns the hash that identifies a key in the log, because keys are never logged.

@@ -53,10 +53,12 @@ pub(in crate::node) async fn run(throttle: Arc<NodeThrottle>) {
     loop {
         clock::sleep(SAMPLE_INTERVAL).await;
         let (requests, duration) = throttle.metrics.foreground();
+        // A running transfer asks for the pause factor after each page, so the limit allows for a pause and a page.
+        let is_transfer_running = throttle.asked_at.lock().is_some_and(|at| at.elapsed() <= MAX_PAUSE * 2);
         let window = LatencyWindow {
             requests: u32::try_from(requests - requests_before).unwrap_or(u32::MAX),
             took: duration.saturating_sub(duration_before),
-            is_copied: throttle.asked_at.lock().is_some_and(|at| at.elapsed() <= MAX_PAUSE * 2),
+            is_copied: is_transfer_running,
         };
         requests_before = requests;
         duration_before = duration;

@@ -41,8 +41,11 @@ pub(in crate::node) async fn run(replica: Arc<Replica>, tasks: Tasks) {
     };
     replica.members.gossip.silence();
     replica.displace(conflict.clone());
-    let displaced = Displaced(conflict);
-    if displaced.0.behind {
+
+    // A store that lacks acknowledged writes is marked, so that the next start quarantines it.
+    let is_older_copy = conflict.behind;
+    if is_older_copy {
+        let displaced = Displaced(conflict);
         let storage = replica.storage.clone();
         let distrust = move || storage.distrust(&displaced.to_string());
         if let Some(Err(error)) = tasks.run_blocking("distrust", distrust).await {
@@ -59,16 +62,18 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 
     await_peer_reports(replica, claim).await;
     claim.serve();
+    // The pings tell the peers at once that this process now serves.
     replica.peers.ping_all();
 
     loop {
         clock::sleep(PERSIST_INTERVAL).await;
-        if let Some(served) = claim.take_changes() {
-            lineage::persist_peer_processes(&replica.storage, served);
+        if let Some(peer_processes) = claim.take_changes() {
+            lineage::persist_peer_processes(&replica.storage, peer_processes);
         }
     }
 }
 
+/// Waits until the reachable peers have had the chance to report another process with this node's id.
 async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     let began = clock::monotonic_now();
     let mut last_query = began;
@@ -76,26 +81,29 @@ async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 
     loop {
         let now = clock::monotonic_now();
-        let doubts = claim.doubts();
+        let inconclusive_peers = claim.doubts();
         if replica.has_connected_quorums() {
             let since = *quorums_since.get_or_insert(now);
+            // Without a ring there are no quorums to wait for, so a restarted node gives its peers a moment to report.
             let is_first_start = || claim.process().start == 1;
             let awaits_ring = replica.ring().is_none() && !is_first_start() && now - began < NO_RING_WAIT;
             // A peer that is on its second connection attempt has failed the first, and is not waited for.
             let has_tried_all_peers = replica.peers.statistics().iter().all(|peer| peer.connected || peer.attempts > 1);
-            if doubts.is_empty() && !awaits_ring && (has_tried_all_peers || now - since >= REMAINING_PEERS_TIMEOUT) {
+            let has_waited_for_peers = has_tried_all_peers || now - since >= REMAINING_PEERS_TIMEOUT;
+            if has_waited_for_peers && inconclusive_peers.is_empty() && !awaits_ring {
                 return;
             }
         }
 
+        // A node that gets no clear answer starts serving anyway. A later report can still displace it.
         if now - began >= QUORUM_WAIT_TIMEOUT {
             return;
         }
 
-        if !doubts.is_empty() && now - last_query >= REQUERY_INTERVAL {
+        if !inconclusive_peers.is_empty() && now - last_query >= REQUERY_INTERVAL {
             last_query = now;
             // The report comes with the repeated handshake. The request is only a placeholder.
-            let handshakes = doubts
+            let handshakes = inconclusive_peers
                 .into_iter()
                 .map(|peer| replica.peers.greet(peer, &PeerRequest::FetchEpoch, now + REQUERY_INTERVAL));
             futures_util::future::join_all(handshakes).await;

@@ -24,7 +24,8 @@ use crate::storage::WriteOrigin;
 /// Maximum bytes of values in one page. The follower reads the other keys.
 const MAX_SUPPLIED_BYTES: usize = 16 << 10;
 
-/// Serves a follower's filtered long poll.
+/// Serves the long poll of a node that follows this feed. The reply marks the entries that are still current here. It
+/// also has their records where this replica is the one in the follower's zone that supplies them.
 pub(in crate::node) async fn next_confirmed_page(
     replica: &Arc<Replica>,
     (follower, filter): (NodeId, &KeyFilter),
@@ -40,11 +41,12 @@ pub(in crate::node) async fn next_confirmed_page(
 
     let mut bytes = 0;
     let mut records = Vec::new();
-    for (index, hint) in (0..=u8::MAX).zip(&page.hints) {
-        if !confirmed.contains(usize::from(index)) || !is_supplier(&hint.key) {
+    // The reply refers to a feed entry by an index of one byte.
+    for (index, entry) in (0..=u8::MAX).zip(&page.hints) {
+        if !confirmed.contains(usize::from(index)) || !is_supplier(&entry.key) {
             continue;
         }
-        let Some(record) = read_confirmed_record(replica, &hint.key, hint.stamp) else { continue };
+        let Some(record) = read_confirmed_record(replica, &entry.key, entry.stamp) else { continue };
         bytes += record.value_bytes();
         if bytes > MAX_SUPPLIED_BYTES {
             break;

@@ -73,7 +73,7 @@ impl FeedRecorder {
         if self.is_on.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
             state.feed.add(key, stamp);
-            // Removing a poll wakes it.
+            // Removing a poll wakes it. That happens if the key passes its filter, or before its position lags too far.
             state.waiting.retain(|_, poll| {
                 poll.skipped += 1;
                 poll.skipped < MAX_SKIPPED_CHANGES && !poll.filter.matches(key)
@@ -101,11 +101,12 @@ impl FeedRecorder {
         self.lock_for_poll(epoch).feed.page(since)
     }
 
-    /// The first call starts the recording.
+    /// Locks the state and notes the time of the poll. If the feed was not being recorded, it starts under `epoch`.
     fn lock_for_poll(&self, epoch: EpochNumber) -> MutexGuard<'_, RecorderState> {
         let mut state = self.state.lock();
         state.last_polled = clock::monotonic_now();
-        if !self.is_on.swap(true, Ordering::SeqCst) {
+        let was_recording = self.is_on.swap(true, Ordering::SeqCst);
+        if !was_recording {
             state.feed.adopted(epoch);
         }
         state
@@ -124,8 +125,7 @@ impl FeedRecorder {
             grown.as_mut().enable();
             let page = self.page(since, epoch);
             let until = poll_deadline(deadline, is_stopping());
-            let has_news = !page.hints.is_empty() || !page.continues || since == FeedStart::Now;
-            if has_news || clock::until(until, grown).await.is_none() {
+            if has_news(&page, since) || clock::until(until, grown).await.is_none() {
                 return page;
             }
         }
@@ -143,11 +143,14 @@ impl FeedRecorder {
         let woken = {
             let mut state = self.lock_for_poll(epoch);
             let page = state.feed.filtered_page(since, Some(filter));
-            // A page of the previous process's tail may be followed by another.
-            let is_at_end = page.skipped < MAX_SKIPPED_CHANGES && page.first.process != page.after;
-            if !page.hints.is_empty() || !page.continues || !is_at_end || since == FeedStart::Now {
+            // A page also ends early at the limit of skipped entries, and where the previous process's entries end.
+            let previous_process = page.after;
+            let may_have_more = page.skipped >= MAX_SKIPPED_CHANGES || page.first.process == previous_process;
+            if has_news(&page, since) || may_have_more {
                 return page;
             }
+
+            // Nothing is ever sent on this channel: a matching write wakes the poll by dropping the sender.
             let (_waker, woken) = oneshot::channel();
             state.waiting.insert(follower, WaitingPoll { filter: filter.clone(), skipped: page.skipped, _waker });
             woken
@@ -165,6 +168,13 @@ impl FeedRecorder {
             state.waiting.clear();
         }
     }
+}
+
+/// Whether a page tells the follower something: changes, a gap, or the position from which to start.
+fn has_news(page: &FeedPage, since: FeedStart) -> bool {
+    let has_changes = !page.hints.is_empty();
+    let has_gap = !page.continues;
+    has_changes || has_gap || since == FeedStart::Now
 }
 
 fn poll_deadline(requested: Instant, is_stopping: bool) -> Instant {

@@ -48,9 +48,11 @@ impl Replica {
 
         for partition in partitions {
             match check_fence(ring.as_deref(), rebuilt.as_deref(), self.id, epoch, *partition) {
+                // Only the simulator serves a partition before it is copied, to prove that this loses writes.
                 Err(ReplicaRefusal::Rebuilding) if !Safeguard::MergeBeforeVote.is_on() => {}
                 verdict => verdict?,
             }
+            // A partition that moved back here is not served until its outdated data is deleted.
             if stale.contains(partition) {
                 return Err(ReplicaRefusal::Rebuilding);
             }
@@ -155,13 +157,17 @@ pub(in crate::node) fn write_many(
 /// first. The other replicas have the write and hold no hint for this node.
 pub(in crate::node) fn merge_refused_write(replica: &Arc<Replica>, partition: PartitionId, key: &Key, record: &Record) {
     let _same_ring = replica.pin_epoch();
-    let has_passed = replica.ring().as_ref().is_some_and(|ring| ring.floor().has_passed(record.stamp));
     // A record below the GC horizon is left to repair, because its key may have been deleted and collected since.
-    if has_passed || replica.check_fence(replica.epoch_number(), partition) == Err(ReplicaRefusal::NotReplica) {
+    if replica.ring().is_some_and(|ring| ring.floor().has_passed(record.stamp)) {
         return;
     }
-    // Anti-entropy brings the value once the store takes it.
-    if (record.version().is_value && replica.storage.disk_full()) || replica.storage.has_lost_files() {
+    let has_moved_away = replica.check_fence(replica.epoch_number(), partition) == Err(ReplicaRefusal::NotReplica);
+    if has_moved_away {
+        return;
+    }
+    // If the store cannot take the record now, anti-entropy brings it later.
+    let lacks_space = record.version().is_value && replica.storage.disk_full();
+    if lacks_space || replica.storage.has_lost_files() {
         return;
     }
 

@@ -37,7 +37,8 @@ pub(in crate::node) fn execute(
             storage.vote(partition, &key, ballot, None, move |result| done(to_replica_reply(result)));
         }
         ReplicaRequest::Accept { partition, key, ballot, mut proposal } => {
-            // A large value holds part of its client's memory budget, which a hung disk would never give back.
+            // A large value counts against its client's memory budget while its buffer lives. The store gets a copy, so
+            // that a hung disk cannot hold on to that budget.
             if let Some(Record { content: Content::Value(value), .. }) = &mut proposal.record
                 && value.bytes.len() > MAX_UNCOUNTED_BYTES
             {
@@ -71,10 +72,11 @@ fn read_error_reply(_error: &ReadError) -> ReplicaReply {
 pub(super) fn to_refusal(error: &WriteError) -> ReplicaRefusal {
     match error {
         WriteError::Overloaded => ReplicaRefusal::Overloaded,
+        // The store saw too little free space, and refused before it wrote anything.
         WriteError::BelowFloor => ReplicaRefusal::DiskFull,
         // Unlike `StoreFailed`, this proves to the coordinator that nothing was stored.
         WriteError::FilesLost => ReplicaRefusal::NotReplica,
-        // Part of the batch may be on disk: the coordinator must not call it "not applied".
+        // These happen during the write, so part of it may be on disk. The coordinator must not report "not applied".
         WriteError::DiskFull | WriteError::Failed { .. } => ReplicaRefusal::StoreFailed,
         WriteError::TooLarge { .. } | WriteError::Damaged | WriteError::Closed => ReplicaRefusal::StoreFailed,
     }

@@ -34,11 +34,14 @@ pub(in crate::node) async fn read_on_pool(
     deadline: Instant,
 ) -> PeerReply {
     let page = replica.scans.page(kind, request.clone(), deadline).await;
-    // A newer epoch alone does not spoil a page, or a slow transfer would start again at every step of a rebalance.
+    // If the epoch changed during the read, the page is valid as long as this node still holds its partitions. Refusing
+    // it would restart a slow transfer at every step of a rebalance.
     let is_still_held =
         || replica.check_scan_fence(&ScanRequest { epoch: replica.epoch_number(), ..request.clone() }).is_ok();
-    match replica.check_scan_fence(&request) {
-        Err(refusal) if !is_still_held() => PeerReply::Refused(refusal),
-        _ => page.unwrap_or(PeerReply::Refused(ReplicaRefusal::Expired)),
+    if let Err(refusal) = replica.check_scan_fence(&request)
+        && !is_still_held()
+    {
+        return PeerReply::Refused(refusal);
     }
+    page.unwrap_or(PeerReply::Refused(ReplicaRefusal::Expired))
 }

@@ -38,11 +38,12 @@ impl ReplicaSets {
     }
 }
 
-/// A moving replica counts only if both of its nodes answer, so partitions with different moves have different quorums.
+/// Groups the partitions that have the same replicas and the same move, and therefore the same quorums.
 fn group_partitions(ring: &Arc<RingEpoch>) -> PartitionGroups {
     let indexes: BTreeMap<_, usize> = ring.nodes().iter().map(|node| node.id).zip(0..).collect();
     let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
     for partition in (0..ring.partitioner().count()).map(PartitionId) {
+        // Each replica is a pair of node indexes, `[source, destination]`, which differ only while it moves.
         let mut replicas: Vec<_> = ring.replicas(partition).map(|node| [indexes[&node.id]; 2]).collect();
         if let Some(moving) = ring.move_of(partition)
             && let Some(arriving) = ring.arriving(partition)

@@ -27,7 +27,8 @@ pub(in crate::node) async fn save(replica: &Replica) {
     if replica.feed.tail().is_none() {
         return;
     }
-    // The store commits in order, so after this write all accepted writes are in the feed.
+    // This empty write is a barrier: the store commits in order, so all accepted writes are in the feed afterwards. If
+    // it fails, the tail may be incomplete and must not be saved.
     if replica.persist_document(DOCUMENT, Bytes::new()).await.is_err() {
         return;
     }

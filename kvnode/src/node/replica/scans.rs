@@ -60,6 +60,7 @@ impl ScanRunner {
     pub(super) fn short_page(&self, request: &ScanRequest) -> Option<PeerReply> {
         let options = listing_options(request, || clocks::time_lower_bound_micros(&self.members))?;
         let page = self.storage.short_indexed_page(&request.partitions, &request.start, &request.end, options);
+        // Once enough listings have missed the index, the whole store is indexed in the background.
         if page.is_none()
             && self.storage.is_whole_index_due()
             && let Some(build) = self.storage.begin_index()
@@ -87,10 +88,11 @@ impl ScanRunner {
     /// Reads one page; none if the deadline comes first, for example because the disk hangs.
     pub(super) async fn page(&self, kind: ScanKind, request: ScanRequest, deadline: Instant) -> Option<PeerReply> {
         if matches!(kind, ScanKind::Votes) && Safeguard::VoteScanBarrier.is_on() {
-            // A queued vote of the previous epoch may still decide a write, which the new replica must know of.
+            // The scan waits for the store's queue to drain. A queued vote of the previous epoch may still decide a
+            // write, so the replica that copies the votes must get it.
             let (done, settled) = oneshot::channel();
             self.storage.settle(move |outcome| drop(done.send(outcome)));
-            // A full disk fails the barrier too, but only after every earlier vote has ended.
+            // The two errors for lack of space are harmless, because they too arrive only after every earlier vote.
             match clock::until(deadline, settled).await?.ok()? {
                 Ok(()) | Err(WriteError::DiskFull | WriteError::BelowFloor) => {}
                 Err(error) => return Some(PeerReply::Refused(local::to_refusal(&error))),
@@ -122,8 +124,10 @@ impl ScanRunner {
 
 /// Returns the page options for a listing or a watch, or `None` for other scans. Only those two set a byte limit.
 fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<PageOptions> {
-    let is_listing = request.max_bytes() != usize::MAX && request.limit != u32::MAX;
-    if !is_listing || request.has(ScanRequest::MARK_CORRUPT) {
+    // `limit` packs both limits and the flags. With all bits set, it means "as many as possible".
+    let is_unlimited = request.limit == u32::MAX;
+    let lacks_byte_limit = is_unlimited || request.max_bytes() == usize::MAX;
+    if lacks_byte_limit || request.has(ScanRequest::MARK_CORRUPT) {
         return None;
     }
     Some(PageOptions {
@@ -133,18 +137,22 @@ fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<P
     })
 }
 
+/// Builds the key index in steps on the blocking pool, and pauses between them.
 async fn build_index(mut build: IndexBuild, storage: Storage, tasks: Tasks) {
     loop {
-        let Some((is_finished, advanced)) = tasks.run_blocking("index", move || (build.step(), build)).await else {
-            return;
+        let run_step = move || {
+            let is_finished = build.step();
+            (is_finished, build)
         };
-        build = advanced;
+        let Some((is_finished, returned_build)) = tasks.run_blocking("index", run_step).await else { return };
+        build = returned_build;
+
         match is_finished {
             Ok(true) => return storage.finish_index(build),
             Ok(false) => clock::sleep(BUILD_PAUSE).await,
             Err(error) => {
                 tracing::warn!(%error, "the key index could not be built for all keys; it keeps the ranges that are listed");
-                // No other build starts while this one is held.
+                // No other build can start until `build` is dropped, so this sleep delays the retry.
                 return clock::sleep(BUILD_RETRY).await;
             }
         }

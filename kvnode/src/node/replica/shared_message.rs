@@ -76,6 +76,7 @@ where
             }
         };
 
+        // Space is reserved only at the first change, so that a message of reads does not pay for it.
         if changes.is_empty() {
             changes.reserve(request_count - index);
             admitted.reserve(request_count - index);
@@ -89,8 +90,8 @@ where
     }
     let callback_replica = Arc::clone(replica);
     replica.storage.change_all(changes, move |results| {
-        let replies = admitted.into_iter().zip(results).map(|((index, admitted), result)| {
-            (index, Some(admitted.confirm(&callback_replica, local::to_replica_reply(result))))
+        let replies = admitted.into_iter().zip(results).map(|((index, admission), result)| {
+            (index, Some(admission.confirm(&callback_replica, local::to_replica_reply(result))))
         });
         collect_replies(&collected, replies);
     });
@@ -112,10 +113,11 @@ fn collect_replies<F: FnOnce(Vec<Option<ReplicaReply>>)>(
     }
 }
 
+/// Counts a request as answered, and keeps its reply unless the value in it is too large for the shared message.
 fn add_reply<F>(collector: &mut ReplyCollector<F>, index: usize, reply: Option<ReplicaReply>) {
     let (record, max_bytes) = match &reply {
         Some(ReplicaReply::Record(record)) => (record.as_ref(), MAX_VALUE_BYTES),
-        // Asking for a promise again costs a ballot, so it may have any size while there is room.
+        // A prepare can be repeated only with a new ballot, so the value in a promise has no size limit of its own.
         Some(ReplicaReply::Promised { accepted: Some(accepted), .. }) => {
             (accepted.proposal.record.as_ref(), usize::MAX)
         }
@@ -123,7 +125,8 @@ fn add_reply<F>(collector: &mut ReplyCollector<F>, index: usize, reply: Option<R
     };
 
     let bytes = record.map_or(0, Record::value_bytes);
-    let fits = bytes == 0 || (bytes <= max_bytes && collector.read_bytes < MAX_READ_BYTES);
+    let has_room = collector.read_bytes < MAX_READ_BYTES;
+    let fits = bytes == 0 || (has_room && bytes <= max_bytes);
     collector.read_bytes += bytes;
     debug_assert!(collector.replies[index].is_none(), "each request gets exactly one reply");
     if fits {

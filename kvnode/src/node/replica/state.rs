@@ -108,7 +108,8 @@ impl Replica {
             self.feed.adopt(ring.number());
             self.epoch.store(Some(Arc::new(ring)));
         }
-        // Checked after the store: `displace` sets the flag first and clears the epoch second.
+        // A node whose id belongs to another process must have no epoch. `displace` may run concurrently, and sets its
+        // flag before it clears the epoch, so checking last leaves no epoch behind.
         if self.is_displaced() {
             self.epoch.store(None);
         }

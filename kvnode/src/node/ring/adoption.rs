@@ -94,7 +94,8 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
         tracing::error!(epoch = %ring.number(), "an operator forced this ring: acknowledged writes may be lost");
     }
 
-    // Not for an epoch that is loaded at a start: other replicas may have read this one under it already.
+    // The epoch announces a GC horizon, so the store must track conditional writes from its first request on. `install`
+    // cannot do this: it also runs after a restart, when requests of the epoch may already have been served.
     if ring.floor().is_pending() {
         state.storage.begin_gc_run(ring.floor().announced, ring.number());
     }
@@ -215,8 +216,9 @@ async fn verify_and_adopt(state: &Arc<RingState>, bytes: &Bytes, expected_hash: 
         // The peer may have adopted a newer epoch since it gossiped. The next refresh retries.
         return Err("its hash is not the one gossiped".to_owned());
     }
+    // A node's first ring must include it, so that half-started clusters cannot absorb each other.
     if state.replica.ring().is_none() && ring.node(state.id).is_none() {
-        // A node's first ring must include it, so that half-started clusters cannot absorb each other.
+        // If the ring has this node's name under another id, the node has lost its store. The ring shows what it held.
         if ring.nodes().iter().any(|node| node.name == state.members.name) {
             state.former.store(Some(Arc::new(ring)));
         }

@@ -37,10 +37,10 @@ const MAX_BACKOFF_MS: u64 = 300;
 
 /// Handles a peer's bootstrap message.
 pub(in crate::node) fn handle_peer_message(state: &Arc<RingState>, bytes: Bytes, respond: Responder) {
-    let task = Arc::clone(state);
+    let task_state = Arc::clone(state);
     state.tasks.spawn_to_end("first ring acceptor", async move {
         let reply = match FirstEpochRequest::from_bytes(&bytes) {
-            Ok(request) => run_acceptor(&task, &request).await,
+            Ok(request) => run_acceptor(&task_state, &request).await,
             Err(error) => Err(error.to_string()),
         };
         respond(match reply {
@@ -98,10 +98,11 @@ pub(in crate::node) async fn propose(
     let promised = load_acceptor_state(state).map_err(|reason| BootstrapError::NotAgreed { reason })?.promised;
     let (mut proposer, mut step) = FirstEpochProposer::start(state.id, proposal, promised);
 
-    let mut proposed = false;
+    let mut may_be_decided = false;
     loop {
-        proposed |= sends_accept_or_commit(&step);
+        may_be_decided |= sends_accept_or_commit(&step);
         step = match step {
+            // No request is outstanding between phases, so a wait could only end in the timeout.
             FirstEpochStep::Wait => proposer.on_timeout(),
             FirstEpochStep::Send { to, request } => run_proposer_phase(state, &mut proposer, &to, &request).await,
             FirstEpochStep::Retry { .. } => {
@@ -111,7 +112,7 @@ pub(in crate::node) async fn propose(
             FirstEpochStep::Committed { epoch, own } => {
                 return Ok(BootstrapOutcome { cluster: epoch.cluster(), epoch: epoch.number(), already: !own });
             }
-            FirstEpochStep::Failed(failure) => return Err(to_bootstrap_error(failure, proposed)),
+            FirstEpochStep::Failed(failure) => return Err(to_bootstrap_error(failure, may_be_decided)),
         };
     }
 }
@@ -223,11 +224,11 @@ fn sends_accept_or_commit(step: &FirstEpochStep) -> bool {
     )
 }
 
-fn to_bootstrap_error(failure: FirstEpochFailure, proposed: bool) -> BootstrapError {
+fn to_bootstrap_error(failure: FirstEpochFailure, may_be_decided: bool) -> BootstrapError {
     let reason = failure.to_string();
     match failure {
         FirstEpochFailure::OtherRing { cluster, nodes, .. } => BootstrapError::OtherRing { cluster, nodes },
-        _ if proposed => BootstrapError::Unconfirmed { reason },
+        _ if may_be_decided => BootstrapError::Unconfirmed { reason },
         _ => BootstrapError::NotAgreed { reason },
     }
 }

@@ -38,10 +38,10 @@ pub(in crate::node) fn is_change_message(bytes: &[u8]) -> bool {
 
 /// Handles a peer's ring change message.
 pub(in crate::node) fn handle_peer_message(state: &Arc<RingState>, bytes: Bytes, respond: Responder) {
-    let task = Arc::clone(state);
+    let task_state = Arc::clone(state);
     state.tasks.spawn_to_end("next ring acceptor", async move {
         let reply = match NextEpochRequest::from_bytes(&bytes) {
-            Ok(request) => run_acceptor(&task, &request).await,
+            Ok(request) => run_acceptor(&task_state, &request).await,
             Err(error) => Err(error.to_string()),
         };
         respond(match reply {
@@ -72,12 +72,13 @@ async fn run_acceptor(state: &Arc<RingState>, request: &NextEpochRequest) -> Res
 
 fn load_acceptor(state: &RingState) -> Result<NextEpochAcceptor, String> {
     let stored = state.storage.document(ACCEPTOR_DOCUMENT).map_err(|error| error.to_string())?;
-    let stored = stored
-        .map(|bytes| NextEpochAcceptorState::from_bytes(&bytes))
-        .transpose()
-        .map_err(|error| error.to_string())?;
-    let stored = if Safeguard::RingVotes.is_on() { stored } else { None };
-    Ok(NextEpochAcceptor::new(state.id, state.replica.ring(), stored))
+    let votes = match stored {
+        Some(bytes) => Some(NextEpochAcceptorState::from_bytes(&bytes).map_err(|error| error.to_string())?),
+        None => None,
+    };
+    // An acceptor that forgets its votes lets two different epochs be decided. Only the simulator makes it forget.
+    let votes = if Safeguard::RingVotes.is_on() { votes } else { None };
+    Ok(NextEpochAcceptor::new(state.id, state.replica.ring(), votes))
 }
 
 /// Returns this node's name and time, as the author of an epoch.
@@ -119,6 +120,7 @@ pub(in crate::node) async fn propose(
     let (mut proposer, mut step) = NextEpochProposer::start(state.id, ring, Arc::new(next), promised);
     loop {
         step = match step {
+            // Replies arrive only within `run_proposer_phase`, so there is nothing to wait for here.
             NextEpochStep::Wait => proposer.on_timeout(),
             NextEpochStep::Send { to, request } => run_proposer_phase(state, &mut proposer, &to, &request).await,
             NextEpochStep::Retry => {

@@ -64,9 +64,11 @@ pub(super) fn load_stale_partitions(state: &RingState) -> Result<(), ReadError> 
 pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Option<()> {
     let current = state.replica.ring();
     let arriving = partitions_to_clear(current.as_deref(), next, state.id);
+    // Old data has missed deletes, and would bring their keys back. Only the simulator leaves it unmarked.
     if arriving.is_empty() || !Safeguard::EmptiedOnReturn.is_on() {
         return Some(());
     }
+    // The check for data below does not see queued writes. A node without a ring has admitted none.
     if current.is_some() {
         await_queued_writes(state).await?;
     }
@@ -91,6 +93,7 @@ pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Opti
 /// Empties the stale partitions before they are copied. Returns `None` if the ring changed or the store failed.
 pub(super) async fn remove_stale(state: &Arc<RingState>, ring: &RingEpoch) -> Option<()> {
     let stale = state.replica.stale.load_full();
+    // A write of an earlier epoch that is still queued would be missed by the deletion, and survive it.
     if !stale.is_empty() {
         let _no_other_ring = state.replica.adopting.lock().await;
         await_queued_writes(state).await?;

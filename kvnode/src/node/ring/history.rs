@@ -92,8 +92,9 @@ fn describe_node_changes(before: &RingEpoch, ring: &RingEpoch) -> Vec<String> {
     add_part("rebuilt ", "", ring.nodes().iter().filter(is_rebuilt).collect());
 
     let arrived = |node: &&RingNode| {
-        let mut moved = before.moving_to(node.id);
-        moved.next().is_some_and(|partition| ring.replicas(partition).any(|holder| holder.id == node.id))
+        // A node's moves all complete in the same epoch, so the first one stands for them all.
+        let first_incoming = before.moving_to(node.id).next();
+        first_incoming.is_some_and(|partition| ring.replicas(partition).any(|holder| holder.id == node.id))
     };
     let receivers: Vec<&RingNode> = ring.nodes().iter().filter(arrived).collect();
     let suffix = if receivers.len() == 1 { " received its partitions" } else { " received their partitions" };
@@ -114,6 +115,7 @@ fn describe_change_progress(before: &RingEpoch, ring: &RingEpoch) -> Option<Stri
         Some(rebalance) if rebalance.since == ring.number() => {
             Some(format!("{} partitions begin to move", rebalance.moves.len()))
         }
+        // An aborted rebalance stays in the ring as held. Only the epoch that aborts it also records a new change.
         Some(rebalance) if rebalance.is_held && before.change() != ring.change() => {
             Some("rebalance aborted".to_owned())
         }

@@ -42,19 +42,21 @@ pub(in crate::node) async fn execute_ring_change(
     }
 
     let plan = rebalance::plan(&ring, &options).map_err(|error| refused(error.to_string()))?;
-    if !change.accept_risk
-        && !change.dry_run
-        && let Some(zone) = plan.loses.clone()
+    if change.dry_run {
+        return Ok(outcome_from_plan(state, &ring, &options, plan));
+    }
+    // `loses` is a zone whose outage the ring survives now, but would not survive after the change.
+    if let Some(zone) = &plan.loses
+        && !change.accept_risk
     {
-        return Err(RingChangeError::Risky { zone });
+        return Err(RingChangeError::Risky { zone: zone.clone() });
     }
 
-    if !change.dry_run {
-        let joining: Vec<NodeId> = options.join.iter().map(|node| node.id).collect();
-        agreement::check_change_support(state, &ring, None, &joining).await.map_err(refused)?;
-        let next = rebalance::begin(&ring, &options, author).map_err(|error| refused(error.to_string()))?;
-        propose_epoch(state, &ring, next).await?;
-    }
+    let joining: Vec<NodeId> = options.join.iter().map(|node| node.id).collect();
+    let lost_node = None;
+    agreement::check_change_support(state, &ring, lost_node, &joining).await.map_err(refused)?;
+    let next = rebalance::begin(&ring, &options, author).map_err(|error| refused(error.to_string()))?;
+    propose_epoch(state, &ring, next).await?;
 
     Ok(outcome_from_plan(state, &ring, &options, plan))
 }
@@ -123,7 +125,10 @@ fn outcome_from_plan(
 ) -> RingChangeOutcome {
     let nodes = ring.nodes().iter().chain(&options.join);
     let names: BTreeMap<NodeId, &NodeName> = nodes.map(|node| (node.id, &node.name)).collect();
-    let named = |(id, held): (NodeId, (usize, usize))| Some(((*names.get(&id)?).clone(), held));
-    let partitions = plan.partitions.into_iter().filter_map(named).collect();
+    let with_name = |(id, counts_before_and_after): (NodeId, (usize, usize))| {
+        let name = *names.get(&id)?;
+        Some((name.clone(), counts_before_and_after))
+    };
+    let partitions = plan.partitions.into_iter().filter_map(with_name).collect();
     RingChangeOutcome { epoch: state.replica.epoch_number(), moves: plan.moves, partitions, loses: plan.loses }
 }

@@ -32,6 +32,7 @@ impl LivenessEvidence {
     /// Records a reply. Non-members are ignored.
     pub(super) fn record(&self, node: NodeId, now: MonotonicTime) {
         if let Some(last_reply) = self.last_replies.load().get(&node) {
+            // Times are stored plus one, because 0 means that the member has never replied.
             let now = milliseconds(now) + 1;
             if now >= last_reply.heard.load(Ordering::Relaxed) + RESOLUTION_MS {
                 last_reply.heard.store(now, Ordering::Relaxed);
@@ -44,7 +45,9 @@ impl LivenessEvidence {
         let fresh = |(node, last_reply): (&NodeId, &Arc<LastReply>)| {
             let heard = last_reply.heard.load(Ordering::Relaxed);
             let has_changed = heard != last_reply.collected.swap(heard, Ordering::Relaxed);
-            has_changed.then(|| (*node, MonotonicTime::from_start(Duration::from_millis(heard.saturating_sub(1)))))
+            // `record` adds one to each time, to keep 0 for "never".
+            let since_start = Duration::from_millis(heard.saturating_sub(1));
+            has_changed.then(|| (*node, MonotonicTime::from_start(since_start)))
         };
         self.last_replies.load().iter().filter_map(fresh).collect()
     }
