@@ -61,17 +61,17 @@ impl TransferThrottle {
     /// Returns the throttle state after one more measurement window.
     #[must_use]
     pub fn after(self, window: LatencyWindow) -> Self {
+        // A nearly idle node has no meaningful latency and few clients to protect, so transfers speed up.
         if window.requests < MIN_WINDOW_REQUESTS {
             return Self { pause_factor: (self.pause_factor / 2).max(MIN_PAUSE_FACTOR), ..self };
         }
 
         let mean = window.took / window.requests;
         let baseline = self.baseline.unwrap_or(mean);
-        if !window.is_copied {
-            return Self {
-                baseline: Some((baseline * (BASELINE_WINDOWS - 1) + mean) / BASELINE_WINDOWS),
-                pause_factor: INITIAL_PAUSE_FACTOR,
-            };
+        let is_transfer_running = window.is_copied;
+        if !is_transfer_running {
+            let moving_average = (baseline * (BASELINE_WINDOWS - 1) + mean) / BASELINE_WINDOWS;
+            return Self { baseline: Some(moving_average), pause_factor: INITIAL_PAUSE_FACTOR };
         }
 
         let is_slow = mean > baseline * (100 + TOLERATED_SLOWDOWN_PERCENT) / 100;

@@ -88,11 +88,12 @@ pub struct ConnectionEntry {
 impl ConnectionTable {
     #[must_use]
     pub fn new(limit: usize, grace: Duration) -> Arc<Self> {
+        let kept_for_unclaimed = limit / 16;
         let state = ConnectionTableState {
             open: 0,
             issued: 0,
             unclaimed: BTreeMap::new(),
-            claimed: FairSlots::new(limit - limit / 16),
+            claimed: FairSlots::new(limit - kept_for_unclaimed),
         };
         Arc::new(Self { limit, grace, state: Mutex::new(state) })
     }

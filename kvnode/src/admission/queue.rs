@@ -17,6 +17,8 @@ const LARGE_STALL_TIME: Duration = Duration::from_secs(1);
 const FIRST_RESPONSE_ESTIMATE: usize = MIN_WINDOW / 4;
 /// Larger results count as this size, so that one long count does not distort the estimates for long.
 const MAX_RESPONSE_ESTIMATE: usize = 8 * MIN_WINDOW;
+/// Number of responses over which their size is averaged.
+const AVERAGED_RESPONSES: usize = 8;
 
 /// Running and waiting requests, by ids that follow their arrival. `W` wakes a waiting request.
 #[derive(Debug)]
@@ -72,6 +74,7 @@ impl<W> TurnQueue<W> {
     /// Starts the first waiting request if the window has any room, and returns its waker and its estimated work. Call
     /// it until it returns `None` after each change, and from time to time while requests wait.
     pub(super) fn start_next(&mut self, now: Duration) -> Option<(W, usize)> {
+        // A request that has run for long probably waits for a replica, so it no longer counts against the window.
         while let Some(stalled) = self.running.first_entry().filter(|oldest| oldest.get().has_stalled(now)) {
             let (id, request) = stalled.remove_entry();
             self.running_work -= request.estimate;
@@ -97,7 +100,8 @@ impl<W> TurnQueue<W> {
     pub(super) fn finish(&mut self, id: u64, response_bytes: usize, now: Duration) {
         let response_bytes = response_bytes.min(MAX_RESPONSE_ESTIMATE);
         let average = self.response_bytes.unwrap_or(response_bytes);
-        self.response_bytes = Some((7 * average + response_bytes) / 8);
+        let moving_average = ((AVERAGED_RESPONSES - 1) * average + response_bytes) / AVERAGED_RESPONSES;
+        self.response_bytes = Some(moving_average);
 
         if let Some(request) = self.remove_started(id) {
             let took = now.saturating_sub(request.began);

@@ -24,6 +24,7 @@ impl SharingDetector {
         let now = now.as_secs();
         let last_present_until = self.last_present_until.load(Ordering::Relaxed);
         if self.last_account.load(Ordering::Relaxed) != account {
+            // The account of the previous request becomes the other account, and stays present until its time runs out.
             self.last_account.store(account, Ordering::Relaxed);
             self.other_present_until.store(last_present_until, Ordering::Relaxed);
         }

@@ -114,7 +114,8 @@ impl AdmissionTicket {
     /// which one greedy token always leaves free.
     pub async fn reserve(&mut self, bytes: usize, deadline: Instant) -> Result<(), AdmissionRefusal> {
         let bytes = bytes.min(self.account.capacity.memory.limit() / 5);
-        if (bytes <= self.bytes || !self.would_overtake()) && self.try_hold(bytes) {
+        let must_queue = bytes > self.bytes && self.would_overtake();
+        if !must_queue && self.try_hold(bytes) {
             return Ok(());
         }
 
@@ -137,18 +138,23 @@ impl AdmissionTicket {
         self.bytes == 0 && self.account.capacity.waiting.load(Ordering::Relaxed) > 0 && queue.try_lock().is_err()
     }
 
+    /// Waits until the reservation can grow to `bytes`. A token's requests wait in one queue, its watches in another.
     async fn wait_for_memory(&mut self, account: &TokenAccount, bytes: usize) {
         let _head_of_queue = account.state.memory_queues[usize::from(self.is_watch)].lock().await;
         let capacity = &*account.capacity;
-        let own = &account.state.bytes;
+        let held_by_token = &account.state.bytes;
         let amount = bytes - self.bytes;
-        // Only a token that holds little has a claim. Greedy tokens even out by the pool's rule.
-        let waiting = MemoryWaitGuard::begin(capacity, if own.load(Ordering::SeqCst) < amount { amount } else { 0 });
+
+        // A token that holds less than it asks for claims the amount, so that busier tokens leave it free.
+        let has_claim = held_by_token.load(Ordering::SeqCst) < amount;
+        let _waiting = MemoryWaitGuard::begin(capacity, if has_claim { amount } else { 0 });
         loop {
             let freed = capacity.freed.notified();
-            let is_taken = match waiting.claim {
-                0 => capacity.memory.try_take(own, amount, self.alpha()),
-                _ => capacity.memory.try_take_leaving(own, amount, self.alpha(), 0),
+            let is_taken = if has_claim {
+                // A claimant leaves 0 bytes for other claims, or claimants would block each other.
+                capacity.memory.try_take_leaving(held_by_token, amount, self.alpha(), 0)
+            } else {
+                capacity.memory.try_take(held_by_token, amount, self.alpha())
             };
             if is_taken {
                 self.bytes = bytes;
@@ -177,11 +183,17 @@ impl AdmissionTicket {
     }
 
     /// Takes an in-flight slot and, if the token shares the node or uploads much, waits for a turn until the deadline.
-    pub async fn start(&mut self, work: RequestCost, now: Instant, deadline: Instant) -> Result<(), AdmissionRefusal> {
+    pub async fn start(
+        &mut self,
+        cost_class: RequestCost,
+        now: Instant,
+        deadline: Instant,
+    ) -> Result<(), AdmissionRefusal> {
         self.acquire_slot()?;
-        let must_take_turns = self.account.record_presence(now) || self.has_excess_upload();
+        let is_node_shared = self.account.record_presence(now);
+        let must_take_turns = is_node_shared || self.has_excess_upload();
         if must_take_turns && self.turn.is_none() {
-            let queue = if self.is_watch { WATCH_QUEUE } else { work as usize };
+            let queue = if self.is_watch { WATCH_QUEUE } else { cost_class as usize };
             let turn = Box::pin(Turn::take(Arc::clone(&self.account), queue, self.work, deadline)).await;
             self.turn = Some(turn.ok_or(AdmissionRefusal::Paced)?);
         }

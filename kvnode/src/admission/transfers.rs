@@ -64,7 +64,8 @@ impl NodeCapacity {
                 self.memory.force_take(&lane.bytes, bytes);
                 break;
             }
-            if held + bytes <= self.memory.limit() / 8 && self.memory.try_take(&lane.bytes, bytes, ALPHA) {
+            let lane_limit = self.memory.limit() / 8;
+            if held + bytes <= lane_limit && self.memory.try_take(&lane.bytes, bytes, ALPHA) {
                 break;
             }
             released.await;

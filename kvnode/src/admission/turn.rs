@@ -12,6 +12,8 @@ use super::account::TokenAccount;
 use super::queue::{STALL_TIME, TurnQueue};
 use crate::runtime::clock;
 
+/// How often a waiting request checks for stalled ones within [`STALL_TIME`].
+const CHECKS_PER_STALL_TIME: u32 = 4;
 /// A request with this much work lets the event loop serve all other sockets before it runs.
 pub(super) const LARGE_WORK: usize = 32 << 10;
 
@@ -46,18 +48,23 @@ impl Turn {
         let id = update_queue(&account, queue, |queue, _| queue.push(work, waker));
         let mut turn = Self { account, queue, id, response_bytes: None };
         let estimate = loop {
-            // No event announces that the running requests have stalled.
-            let check_at = deadline.min(clock::monotonic_now() + STALL_TIME / 4);
+            // Stalled requests free their room in the queue, but no event announces a stall. So the wait is interrupted
+            // regularly for an empty update, which starts the requests that now fit.
+            let check_at = deadline.min(clock::monotonic_now() + STALL_TIME / CHECKS_PER_STALL_TIME);
             match clock::until(check_at, &mut started).await {
                 Some(estimate) => break estimate.ok()?,
                 None if check_at == deadline => return None,
                 None => update_queue(&turn.account, queue, |_, _| ()),
             }
         };
-        // Requests that only compute would otherwise run back to back without ever filling the window.
+
+        // A large request lets other tasks run first. Requests that never wait for I/O would otherwise run back to
+        // back.
         if estimate >= LARGE_WORK {
             tokio::task::yield_now().await;
         }
+
+        // With a response size, dropping the turn counts as finishing the request and not as cancelling it.
         turn.response_bytes = Some(0);
         Some(turn)
     }

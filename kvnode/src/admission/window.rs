@@ -15,7 +15,10 @@ pub(super) const MIN_WINDOW: usize = 64 * OPERATION_WORK;
 const LATENCY_SLACK: Duration = Duration::from_millis(5);
 /// The window is cut this often. Otherwise, the delay that it causes would come to count as the normal latency.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
-/// Each size class holds requests with four times the work of the one before.
+/// The factor by which the window is cut.
+const PROBE_CUT_FACTOR: usize = 4;
+/// Each size class holds requests with this many times the work of the one before.
+const SIZE_CLASS_RATIO: usize = 4;
 const SIZE_CLASSES: usize = 7;
 
 /// The limit on the running work of one queue.
@@ -34,14 +37,15 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Returns the limit, after cutting it if a new probe interval has begun.
+    /// Returns the limit. Once per probe interval, it cuts the limit and measures the fastest latencies anew, so that
+    /// the delay that a large window causes does not come to count as normal.
     pub(super) fn limit(&mut self, now: Duration) -> usize {
         if now >= self.next_probe {
             let was_idle = now >= self.next_probe + PROBE_INTERVAL;
             if was_idle {
                 *self = Self::default();
             }
-            self.limit = (self.limit / 4).max(MIN_WINDOW);
+            self.limit = (self.limit / PROBE_CUT_FACTOR).max(MIN_WINDOW);
             self.fastest = self.fastest.map(|[current, _]| [Duration::MAX, current]);
             self.next_probe = now + PROBE_INTERVAL;
         }
@@ -51,11 +55,12 @@ impl Window {
     /// Learns from a finished request. The limit changes by at most a quarter for each window of work, and grows only
     /// if requests wait for it.
     pub(super) fn observe(&mut self, work: usize, took: Duration, has_backlog: bool) {
-        let class = ((work / OPERATION_WORK).max(1).ilog(4) as usize).min(SIZE_CLASSES - 1);
-        let [current, previous] = self.fastest[class];
-        self.fastest[class] = [current.min(took), previous];
+        let operations = (work / OPERATION_WORK).max(1);
+        let size_class = (operations.ilog(SIZE_CLASS_RATIO) as usize).min(SIZE_CLASSES - 1);
+        let [this_interval, last_interval] = self.fastest[size_class];
+        self.fastest[size_class] = [this_interval.min(took), last_interval];
 
-        let fastest = took.min(current).min(previous);
+        let fastest = took.min(this_interval).min(last_interval);
         let is_delayed = took > 2 * fastest + LATENCY_SLACK;
         if is_delayed {
             self.limit = self.limit.saturating_sub(work / 4).max(MIN_WINDOW);

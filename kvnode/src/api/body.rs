@@ -85,7 +85,9 @@ async fn collect(body: RequestBody<'_>, expected: usize, max: usize) -> Result<B
             if bytes.len() + data.len() > max {
                 return Err(too_large_error(max, "more were sent"));
             }
-            bytes.reserve(expected.saturating_sub(bytes.len()).max(data.len()).min(max - bytes.len()));
+            // The buffer grows to the expected length in one step, but never beyond the limit.
+            let still_expected = expected.saturating_sub(bytes.len()).max(data.len());
+            bytes.reserve(still_expected.min(max - bytes.len()));
             bytes.extend_from_slice(&data);
         }
     }
@@ -132,7 +134,9 @@ fn with_plain_integers(mut rest: &[u8]) -> Option<Vec<u8>> {
         let mut scalars = Deserializer::from_slice(&rest[start..]).into_iter::<Value>();
         let mut scalar = scalars.next()?.ok()?;
         if scalar.is_f64() {
-            scalar = scalar.as_f64()?.to_string().parse::<u64>().ok()?.into();
+            // A whole float prints without a fraction. Any other fails to parse, and the rewrite is given up.
+            let integer: u64 = scalar.as_f64()?.to_string().parse().ok()?;
+            scalar = integer.into();
         }
         plain.extend_from_slice(&rest[..start]);
         serde_json::to_writer(&mut plain, &scalar).ok()?;

@@ -21,6 +21,8 @@ use crate::id::NodeId;
 const MAX_PROBES_IN_FLIGHT: usize = 32;
 /// Maximum number of concurrent probes on behalf of peers. Further requests are dropped and count as a missed nack.
 const MAX_RELAYS: usize = 64;
+/// The timeout of a probe on behalf of a peer, as a fraction of the normal one.
+const RELAY_TIMEOUT_FRACTION: f64 = 0.8;
 
 /// A probe in flight.
 #[derive(Debug, Clone)]
@@ -233,6 +235,7 @@ impl Membership {
         self.exchange_with(addresses.peer.into(), step);
     }
 
+    /// Suspects the target of a probe that got no ack, unless it has replied to something else in the meantime.
     fn probe_failed(&mut self, probe: &PendingProbe, step: &mut MembershipStep<'_>) {
         let Some(entry) = self.roster.get(&probe.target) else { return };
         if self.config.mechanisms.evidence && entry.last_reply.is_some_and(|heard| heard >= probe.started) {
@@ -243,8 +246,9 @@ impl Membership {
         self.counters.probes_failed += 1;
         let incarnation = entry.known.incarnation;
         let present = entry.known.state.is_present();
+        // Only the silence of a member that was thought alive counts against this node's own health.
         if probe.unsuspected {
-            // A helper that did not even send a nack suggests that the fault is on this node.
+            // Each helper that did not even send a nack suggests a local fault. Without helpers, the probe counts once.
             let missed_nacks = probe.helpers.len().saturating_sub(probe.nacks.len());
             let penalty = if probe.helpers.is_empty() { 1 } else { u32::try_from(missed_nacks).unwrap_or(u32::MAX) };
             self.worsen_health(penalty);
@@ -262,6 +266,7 @@ impl Membership {
         }
     }
 
+    /// Ends the relayed probes that have timed out, and tells each origin that its target did not reply.
     fn send_nacks(&mut self, step: &mut MembershipStep<'_>) {
         let due: Vec<u64> = self
             .prober
@@ -270,7 +275,8 @@ impl Membership {
             .filter(|(_, relay)| relay.until <= step.now)
             .map(|(sequence, _)| *sequence)
             .collect();
-        for relay in due.iter().filter_map(|sequence| self.prober.relays.remove(sequence)).collect::<Vec<_>>() {
+        for sequence in due {
+            let Some(relay) = self.prober.relays.remove(&sequence) else { continue };
             self.send(relay.origin, PacketBody::Nack { sequence: relay.sequence }, None, step);
         }
     }
@@ -308,8 +314,10 @@ impl Membership {
         let same_cluster = packet.sender.facts.cluster == self.local.facts.cluster;
         self.apply_record(packet.sender, Some(from), step);
         for update in packet.updates {
-            // Accusations against unknown members are forwarded only within a cluster; see `merge`.
-            if same_cluster || self.roster.contains_key(&update.subject()) || matches!(update, MemberUpdate::Alive(_)) {
+            // An accusation against an unknown member is stored and forwarded, so it must come from this cluster.
+            let is_about_known_member = self.roster.contains_key(&update.subject());
+            let announces_member = matches!(update, MemberUpdate::Alive(_));
+            if same_cluster || is_about_known_member || announces_member {
                 self.apply(update, step);
             }
         }
@@ -332,12 +340,16 @@ impl Membership {
     /// Completes one of this node's probes, or forwards the ack of a relayed probe to its origin.
     fn on_ack(&mut self, sender: NodeId, sequence: u64, about: NodeId, step: &mut MembershipStep<'_>) {
         if let Some(probe) = self.prober.pending.get(&sequence) {
-            if about == probe.target && (sender == about || probe.helpers.contains(&sender)) {
+            let is_expected_sender = sender == probe.target || probe.helpers.contains(&sender);
+            if about == probe.target && is_expected_sender {
                 self.probe_answered(sequence, step.now);
             }
-        } else if self.prober.relays.get(&sequence).is_some_and(|relay| relay.target == sender && about == sender)
-            && let Some(relay) = self.prober.relays.remove(&sequence)
-        {
+            return;
+        }
+
+        let is_from_relay_target =
+            self.prober.relays.get(&sequence).is_some_and(|relay| relay.target == sender && about == sender);
+        if is_from_relay_target && let Some(relay) = self.prober.relays.remove(&sequence) {
             self.on_heard(sender, step.now);
             self.send(relay.origin, PacketBody::Ack { sequence: relay.sequence, about }, None, step);
         }
@@ -365,7 +377,7 @@ impl Membership {
 
         let relay_sequence = self.prober.next_sequence();
         // The shorter timeout leaves time for a nack to reach the origin before its probe ends.
-        let until = step.now + self.config.probe_timeout.mul_f64(0.8);
+        let until = step.now + self.config.probe_timeout.mul_f64(RELAY_TIMEOUT_FRACTION);
         self.prober.relays.insert(relay_sequence, RelayedProbe { origin: from, sequence, target, until });
         self.send_ping(address, target, relay_sequence, step);
     }

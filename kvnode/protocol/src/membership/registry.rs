@@ -57,6 +57,7 @@ impl ProcessRegistry {
             first_handshake: None,
             last_pings: [None; 2],
             connections: 0,
+            // Serials start at 1, so any process that serves from now on counts as more recent.
             served: Some(0),
             persisted_batch: process.batch,
         };
@@ -80,6 +81,7 @@ impl ProcessRegistry {
     /// Records a handshake and returns the other processes with that id. The connection counts until
     /// [`ProcessRegistry::closed`].
     pub fn greeted(&mut self, now: MonotonicTime, id: NodeId, process: ProcessIdentity) -> Vec<OtherProcess> {
+        // A full registry evicts an id without connections. If there is none, the new id stays untracked.
         if !self.nodes.contains_key(&id) && self.nodes.len() >= MAX_NODES {
             let idle = self.nodes.iter().find(|(_, tracked)| tracked.iter().all(|tracked| tracked.connections == 0));
             let Some(idle) = idle.map(|(id, _)| *id) else { return Vec::new() };
@@ -87,8 +89,8 @@ impl ProcessRegistry {
         }
 
         let processes = self.nodes.entry(id).or_default();
-        if !processes.iter().any(|tracked| tracked.process.writer == process.writer) && processes.len() < MAX_PROCESSES
-        {
+        let is_new = processes.iter().all(|tracked| tracked.process.writer != process.writer);
+        if is_new && processes.len() < MAX_PROCESSES {
             processes.push(TrackedProcess {
                 process,
                 first_handshake: None,
@@ -99,31 +101,34 @@ impl ProcessRegistry {
             });
         }
 
-        let mut since = now;
+        let mut first_handshake_at = now;
         if let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == process.writer) {
             tracked.connections += 1;
-            since = *tracked.first_handshake.get_or_insert(now);
+            first_handshake_at = *tracked.first_handshake.get_or_insert(now);
         }
-        other_processes(processes, process.writer, since, now)
+        other_processes(processes, process.writer, first_handshake_at, now)
     }
 
     /// Records a ping. A process that is serving includes its store's latest batch number.
     pub fn heard(&mut self, now: MonotonicTime, id: NodeId, writer: u64, batch: Option<u64>) {
         let Some(processes) = self.nodes.get_mut(&id) else { return };
         let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == writer) else { return };
-        if tracked.last_pings[0].is_none_or(|last| now >= last + PING_CONFIRMATION_DELAY) {
-            tracked.last_pings = [Some(now), tracked.last_pings[0]];
+
+        // A ping proves liveness only after a delay. The two stored pings are that far apart, so the older one counts.
+        let [newest_ping, _] = tracked.last_pings;
+        if newest_ping.is_none_or(|at| now >= at + PING_CONFIRMATION_DELAY) {
+            tracked.last_pings = [Some(now), newest_ping];
         }
 
         let Some(batch) = batch else { return };
         tracked.process.batch = tracked.process.batch.max(batch);
-        if tracked.served.is_none()
-            || tracked.process.batch >= tracked.persisted_batch.saturating_add(PERSIST_INTERVAL_BATCHES)
-        {
+        let starts_serving = tracked.served.is_none();
+        let is_persist_due = tracked.process.batch >= tracked.persisted_batch.saturating_add(PERSIST_INTERVAL_BATCHES);
+        if starts_serving || is_persist_due {
             tracked.persisted_batch = tracked.process.batch;
             self.changed = true;
         }
-        if tracked.served.is_none() {
+        if starts_serving {
             self.serials += 1;
             tracked.served = Some(self.serials);
         }
@@ -158,13 +163,14 @@ fn other_processes(
     since: MonotonicTime,
     now: MonotonicTime,
 ) -> Vec<OtherProcess> {
+    // A ping can arrive after its sender has exited. It proves liveness only if it came well after the handshake, and
+    // its connection then stayed open for a while.
+    let proves_liveness =
+        |at: MonotonicTime| at >= since + IN_FLIGHT_PING_WINDOW && now >= at + PING_CONFIRMATION_DELAY;
+
     let others = processes.iter().filter(|tracked| tracked.process.writer != writer);
     let reported = others.map(|tracked| {
-        let has_pinged = tracked
-            .last_pings
-            .into_iter()
-            .flatten()
-            .any(|at| at >= since + IN_FLIGHT_PING_WINDOW && now >= at + PING_CONFIRMATION_DELAY);
+        let has_pinged = tracked.last_pings.into_iter().flatten().any(proves_liveness);
         let sign = match tracked.connections {
             0 => ProcessLiveness::Gone,
             _ if has_pinged => ProcessLiveness::Alive,

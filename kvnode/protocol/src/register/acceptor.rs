@@ -100,12 +100,12 @@ impl Proposal {
     /// Removes the writes after `newest`, which all replicas have lost.
     #[must_use]
     pub fn without_writes_after(mut self, newest: Stamp) -> Self {
-        let mut history = UpdateHistory::from_proposal(&self, 0);
+        let mut history = UpdateHistory::existing_in(&self);
         self.decided.retain(|decided| !decided.took_place || decided.stamp <= newest);
         if history::history_item_count(&self.decided) > 0 {
-            let at = history::proposal_time_micros(&self);
+            let proposed_at = history::proposal_time_micros(&self);
             history.remove_after(newest);
-            history.store(&mut self, at);
+            history.store(&mut self, proposed_at);
         }
         Self { stamp: newest, record: None, ..self }
     }
@@ -114,16 +114,19 @@ impl Proposal {
     fn with_outcome(&self, last: RecordedOutcome, remembered: usize) -> Vec<RecordedOutcome> {
         let mut decided = self.decided.clone();
         decided.push(last);
+
         // Writes and refusals are counted separately, so that refusals never evict an applied write.
         let same_kind: Vec<usize> = outcome_indexes(&decided, last.took_place).collect();
-        let older_count = same_kind.len().saturating_sub(remembered.max(1));
-        if let Some(&evicted_index) = same_kind[..older_count].last() {
-            // A pinned write is listed twice in a row, so one entry stays. At the limit, the oldest goes.
-            let evicted = decided.remove(evicted_index);
-            let is_pinned = evicted == decided[evicted_index];
-            if is_pinned && older_count > MAX_PINNED_OUTCOMES {
-                decided.remove(same_kind[0]);
-            }
+        let excess_count = same_kind.len().saturating_sub(remembered.max(1));
+        let Some(&evicted_index) = same_kind[..excess_count].last() else { return decided };
+        let evicted = decided.remove(evicted_index);
+
+        // A write that must be remembered for longer is "pinned" by listing it twice in a row, so its second copy has
+        // survived the removal. All older excess outcomes are such survivors.
+        let is_pinned = evicted == decided[evicted_index];
+        if is_pinned && excess_count > MAX_PINNED_OUTCOMES {
+            let oldest_pinned_index = same_kind[0];
+            decided.remove(oldest_pinned_index);
         }
         decided
     }
@@ -134,11 +137,14 @@ impl Proposal {
         let writes = || outcome_indexes(&self.decided, true);
         let refusals = outcome_indexes(&self.decided, false);
 
-        // Only the last writes have no gaps between them; the pinned ones before them do.
-        let mut last = writes().rev().take(RETAINED_OUTCOMES);
-        let reaches_back = last.any(|position| self.decided[position].stamp <= stamp);
-        let remembered = writes().count() + refusals.count();
-        self.stamp < stamp || reaches_back || self.count == remembered as u64
+        let outcome_count = writes().count() + refusals.count();
+        let has_every_outcome = self.count == outcome_count as u64;
+        let are_all_writes_older = self.stamp < stamp;
+
+        // Only the most recent writes are listed without gaps, so an older one in the list proves nothing.
+        let mut recent_writes = writes().rev().take(RETAINED_OUTCOMES);
+        let recent_writes_reach_stamp = recent_writes.any(|position| self.decided[position].stamp <= stamp);
+        are_all_writes_older || recent_writes_reach_stamp || has_every_outcome
     }
 
     /// Returns the outcome of an operation, if it is still retained.
@@ -250,15 +256,17 @@ impl Acceptor {
     /// that no client still retries an operation whose outcome is stored here.
     #[must_use]
     pub fn may_be_forgotten_with(&self, record: Stamp, epoch: EpochNumber, before_micros: u64) -> bool {
-        // The round of a kept ballot is older than its last proposal.
-        let is_older = |AcceptedProposal { proposal, .. }: &AcceptedProposal| {
-            proposal.stamp <= record
-                && history::proposal_time_micros(proposal) < before_micros
-                && UpdateHistory::from_proposal(proposal, 0).latest_issue_time()
-                    <= history::micros_to_seconds(before_micros)
-        };
-        let is_quiet = self.promised.epoch < epoch && self.promised.round < before_micros;
-        is_quiet && self.accepted.as_ref().is_none_or(is_older)
+        // A ballot's round is about the wall time of its prepare, in microseconds.
+        let is_promise_old = self.promised.epoch < epoch && self.promised.round < before_micros;
+        if !is_promise_old {
+            return false;
+        }
+
+        // A proposer can make later proposals in the same round, so the proposal's own times must be old too.
+        let Some(AcceptedProposal { proposal, .. }) = &self.accepted else { return true };
+        proposal.stamp <= record
+            && history::proposal_time_micros(proposal) < before_micros
+            && UpdateHistory::existing_in(proposal).latest_issue_time() <= history::micros_to_seconds(before_micros)
     }
 
     /// Drops the proposal's copy of the record once the replica durably stores that record or a newer one.

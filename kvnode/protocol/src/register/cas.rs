@@ -287,13 +287,19 @@ impl Cas {
             return self.fall_back_to_prepare();
         }
 
-        let is_forgotten = version.stamp == Stamp::ZERO && self.gc_horizon.may_collect(self.newest, true);
-        if is_forgotten && version.stamp < latest.stamp && latest.stamp <= self.newest.stamp {
-            // The other replicas collected this tombstone or never got it; its stamp does not show which.
+        // The read can be older than the latest proposal if GC has removed a tombstone, or if it missed a replica.
+        let is_read_behind = version.stamp < latest.stamp;
+        // A proposer cannot know whether the replicas agreed to collect a tombstone, so it assumes that they did.
+        let is_agreed = true;
+        let may_be_collected = version.stamp == Stamp::ZERO && self.gc_horizon.may_collect(self.newest, is_agreed);
+        let prepare_saw_record = latest.stamp <= self.newest.stamp;
+        if is_read_behind && may_be_collected && prepare_saw_record {
+            // The prepare saw a tombstone that the read did not. It is written again, because its stamp does not show
+            // whether the other replicas collected it or never got it.
             self.latest = None;
             return CasStep::Write(Record { stamp: self.newest.stamp, content: Content::Tombstone });
         }
-        if version.stamp < latest.stamp && !is_forgotten {
+        if is_read_behind && !may_be_collected {
             // The read missed the one replica with the newest record. The next ballot will find it, or its proposal.
             return CasStep::Pause;
         }
@@ -347,10 +353,10 @@ impl Cas {
     pub fn on_prepared(&mut self, granted: MajorityReply, now_micros: u64) -> CasStep {
         self.newest = granted.newest;
         let latest = granted.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
-        // A replica that copied its votes from another may know of a record that it lacks. Nothing older is extended.
-        let is_behind = latest.stamp > granted.newest.stamp;
-        if is_behind && latest.record.is_some() {
-            // Its proposer may never learn that it was chosen, and so never send its results to the caches.
+        let is_unwritten = latest.stamp > granted.newest.stamp;
+        if is_unwritten && latest.record.is_some() {
+            // An unfinished proposal is completed first. This node also takes over sending its results to the replicas'
+            // caches, because its proposer may never learn that it was chosen.
             let history = self.history_of(&latest, now_micros);
             self.evicted_results = if history.recently_evicted().is_some() { Some(history.news()) } else { None };
             return self.accept(ProposalPurpose::Finish, latest);
@@ -358,12 +364,17 @@ impl Cas {
 
         let earlier = self.earlier_attempts(&latest);
         self.latest = Some(latest);
+        // The read step also fetches the value for a batch, and any results that only the replicas' caches have.
+        if self.batch.is_some() || self.sought(now_micros).is_some() {
+            return CasStep::Read;
+        }
+
+        // A replica that copied its votes from another may know a proposal but lack its record. A read must then find
+        // that record, because a write may not build on an older one.
+        let can_skip_read = !is_unwritten && self.change.condition.is_met_by(granted.newest, now_micros);
         match earlier {
-            _ if self.batch.is_some() || self.sought(now_micros).is_some() => CasStep::Read,
             EarlierAttempts::Forgotten => CasStep::Done(CasOutcome::Forgotten),
-            EarlierAttempts::Undecided if !is_behind && self.change.condition.is_met_by(granted.newest, now_micros) => {
-                self.propose(granted.newest, now_micros)
-            }
+            EarlierAttempts::Undecided if can_skip_read => self.propose(granted.newest, now_micros),
             _ => CasStep::Read,
         }
     }
@@ -372,10 +383,11 @@ impl Cas {
     fn stamps_after(&self, base: Version, now_micros: u64) -> (Stamp, Stamp) {
         let extended = if base.is_live(now_micros) {
             base.stamp
-        } else if base.stamp == Stamp::ZERO {
-            self.gc_horizon.base_of(self.origin)
         } else {
-            self.gc_horizon.base_of(base.stamp)
+            // Some replicas may hold a tombstone that others have collected. A base at or above the GC horizon orders
+            // the write after any such tombstone.
+            let has_no_record = base.stamp == Stamp::ZERO;
+            self.gc_horizon.base_of(if has_no_record { self.origin } else { base.stamp })
         };
         let next =
             if self.tags_stamps { next_stamp_in_epoch(extended, self.ballot.epoch) } else { next_stamp(extended) };
@@ -420,17 +432,23 @@ impl Cas {
 
     /// Continues after a majority accepted the proposal, which is now chosen.
     pub fn on_accepted(&mut self) -> CasStep {
+        // The results that the proposal evicted are now final, so the caller may send them to the replicas' caches.
         self.chosen_news = self.evicted_results.take();
+
         let record = self.latest.as_ref().and_then(|latest| latest.record.clone());
         match (self.purpose, record) {
             (ProposalPurpose::Own | ProposalPurpose::Finish, Some(record)) => CasStep::Write(record),
+            // The proposal only made an outcome final, so there is no record to write.
             _ => self.on_written(),
         }
     }
 
     /// Continues after the chosen record became durable on a quorum.
     pub fn on_written(&mut self) -> CasStep {
+        // Without an outcome, the step only completed other work, and this operation is still to be decided.
         let Some(outcome) = self.outcome() else { return self.retry() };
+
+        // The ballot is kept so that this node's next write of the key can skip the prepare.
         let ballot = self.shortcut.unwrap_or(self.ballot);
         let collected_until = retries::max_collected_issue_time(self.gc_horizon, self.confirmed_seconds);
         self.kept_ballot = self.latest.clone().map(|latest| KeptBallot {
@@ -444,23 +462,25 @@ impl Cas {
     /// Returns this operation's outcome according to the latest proposal.
     fn outcome(&self) -> Option<CasOutcome> {
         let latest = self.latest.as_ref()?;
-        let decided = match (&self.batch, self.replayed) {
-            (Some(batch), _) => batch.decided_in(latest)?.0,
+        let decided = if let Some(batch) = &self.batch {
+            let (batch_outcome, _results) = batch.decided_in(latest)?;
+            batch_outcome
+        } else if let Some(UpdateResult { ending, stamp, .. }) = self.replayed {
+            // This is the stored result of an earlier attempt. A refusal has a zero stamp if the key had no value.
+            let found_value = ending != UpdateStatus::Created && stamp != Stamp::ZERO;
+            RecordedOutcome { id: self.change.id, took_place: ending.is_applied(), stamp, found_value }
+        } else if self.purpose == ProposalPurpose::Finish && self.is_key_reused_in(latest) {
             // The listed outcome belongs to a different request with the same idempotency key.
-            (None, None) if self.purpose == ProposalPurpose::Finish && self.is_key_reused_in(latest) => return None,
-            (None, None) => latest.outcome_of(self.change.id)?,
-            (None, Some(UpdateResult { ending, stamp, .. })) => {
-                let found_value = ending != UpdateStatus::Created && stamp != Stamp::ZERO;
-                RecordedOutcome { id: self.change.id, took_place: ending.is_applied(), stamp, found_value }
-            }
+            return None;
+        } else {
+            latest.outcome_of(self.change.id)?
         };
 
-        let stamp = decided.stamp;
-        let replaced = decided.found_value;
-        Some(if decided.took_place {
-            CasOutcome::Applied { stamp, replaced }
+        let RecordedOutcome { stamp, found_value, took_place, .. } = decided;
+        Some(if took_place {
+            CasOutcome::Applied { stamp, replaced: found_value }
         } else {
-            CasOutcome::NotMet(Version { stamp, is_value: replaced, expires_at: None })
+            CasOutcome::NotMet(Version { stamp, is_value: found_value, expires_at: None })
         })
     }
 
@@ -470,7 +490,9 @@ impl Cas {
         if self.shortcut.is_none() {
             return CasStep::Pause;
         }
-        // The other proposer is most likely long done, so there is no reason to wait.
+
+        // This attempt skipped the prepare and used an old ballot, so the other proposer is most likely long done and
+        // no backoff is needed. A write whose condition will probably fail starts with the cheaper read.
         let prepare = self.retry();
         if self.expects_vote() { prepare } else { CasStep::Read }
     }

@@ -58,15 +58,23 @@ impl Fingerprint {
     }
 
     pub(super) fn of_update(update: &AtomicUpdate) -> Self {
+        // A node never reuses an idempotency key that it chose itself, so the default, which matches all, is enough.
+        if !is_named_by_client(update.issued) {
+            return Self::default();
+        }
+
         let condition = update.condition.as_ref();
         match &update.effect {
-            _ if !is_named_by_client(update.issued) => Self::default(),
-            // Release 0.5.0 gives a plain write a condition, and its attempts must match. The name of such a write is a
-            // hash of the request anyway.
-            UpdateEffect::Write(content) => condition.map_or_else(Self::default, |it| Self::of_content(content, it)),
+            UpdateEffect::Write(content) => match condition {
+                Some(condition) => Self::of_content(content, condition),
+                // Release 0.5.0 adds a condition to a plain write, so a digest would differ between its attempts and
+                // ours. None is needed, because the idempotency key of a plain write already hashes the request.
+                None => Self::default(),
+            },
             UpdateEffect::Renew => Self::new(b"renew", condition, None, update.expires_at),
             UpdateEffect::Replace(value) => Self::new(b"replace", condition, Some(value), update.expires_at),
             UpdateEffect::Increment(by) => {
+                // An increment's result holds the counter, which leaves no room for a TTL to compare.
                 Self { expires_at: None, ..Self::new(&by.to_be_bytes(), condition, None, update.expires_at) }
             }
         }

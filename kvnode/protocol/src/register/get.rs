@@ -83,6 +83,7 @@ impl QuorumRead {
             has_ignored_hedge: false,
         };
         get.ask_one(ReplicaRequestKind::Read, out);
+        // The rest of the quorum is asked only for versions. `ask_one` returns false when no replica is left.
         while get.replicas.asked() < get.required && get.ask_one(ReplicaRequestKind::ReadVersion, out) {}
         get
     }
@@ -123,17 +124,22 @@ impl QuorumRead {
             QuorumEvent::Reply { from, ask, reply } => self.on_reply(from, ask, reply, out),
             QuorumEvent::Unreached { from, ask, .. } => self.on_failure(from, ask, None, out),
             QuorumEvent::Hedge if self.may_have_met_gc() => {
-                // The first hedge is timed for a single round trip, so only the second shows a silent replica.
-                if std::mem::replace(&mut self.has_ignored_hedge, true) {
+                // The read has asked further replicas in order to avoid a write-back. The first hedge timer fires too
+                // early for that second round trip, so only the next one ends the wait.
+                if self.has_ignored_hedge {
                     return self.write_back(out);
                 }
+                self.has_ignored_hedge = true;
                 ReadProgress::Pending
             }
             QuorumEvent::Hedge => {
                 self.ask_another_replica(self.next_request_kind(), out);
                 ReadProgress::Pending
             }
-            QuorumEvent::Deadline => self.fail(self.replicas.too_late(self.required_replies(), false)),
+            QuorumEvent::Deadline => {
+                let may_be_applied = false;
+                self.fail(self.replicas.too_late(self.required_replies(), may_be_applied))
+            }
         }
     }
 
@@ -163,6 +169,7 @@ impl QuorumRead {
             }
             (ReadPhase::Query, ReplicaReply::Version(version)) => {
                 self.on_version(from, version);
+                // The value is fetched from this replica if the one that sends the record has erased it as expired.
                 if version == self.newest_value {
                     self.value_holder = Some(from);
                 }
@@ -204,7 +211,8 @@ impl QuorumRead {
             return ReadProgress::Pending;
         }
 
-        // The record at hand is an erased copy of a value that another replica still has, so fetch that value.
+        // A replica replaces an expired value by a tombstone with the same stamp. Its clock may have been wrong, so the
+        // value is fetched if another replica still has it.
         if self.newest_value.is_erased_in(version_of(self.best.as_ref()))
             && let Some(holder) = self.value_holder.take()
             && self.replicas.stamp_of(holder) == Some(best)
@@ -224,10 +232,13 @@ impl QuorumRead {
     fn may_have_met_gc(&self) -> bool {
         let best = version_of(self.best.as_ref());
         let mut stamps = self.replicas.preferred().filter_map(|replica| self.replicas.stamp_of(replica));
-        self.phase == ReadPhase::Query
-            && self.replicas.answers() >= self.required
-            && (1..self.write_back_required).contains(&self.holder_count())
-            && self.gc_horizon.may_collect(best, true)
+        let has_quorum = self.phase == ReadPhase::Query && self.replicas.answers() >= self.required;
+        let needs_write_back = || (1..self.write_back_required).contains(&self.holder_count());
+        // A reader cannot know whether the replicas agreed on the tombstone, which GC requires, so it assumes they did.
+        let is_agreed = true;
+        has_quorum
+            && needs_write_back()
+            && self.gc_horizon.may_collect(best, is_agreed)
             && stamps.all(|stamp| stamp == Stamp::ZERO || stamp == best.stamp)
     }
 
@@ -282,12 +293,14 @@ impl QuorumRead {
     ) -> ReadProgress {
         self.replicas.failed(from, refusal);
         if self.replicas.usable() < self.required_replies() {
-            return self.fail(self.replicas.too_few(self.required_replies(), false));
+            let may_be_applied = false;
+            return self.fail(self.replicas.too_few(self.required_replies(), may_be_applied));
         }
         if self.may_have_met_gc() {
             return self.seek_agreeing_quorum(out);
         }
-        // The record is on its way from a nearer replica, so a version is replaced by a version.
+
+        // A failed request for a version is repeated as such, because another replica was asked for the full record.
         let ask = if ask == ReplicaRequestKind::ReadVersion { ask } else { self.next_request_kind() };
         self.ask_another_replica(ask, out);
         ReadProgress::Pending

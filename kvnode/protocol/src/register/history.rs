@@ -104,13 +104,20 @@ pub(super) fn proposal_time_micros(proposal: &Proposal) -> u64 {
 }
 
 impl UpdateHistory {
-    /// Returns the history of a proposal. A key without one starts this lineage.
+    /// Returns the history of a proposal, for a caller that adds no entries and so needs no id for a new history.
+    pub(super) fn existing_in(proposal: &Proposal) -> Self {
+        Self::from_proposal(proposal, 0)
+    }
+
+    /// Returns the history of a proposal. A key without one gets an empty history whose id is `lineage`.
     pub(super) fn from_proposal(proposal: &Proposal, lineage: u64) -> Self {
         let mut history = Self::stored_in(proposal).unwrap_or(Self { lineage, ..Self::default() });
-        if proposal.count == 0 {
+        let is_new_key = proposal.count == 0;
+        let lacks_issue_times = history.untimed_until == 0;
+        if is_new_key {
             history.untimed_until = ALWAYS_TIMED;
-        } else if history.untimed_until == 0 {
-            // The field is missing, so the proposal was made without issue times.
+        } else if lacks_issue_times {
+            // Older releases store no issue times, so any request up to this proposal may have left no trace.
             history.note_untimed_request(micros_to_seconds(proposal_time_micros(proposal)));
         }
         history
@@ -140,17 +147,19 @@ impl UpdateHistory {
         self.entries.iter().map(|entry| entry.seconds).fold(self.mark, u32::max)
     }
 
-    /// Lowers the times that were stored while all clocks were far ahead, which would otherwise refuse every request and
-    /// stop the window. Entry nodes now reject the requests with those times. `now` must come from a confirmed clock: a
-    /// time that has merely passed can be hours behind, and would make recent results look old.
+    /// Corrects stored times that lie far in the future, because all clocks were wrong when they were stored. Such
+    /// times would make every new request look like a retry whose result was evicted.
+    ///
+    /// `now` must be confirmed by another node's clock. A time that lags would make recent results look old.
     pub(super) fn lower_future_times(&mut self, now: u32) {
         let entries = self.entries.iter_mut().map(|entry| &mut entry.seconds);
         let spans = self.spans.iter_mut().map(|(_, seconds)| seconds);
         let times = entries.chain(spans).chain([&mut self.mark, &mut self.untimed_until]);
-        // One second back, so that a request that is issued now is new, and its proposal stores the correction.
-        times
-            .filter(|time| **time > now.saturating_add(RETRY_WINDOW_SECONDS))
-            .for_each(|time| *time = now.saturating_sub(1));
+        let latest_plausible = now.saturating_add(RETRY_WINDOW_SECONDS);
+        for time in times.filter(|time| **time > latest_plausible) {
+            // The time must be before `now`, so that a request issued in this second counts as new.
+            *time = now.saturating_sub(1);
+        }
     }
 
     fn decode(bytes: &mut &[u8], lineage: u64) -> Option<Self> {
@@ -167,8 +176,11 @@ impl UpdateHistory {
         Some(Self { lineage, last, evicted, mark, untimed_until, stale, spans, entries, listed_digests: Vec::new() })
     }
 
+    /// Adds the request digests in `bytes`: one for each entry, and then one for each outcome in `proposal`. Older
+    /// releases omit them, which leaves them unknown.
     fn with_digests(mut self, bytes: &[u8], proposal: &Proposal) -> Self {
-        let mut digests = bytes.as_chunks().0.iter().copied().map(RequestDigest);
+        let (encoded_digests, _padding) = bytes.as_chunks();
+        let mut digests = encoded_digests.iter().copied().map(RequestDigest);
         for entry in &mut self.entries {
             entry.digest = digests.next().unwrap_or_default();
         }
@@ -214,7 +226,8 @@ impl UpdateHistory {
 
     /// Replaces the history of a proposal. Call it after every change to the outcomes, whose digests go by position.
     pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
-        let mut bytes = if self.last > 0 { self.encode(proposal) } else { Vec::new() };
+        let has_had_entries = self.last > 0;
+        let mut bytes = if has_had_entries { self.encode(proposal) } else { Vec::new() };
         let count = bytes.len().div_ceil(ITEM_BYTES);
         bytes.resize(count * ITEM_BYTES, 0);
 
@@ -258,7 +271,8 @@ impl UpdateHistory {
 
         let evict_count = self.eviction_count(now);
         if evict_count == 0 {
-            // Entries are cached before their eviction, whose proposer may stall before it can send them.
+            // The proposer that evicts entries may stall before it sends them to the caches. So they are sent early,
+            // once two more proposals of this size would overflow the history.
             let growth = self.entries.len() - count_before;
             let is_nearly_full = self.entries.len() + 2 * growth > MAX_HISTORY_ENTRIES;
             return is_nearly_full.then(|| self.news());
@@ -286,7 +300,8 @@ impl UpdateHistory {
             self.evicted = entry.serial;
             self.mark = self.mark.max(entry.seconds);
 
-            // An entry extends the last span, unless it is from a later period and there is room for another span.
+            // A span groups the evicted entries of one period of `SPAN_SECONDS`, as their last serial and latest time.
+            // Once the list of spans is full, the last one takes the entries of later periods too.
             let is_full = self.spans.len() >= MAX_SPANS;
             match self.spans.last_mut() {
                 Some((serial, seconds)) if is_full || entry.seconds / SPAN_SECONDS <= *seconds / SPAN_SECONDS => {
@@ -340,6 +355,7 @@ impl HistoryEntry {
         let name = UpdateId { slot: bytes.try_get_u128().ok()?, sequence: bytes.try_get_u64().ok()? };
         let serial = bytes.try_get_u64().ok()?;
         let seconds = bytes.try_get_u32().ok()?;
+        // The result caches do not need an entry's time, so they store a tagged request digest in that field.
         let digest = match seconds.to_be_bytes() {
             [DIGEST_TAG, digest @ ..] => RequestDigest(digest),
             _ => RequestDigest::UNKNOWN,
@@ -367,7 +383,9 @@ impl UpdateResult {
         let stamp = decode_stamp(bytes)?;
         let step = bytes.try_get_u8().ok()?;
         let number = bytes.try_get_i64().ok()?;
-        Some(Self { ending, stamp, step, number, expires_at: Some(bytes.try_get_u64().ok()?).filter(|at| *at > 0) })
+        let expiry_or_zero = bytes.try_get_u64().ok()?;
+        let expires_at = (expiry_or_zero > 0).then_some(expiry_or_zero);
+        Some(Self { ending, stamp, step, number, expires_at })
     }
 }
 

@@ -67,17 +67,19 @@ impl QuorumWrite {
     ) -> (Self, WriteProgress) {
         let asked = asked.into();
         let count = asked.preference.len().min(MAX_PARTICIPANTS);
-        let mut by_replica = [0; MAX_PARTICIPANTS];
-        by_replica[..count].copy_from_slice(&zones[..count]);
+        let mut replica_zones = [0; MAX_PARTICIPANTS];
+        replica_zones[..count].copy_from_slice(&zones[..count]);
 
         let acks_required = consistency.required(asked.copies());
+        // Two zones are enough for the write to survive the loss of one.
+        let zones_required = count_distinct(&replica_zones[..count]).min(2).min(acks_required);
         let mut put = Self {
             replicas: QuorumTracker::new(asked),
-            zones: by_replica,
+            zones: replica_zones,
             phase: WritePhase::Version,
             versions_required: Consistency::Quorum.required(asked.copies()),
             acks_required,
-            zones_required: count_distinct(&by_replica[..count]).min(2).min(acks_required),
+            zones_required,
             highest: Version::NONE,
             record: None,
             may_be_applied: false,
@@ -89,6 +91,7 @@ impl QuorumWrite {
             return (put, WriteProgress::NeedStamp { highest: Version::NONE });
         }
 
+        // Round 1 asks only a quorum. `ask_one` returns false when no replica is left.
         while put.replicas.asked() < put.versions_required && put.ask_one(out) {}
         (put, WriteProgress::Pending)
     }
@@ -279,12 +282,14 @@ impl QuorumWrite {
         let mut zones = [0; MAX_PARTICIPANTS];
         let mut count = 0;
         for replica in self.replicas.preferred() {
-            if self.replicas.is_awaited(replica) || self.replicas.stamp_of(replica).is_some() {
+            let has_acknowledged = self.replicas.stamp_of(replica).is_some();
+            if has_acknowledged || self.replicas.is_awaited(replica) {
                 zones[count] = self.zones[replica.index()];
                 count += 1;
             }
         }
-        self.replicas.asked() >= self.acks_required && count_distinct(&zones[..count]) >= self.zones_required
+        let possible_acks = self.replicas.asked();
+        possible_acks >= self.acks_required && count_distinct(&zones[..count]) >= self.zones_required
     }
 
     /// Handles the deadline. Replicas that have not replied count as failed, but may have applied the write.

@@ -19,6 +19,8 @@ const CACHE_RETENTION: Duration = Duration::from_secs(105);
 const GENERATION_ENTRIES: usize = 50_000;
 /// Bounds the cache's memory, at 600 000 results.
 const MAX_GENERATIONS: usize = 12;
+/// Encodes a range whose mark is unknown.
+const UNKNOWN_MARK: u32 = u32::MAX;
 
 /// The cache lookup that a proposer needs before it can apply a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,14 +91,21 @@ struct CoveredRange {
 }
 
 impl CacheGeneration {
-    /// Returns the first run of entries without a gap. A later run is left out, because an entry in it may have been
-    /// superseded by one before it, which the receiver would ignore.
+    /// Returns all cached entries of one key's history, for another node's cache. Only the first gapless range of
+    /// serials is reported as covered: the receiver ignores entries below a range, and could miss one that superseded
+    /// an entry in a later range.
     fn export(&self, lineage: u64) -> Option<EvictedResults> {
         let mut ranges = self.covered.get(&lineage)?.clone();
         ranges.sort_unstable_by_key(|range| range.from);
         let first = ranges.first()?;
-        let extend = |to: u64, range: &CoveredRange| if range.from <= to { to.max(range.to) } else { to };
-        let covers = (first.from, ranges.iter().fold(first.to, extend));
+        let mut covered_to = first.to;
+        for range in &ranges {
+            if range.from <= covered_to {
+                covered_to = covered_to.max(range.to);
+            }
+        }
+        let covers = (first.from, covered_to);
+
         let mut entries: Vec<_> = self.entries.range((lineage, 0)..=(lineage, u128::MAX)).map(|(_, it)| *it).collect();
         entries.sort_unstable_by_key(|entry| entry.serial);
         Some(EvictedResults { lineage, covers, entries, mark: first.mark })
@@ -126,15 +135,20 @@ impl RecentResults {
     pub fn learn(&mut self, evicted: &EvictedResults, now: Duration) {
         self.rotate_generations(now);
 
-        // A key's successive reports overlap, so they extend one range, and only the serials above `known` are new.
         let Some(generation) = self.generations.back_mut() else { return };
         let ranges = generation.covered.entry(evicted.lineage).or_default();
         let (from, to) = evicted.covers;
-        let known = match ranges.last_mut() {
-            Some(last) if (last.from..=last.to).contains(&from) && last.mark.is_some() == evicted.mark.is_some() => {
-                let known = last.to;
-                last.to = known.max(to);
-                known
+
+        // A key's successive reports overlap, so they usually extend its last range of serials. Reports from release
+        // 0.3.0 have no mark, and do not share a range with those that have one.
+        let continues = |last: &CoveredRange| {
+            (last.from..=last.to).contains(&from) && last.mark.is_some() == evicted.mark.is_some()
+        };
+        let already_cached_to = match ranges.last_mut() {
+            Some(last) if continues(last) => {
+                let already_cached_to = last.to;
+                last.to = already_cached_to.max(to);
+                already_cached_to
             }
             _ => {
                 ranges.push(CoveredRange { from, to, mark: evicted.mark });
@@ -143,7 +157,7 @@ impl RecentResults {
             }
         };
 
-        for entry in evicted.entries.iter().filter(|entry| entry.serial > known) {
+        for entry in evicted.entries.iter().filter(|entry| entry.serial > already_cached_to) {
             let kept = generation.entries.entry((evicted.lineage, entry.name.slot)).or_insert(*entry);
             if precedence(kept) < precedence(entry) {
                 *kept = *entry;
@@ -191,8 +205,10 @@ impl RecentResults {
             out.put_u64(generation.covered.values().map(|ranges| ranges.len() as u64).sum());
             for (lineage, ranges) in &generation.covered {
                 for range in ranges {
-                    [*lineage, range.from, range.to].into_iter().for_each(|number| out.put_u64(number));
-                    out.put_u32(range.mark.unwrap_or(u32::MAX));
+                    out.put_u64(*lineage);
+                    out.put_u64(range.from);
+                    out.put_u64(range.to);
+                    out.put_u32(range.mark.unwrap_or(UNKNOWN_MARK));
                 }
             }
             out.put_u64(generation.entries.len() as u64);
@@ -211,15 +227,19 @@ impl RecentResults {
         let mut generations = VecDeque::new();
         while !bytes.is_empty() {
             let mut generation = CacheGeneration::default();
-            for _ in 0..bytes.try_get_u64().ok()? {
+            let range_count = bytes.try_get_u64().ok()?;
+            for _ in 0..range_count {
                 let lineage = bytes.try_get_u64().ok()?;
                 let from = bytes.try_get_u64().ok()?;
                 let to = bytes.try_get_u64().ok()?;
-                let mark = Some(bytes.try_get_u32().ok()?).filter(|mark| *mark != u32::MAX);
+                let encoded_mark = bytes.try_get_u32().ok()?;
+                let mark = (encoded_mark != UNKNOWN_MARK).then_some(encoded_mark);
                 generation.covered.entry(lineage).or_default().push(CoveredRange { from, to, mark });
                 generation.size += 1;
             }
-            for _ in 0..bytes.try_get_u64().ok()? {
+
+            let entry_count = bytes.try_get_u64().ok()?;
+            for _ in 0..entry_count {
                 let lineage = bytes.try_get_u64().ok()?;
                 let entry = HistoryEntry::decode(&mut bytes)?;
                 generation.entries.insert((lineage, entry.name.slot), entry);

@@ -101,6 +101,7 @@ impl KnownResults<'_> {
         self.latest_entry(name.slot).is_some_and(|entry| entry.name == name && request.differs_from_stored(entry, now))
     }
 
+    /// Looks for an earlier attempt of the request with this idempotency key and issue time.
     pub(super) fn look_up(&self, name: UpdateId, issued: Option<IssueTime>) -> Lookup {
         match self.latest_entry(name.slot) {
             Some(entry) if entry.name.sequence == name.sequence => return Lookup::Found(entry.verdict),
@@ -112,13 +113,19 @@ impl KnownResults<'_> {
         let Some(IssueTime { seconds, issuer }) = issued else { return Lookup::Untimed };
         let mark = self.mark();
         let untimed_until = self.history.untimed_until;
-        let horizon = if self.disabled_rule == Some(RetryRule::IssueHorizon) { 0 } else { self.collected_until };
-        if seconds <= mark.max(horizon) {
-            Lookup::BelowMark(mark.max(horizon))
+        let collected_until =
+            if self.disabled_rule == Some(RetryRule::IssueHorizon) { 0 } else { self.collected_until };
+        let forgotten_until = mark.max(collected_until);
+        let may_have_dropped_results = mark.max(untimed_until) >= EARLIEST_SECONDS;
+
+        if seconds <= forgotten_until {
+            Lookup::BelowMark(forgotten_until)
         } else if seconds <= untimed_until {
+            // An older release, which stores no issue times, may have handled the request.
             Lookup::Untimed
-        } else if issuer == Issuer::Arrival && mark.max(untimed_until) >= EARLIEST_SECONDS {
-            // The key has dropped results, and the client's earlier attempts arrived at other, unknown times.
+        } else if issuer == Issuer::Arrival && may_have_dropped_results {
+            // The client sent no issue time, so `seconds` is only when this attempt arrived. An earlier attempt may be
+            // among the dropped results.
             let is_mark_recent = seconds <= mark.saturating_add(RETRY_WINDOW_SECONDS + 1);
             Lookup::NewSinceArrival { lacks_recent_results: is_mark_recent && !self.covers_window(name) }
         } else {
@@ -142,10 +149,14 @@ impl KnownResults<'_> {
     }
 
     /// Returns the highest issue time among the results that are neither stored nor cached.
+    /// Only tests disable a rule, to prove that it is needed.
     fn mark(&self) -> u32 {
         if self.disabled_rule == Some(RetryRule::EvictionMark) {
             return 0;
         }
+
+        // Each cached range comes with the mark from before its start. That lower mark applies if the caches hold every
+        // result that was evicted since then.
         let allows_gaps = self.disabled_rule == Some(RetryRule::ContiguousResults);
         let is_contiguous = |from: u64| allows_gaps || self.recalled.covers((from, self.history.evicted));
         let usable = self.recalled.marks.iter().filter(|(from, _)| is_contiguous(*from));

@@ -133,16 +133,18 @@ impl BatchKeyState {
         }
     }
 
-    /// Returns the key's next value, and the result of an increment.
+    /// Returns the key's next value and the new counter, which is 0 unless the update is an increment.
     fn next(&self, update: &AtomicUpdate) -> Result<(Option<Value>, i64), UpdateStatus> {
         let current = self.value.as_ref();
         let is_met = match &update.condition {
             None => true,
             Some(CasCondition::Absent) => current.is_none(),
             Some(CasCondition::Present) => current.is_some(),
+            // The stamp that was read is current only until an update of this batch has changed the key.
             Some(CasCondition::OneOf(stamps)) => current.is_some() && self.steps == 0 && stamps.contains(&self.read),
         };
 
+        // A replacement or an increment sets the expiry only if it creates the key.
         let kept_expiry = current.map_or(update.expires_at, |value| value.expires_at);
         match (&update.effect, current) {
             (UpdateEffect::Renew, None) => Err(UpdateStatus::Absent),

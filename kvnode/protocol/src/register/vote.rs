@@ -77,9 +77,10 @@ impl Vote {
             QuorumEvent::Hedge => {
                 self.outbid.map_or(VoteProgress::Pending, |promised| self.end(VoteProgress::Outbid(promised)))
             }
-            QuorumEvent::Deadline => self.end(VoteProgress::Failed(
-                self.replicas.too_late(self.required, self.ask == ReplicaRequestKind::Accept),
-            )),
+            QuorumEvent::Deadline => {
+                let may_be_applied = self.ask == ReplicaRequestKind::Accept;
+                self.end(VoteProgress::Failed(self.replicas.too_late(self.required, may_be_applied)))
+            }
             QuorumEvent::Reply { from, ask, .. } | QuorumEvent::Unreached { from, ask, .. }
                 if ask != self.ask || !self.replicas.is_awaited(from) =>
             {
@@ -108,8 +109,9 @@ impl Vote {
     fn on_reply(&mut self, from: ReplicaIndex, reply: ReplicaReply) -> VoteProgress {
         match (self.ask, reply) {
             (ReplicaRequestKind::Prepare, ReplicaReply::Promised { newest, accepted }) => {
-                // Whole versions are compared, because a reclaimed value keeps its stamp.
-                self.versions_differ |= newest != self.granted.newest && self.voters().next().is_some();
+                // Stamps alone would not show a difference: an expired value becomes a tombstone with the same stamp.
+                let has_earlier_reply = self.voters().next().is_some();
+                self.versions_differ |= has_earlier_reply && newest != self.granted.newest;
                 self.replicas.answered(from, newest.stamp);
                 if newest.outranks(self.granted.newest) {
                     self.granted.newest = newest;

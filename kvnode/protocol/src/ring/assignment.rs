@@ -114,15 +114,15 @@ pub fn assign(
         return Err(Error::TooFewNodes { replicas, active });
     }
 
-    let held = previous_rows(nodes, partitions, previous)?;
+    let old_rows = previous_rows(nodes, partitions, previous)?;
     let mut random = SplitMix64(seed);
-    let demands = zone_demands(&zones, replicas, &held, &mut random)?;
+    let demands = zone_demands(&zones, replicas, &old_rows, &mut random)?;
     let mut rows = vec![Vec::with_capacity(replicas); partitions];
     for (zone, demand) in zones.iter().zip(demands) {
-        place_in_zone(zone, &demand, &held, &mut random, &mut rows)?;
+        place_in_zone(zone, &demand, &old_rows, &mut random, &mut rows)?;
     }
 
-    let coordinators = choose_coordinators(nodes.len(), replicas, &rows, &held)?;
+    let coordinators = choose_coordinators(nodes.len(), replicas, &rows, &old_rows)?;
     Ok(AssignmentTable { replicas, cells: flatten_rows(nodes, rows, &coordinators) })
 }
 
@@ -165,21 +165,23 @@ fn previous_rows(
 fn zone_demands(
     zones: &[ZoneNodes],
     replicas: usize,
-    held: &[Vec<usize>],
+    old_rows: &[Vec<usize>],
     random: &mut SplitMix64,
 ) -> Result<Vec<Vec<usize>>, Error> {
-    // Each zone takes up to `level` replicas of every partition. Larger zones take the remainder, at most one each.
-    let mut level = 0;
+    // A partition's replicas are dealt out in rounds, one to each zone that still has an unused node. `base_per_zone`
+    // counts the full rounds. The replicas that remain go to some of the zones as extras.
+    let mut base_per_zone = 0;
     let mut remaining = replicas;
-    let zones_larger_than = |level: usize| zones.iter().filter(|zone| zone.nodes.len() > level).count();
-    while remaining > 0 && remaining >= zones_larger_than(level) {
-        remaining -= zones_larger_than(level);
-        level += 1;
+    let zones_larger_than = |base_per_zone: usize| zones.iter().filter(|zone| zone.nodes.len() > base_per_zone).count();
+    while remaining > 0 && remaining >= zones_larger_than(base_per_zone) {
+        remaining -= zones_larger_than(base_per_zone);
+        base_per_zone += 1;
     }
 
-    let mut demands: Vec<Vec<usize>> = zones.iter().map(|zone| vec![zone.nodes.len().min(level); held.len()]).collect();
+    let mut demands: Vec<Vec<usize>> =
+        zones.iter().map(|zone| vec![zone.nodes.len().min(base_per_zone); old_rows.len()]).collect();
     if remaining > 0 {
-        let extra = assign_extra_replicas(zones, level, remaining, held, random)?;
+        let extra = assign_extra_replicas(zones, base_per_zone, remaining, old_rows, random)?;
         for (partition, zones_with_extra) in extra.into_iter().enumerate() {
             for zone in zones_with_extra {
                 demands[zone][partition] += 1;
@@ -190,36 +192,39 @@ fn zone_demands(
 }
 
 /// Chooses the zones that hold an extra replica of each partition, so that zone totals follow zone weights.
+/// Each zone already holds `base_per_zone` replicas of every partition, or one per node if it has fewer nodes.
 fn assign_extra_replicas(
     zones: &[ZoneNodes],
-    level: usize,
-    remaining: usize,
-    held: &[Vec<usize>],
+    base_per_zone: usize,
+    extras_per_partition: usize,
+    old_rows: &[Vec<usize>],
     random: &mut SplitMix64,
 ) -> Result<Vec<Vec<usize>>, Error> {
-    let partitions = held.len();
+    let partitions = old_rows.len();
     let held_in = |row: &[usize], zone: &ZoneNodes| row.iter().filter(|index| zone.nodes.contains(index)).count();
-    let keep: Vec<Vec<usize>> =
-        held.iter().map(|row| (0..zones.len()).filter(|&zone| held_in(row, &zones[zone]) > level).collect()).collect();
+    let zones_with_extra = |row: &[usize]| -> Vec<usize> {
+        (0..zones.len()).filter(|&zone| held_in(row, &zones[zone]) > base_per_zone).collect()
+    };
+    let keep: Vec<Vec<usize>> = old_rows.iter().map(|row| zones_with_extra(row)).collect();
 
     // The claims include each zone's base replicas, because its whole load must follow its weight.
-    let base = |zone: &ZoneNodes| zone.nodes.len().min(level) * partitions;
+    let base_slots = |zone: &ZoneNodes| zone.nodes.len().min(base_per_zone) * partitions;
     let claims: Vec<SlotClaim> = zones
         .iter()
         .enumerate()
         .map(|(number, zone)| SlotClaim {
             weight: zone.weights.iter().sum(),
-            min: base(zone),
-            max: base(zone) + if zone.nodes.len() > level { partitions } else { 0 },
+            min: base_slots(zone),
+            max: base_slots(zone) + if zone.nodes.len() > base_per_zone { partitions } else { 0 },
             held: keep.iter().filter(|row| row.contains(&number)).count(),
         })
         .collect();
-    let total = zones.iter().map(base).sum::<usize>() + remaining * partitions;
+    let total = zones.iter().map(base_slots).sum::<usize>() + extras_per_partition * partitions;
     let room =
-        divide_by_weight(total, &claims).into_iter().zip(zones).map(|(share, zone)| share - base(zone)).collect();
+        divide_by_weight(total, &claims).into_iter().zip(zones).map(|(share, zone)| share - base_slots(zone)).collect();
 
     Ok(distribute(MatchingProblem {
-        demand: &vec![remaining; partitions],
+        demand: &vec![extras_per_partition; partitions],
         room,
         keep: &keep,
         order: &random.shuffled(partitions),
@@ -231,16 +236,16 @@ fn assign_extra_replicas(
 fn place_in_zone(
     zone: &ZoneNodes,
     demand: &[usize],
-    held: &[Vec<usize>],
+    old_rows: &[Vec<usize>],
     random: &mut SplitMix64,
     rows: &mut [Vec<usize>],
 ) -> Result<(), Error> {
     // The matching's columns are positions within the zone, not indexes into the epoch's node list.
-    let local = |index: &usize| zone.nodes.iter().position(|node| node == index);
-    let keep: Vec<Vec<usize>> = held.iter().map(|row| row.iter().filter_map(local).collect()).collect();
+    let column_of = |index: &usize| zone.nodes.iter().position(|node| node == index);
+    let keep: Vec<Vec<usize>> = old_rows.iter().map(|row| row.iter().filter_map(column_of).collect()).collect();
 
-    // A node holds at most one replica of a partition, so `rows_here` bounds its share.
-    let rows_here = demand.iter().filter(|&&copies| copies > 0).count();
+    // A node holds at most one replica of a partition, so `partitions_in_zone` bounds its share.
+    let partitions_in_zone = demand.iter().filter(|&&copies| copies > 0).count();
     let claims: Vec<SlotClaim> = zone
         .weights
         .iter()
@@ -248,7 +253,7 @@ fn place_in_zone(
         .map(|(column, &weight)| SlotClaim {
             weight,
             min: 0,
-            max: rows_here,
+            max: partitions_in_zone,
             held: keep.iter().filter(|row| row.contains(&column)).count(),
         })
         .collect();
@@ -269,19 +274,21 @@ fn place_in_zone(
 
 /// Chooses each partition's preferred coordinator. A node gets at most `1 / replicas` of its partitions, rounded up.
 fn choose_coordinators(
-    nodes: usize,
+    node_count: usize,
     replicas: usize,
     rows: &[Vec<usize>],
-    held: &[Vec<usize>],
+    old_rows: &[Vec<usize>],
 ) -> Result<Vec<usize>, Error> {
-    let mut slots = vec![0usize; nodes];
+    let mut partitions_per_node = vec![0usize; node_count];
     for &index in rows.iter().flatten() {
-        slots[index] += 1;
+        partitions_per_node[index] += 1;
     }
-    let keep: Vec<Vec<usize>> = held.iter().map(|row| row.iter().take(1).copied().collect()).collect();
+
+    // The first node of an old row was its coordinator, and keeps that role if it can.
+    let keep: Vec<Vec<usize>> = old_rows.iter().map(|row| row.iter().take(1).copied().collect()).collect();
     let chosen = distribute(MatchingProblem {
         demand: &vec![1; rows.len()],
-        room: slots.into_iter().map(|held| held.div_ceil(replicas)).collect(),
+        room: partitions_per_node.into_iter().map(|count| count.div_ceil(replicas)).collect(),
         keep: &keep,
         order: &(0..rows.len()).collect::<Vec<_>>(),
         allowed: |row: usize, column| rows[row].contains(&column),

@@ -45,18 +45,21 @@ pub fn plan(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Result<Rebalanc
     let partition_count = |table: &AssignmentTable, index: usize| {
         table.rows().flatten().filter(|cell| usize::from(**cell) == index).count()
     };
-    let partitions = draft.nodes.iter().enumerate();
-    let partitions = partitions
-        .map(|(index, node)| (node.id, (partition_count(&draft.table, index), partition_count(&target, index))));
+    let mut partitions = BTreeMap::new();
+    for (index, node) in draft.nodes.iter().enumerate() {
+        let before = partition_count(&draft.table, index);
+        let after = partition_count(&target, index);
+        partitions.insert(node.id, (before, after));
+    }
+
     let new_replica_count =
         |(row, desired): (&[u16], &[u16])| desired.iter().filter(|cell| !row.contains(cell)).count();
+    let moves = draft.table.rows().zip(target.rows()).map(new_replica_count).sum();
 
+    // The plan warns if the ring survives the loss of any zone now, but would not afterwards.
     let survives_any_zone = find_critical_zone(&draft.nodes, &draft.table).is_none();
-    Ok(RebalancePlan {
-        moves: draft.table.rows().zip(target.rows()).map(new_replica_count).sum(),
-        partitions: partitions.collect(),
-        loses: if survives_any_zone { find_critical_zone(&draft.nodes, &target).cloned() } else { None },
-    })
+    let newly_critical_zone = if survives_any_zone { find_critical_zone(&draft.nodes, &target).cloned() } else { None };
+    Ok(RebalancePlan { moves, partitions, loses: newly_critical_zone })
 }
 
 /// Returns the epoch that starts a rebalance, including its first moves.
@@ -73,9 +76,9 @@ pub fn begin(
 /// Returns the epoch that completes all moves to `node`. Only that node proposes it, because only it knows when it has
 /// copied every incoming partition.
 pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
-    let to = ring.nodes().iter().position(|it| it.id == node).and_then(|index| u16::try_from(index).ok());
+    let node_index = ring.nodes().iter().position(|it| it.id == node).and_then(|index| u16::try_from(index).ok());
     let (completed, remaining): (Vec<ReplicaMove>, Vec<ReplicaMove>) =
-        current_moves(ring).iter().partition(|moving| Some(moving.to) == to);
+        current_moves(ring).iter().partition(|moving| Some(moving.to) == node_index);
     let since = match ring.rebalance() {
         Some(rebalance) if !completed.is_empty() => rebalance.since,
         _ => return Err(EpochChangeError::NotInRing { id: node }),
@@ -87,6 +90,7 @@ pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) ->
     for moving in completed {
         cells[usize::from(moving.partition.0) * replicas + usize::from(moving.position)] = moving.to;
     }
+    // Only the contents of cells have changed, so `from_cells` cannot fail.
     next.table = AssignmentTable::from_cells(replicas, cells).unwrap_or(next.table);
 
     if remaining.is_empty() {
@@ -98,12 +102,13 @@ pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) ->
 }
 
 /// Returns the epoch that aborts the rebalance. Completed moves stay, and unfinished ones are cancelled.
+/// The rebalance remains in the epoch as *held*, so that nothing moves until the operator's next change.
 pub fn abort(ring: &RingEpoch, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
     let rebalance = ring.rebalance().filter(|rebalance| !rebalance.is_held).ok_or(EpochChangeError::NothingMoves)?;
     let mut next = draft_next_epoch(ring);
     let rebuilding = ring.change().map(|change| change.rebuilding.clone()).unwrap_or_default();
-    next.change = rebalance_change(Rebalance { since: rebalance.since, is_held: true, moves: Vec::new() }, author)
-        .map(|change| EpochChange { rebuilding, ..change });
+    let aborted = Rebalance { since: rebalance.since, is_held: true, moves: Vec::new() };
+    next.change = rebalance_change(aborted, author).map(|change| EpochChange { rebuilding, ..change });
     Ok(RingEpoch::new(next)?)
 }
 
@@ -198,15 +203,18 @@ pub(super) fn advance(next: &mut UncheckedEpoch, author: EpochAuthor) -> Result<
 /// Chooses a row's next move as (source position, target index), keeping its replicas in as many zones as possible.
 fn next_move(nodes: &[RingNode], row: &[u16], desired: &[u16]) -> Option<(u8, u16)> {
     let zone = |index: u16| nodes.get(usize::from(index)).map(|node| &node.zone);
-    let leaving = || row.iter().enumerate().filter(|(_, from)| !desired.contains(from));
-    let arriving = desired.iter().copied().filter(|to| !row.contains(to));
-    let pairs = arriving.flat_map(|to| leaving().map(move |(position, _)| (position, to)));
+    let leaving_positions = || (0..row.len()).filter(|&position| !desired.contains(&row[position]));
+    let arriving_nodes = desired.iter().copied().filter(|to| !row.contains(to));
+    let possible_moves = arriving_nodes.flat_map(|to| leaving_positions().map(move |position| (position, to)));
+
+    // The best move is the one whose target shares its zone with the fewest of the replicas that stay.
     let replicas_in_target_zone = |position: usize, to: u16| {
         let others = row.iter().enumerate().filter(|(other, _)| *other != position);
         others.filter(|(_, other)| zone(**other) == zone(to)).count()
     };
 
-    let (position, to) = pairs.min_by_key(|&(position, to)| (replicas_in_target_zone(position, to), position, to))?;
+    let (position, to) =
+        possible_moves.min_by_key(|&(position, to)| (replicas_in_target_zone(position, to), position, to))?;
     Some((u8::try_from(position).unwrap_or(u8::MAX), to))
 }
 
@@ -216,7 +224,8 @@ fn find_critical_zone<'a>(nodes: &'a [RingNode], table: &AssignmentTable) -> Opt
     table.rows().find_map(|row| {
         let zones: Vec<&ZoneName> =
             row.iter().filter_map(|index| Some(&nodes.get(usize::from(*index))?.zone)).collect();
-        zones.iter().copied().find(|zone| zones.iter().filter(|other| *other == zone).count() > tolerated_losses)
+        let replicas_in = |zone: &ZoneName| zones.iter().filter(|other| **other == zone).count();
+        zones.iter().copied().find(|&zone| replicas_in(zone) > tolerated_losses)
     })
 }
 

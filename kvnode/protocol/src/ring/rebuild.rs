@@ -53,17 +53,21 @@ pub fn check_fence(
 /// same applies to all partitions of a disk that was considered lost and rejoins the ring.
 #[must_use]
 pub fn partitions_to_clear(before: Option<&RingEpoch>, next: &RingEpoch, me: NodeId) -> Vec<PartitionId> {
-    let is_up_to_date = before.is_some_and(|before| before.node(me).is_some() && before.floor() == next.floor());
-    let may_have_missed_gc = next.floor().in_force > 0 && !is_up_to_date;
-    // Only a forced recovery leaves a partition underreplicated, and then old data is better than none.
-    if next.rebuild_of(me).is_some() && may_have_missed_gc && find_underreplicated_partition(next.draft()).is_none() {
+    let gc_horizon = next.floor();
+    let has_gc_begun = gc_horizon.in_force > 0;
+    let knew_gc_horizon = before.is_some_and(|before| before.node(me).is_some() && before.floor() == gc_horizon);
+    let rejoins_after_gc = next.rebuild_of(me).is_some() && has_gc_begun && !knew_gc_horizon;
+    // The disk is spared if a forced recovery left a partition with too few replicas: old data is better than none.
+    if rejoins_after_gc && find_underreplicated_partition(next.draft()).is_none() {
         return next.partitions_of(me).collect();
     }
 
     // Moves that were already under way keep what they have copied.
-    let since = |ring: &RingEpoch| ring.rebalance().map(|rebalance| rebalance.since);
-    let same_moves = before.filter(|before| since(before) == since(next));
-    let under_way: Vec<PartitionId> = same_moves.iter().flat_map(|before| before.moving_to(me)).collect();
+    let moves_began_in = |ring: &RingEpoch| ring.rebalance().map(|rebalance| rebalance.since);
+    let under_way: Vec<PartitionId> = match before {
+        Some(before) if moves_began_in(before) == moves_began_in(next) => before.moving_to(me).collect(),
+        _ => Vec::new(),
+    };
     next.moving_to(me).filter(|partition| !under_way.contains(partition)).collect()
 }
 

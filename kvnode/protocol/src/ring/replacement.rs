@@ -128,8 +128,11 @@ pub fn finish(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<Rin
     ring.rebuild_of(node).ok_or(EpochChangeError::NotInRing { id: node })?;
     let mut next = draft_next_epoch(ring);
     let rebuilding = rebuilds_except(&next, node);
+
+    // Rebuilds pause a rebalance. It resumes after the last one, unless it is held, which means an operator aborted it.
     let paused = ring.rebalance().cloned();
-    if rebuilding.is_empty() && paused.as_ref().is_some_and(|rebalance| !rebalance.is_held) {
+    let should_resume = paused.as_ref().is_some_and(|rebalance| !rebalance.is_held);
+    if rebuilding.is_empty() && should_resume {
         rebalance::advance(&mut next, author)?;
     } else {
         next.change = build_change(rebuilding, paused, author);
@@ -144,9 +147,9 @@ pub fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
     let started = rebuilding(next).into_iter().find(|rebuild| rebuild.since == next.number());
     let finished = rebuilding(ring).into_iter().find(|rebuild| next.rebuild_of(rebuild.node).is_none());
     // An epoch without a change does not record its author, so any value works.
-    let author = |name: &NodeName| match next.change() {
+    let author = |fallback_name: &NodeName| match next.change() {
         Some(change) => EpochAuthor { name: change.author.clone(), at_micros: change.at_micros },
-        None => EpochAuthor { name: name.clone(), at_micros: 0 },
+        None => EpochAuthor { name: fallback_name.clone(), at_micros: 0 },
     };
 
     // Infer which change `next` makes, repeat it on `ring`, and compare the results.
@@ -158,9 +161,9 @@ pub fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
             next.node(node).and_then(|rebuilt| finish(ring, node, author(&rebuilt.name)).ok())
         }
         (None, None) => {
-            let first = next.nodes().first().map(|node| author(&node.name));
+            let any_node = next.nodes().first();
             return tombstone_gc::is_valid_successor(ring, next)
-                || first.is_some_and(|author| rebalance::is_valid_successor(ring, next, &author));
+                || any_node.is_some_and(|node| rebalance::is_valid_successor(ring, next, &author(&node.name)));
         }
     };
     expected.is_some_and(|expected| expected.hash() == next.hash())
@@ -194,11 +197,18 @@ fn build_change(
 
 /// Converts the table's indexes from positions in `order` to positions in `nodes`. Both must contain all its nodes.
 pub(super) fn reindex_table(table: &AssignmentTable, order: &[NodeId], nodes: &[RingNode]) -> AssignmentTable {
-    let new_index =
-        |id: &NodeId| nodes.binary_search_by_key(id, |node| node.id).ok().and_then(|at| u16::try_from(at).ok());
-    let new_indexes: Vec<u16> = order.iter().map(|id| new_index(id).unwrap_or(u16::MAX)).collect();
-    let moved = |&index: &u16| new_indexes.get(usize::from(index)).copied().unwrap_or(u16::MAX);
-    let cells = table.rows().flatten().map(moved).collect();
+    // An epoch whose table has this index fails validation.
+    const MISSING: u16 = u16::MAX;
+
+    let new_index_of = |id: &NodeId| match nodes.binary_search_by_key(id, |node| node.id) {
+        Ok(position) => u16::try_from(position).unwrap_or(MISSING),
+        Err(_) => MISSING,
+    };
+    let new_indexes: Vec<u16> = order.iter().map(new_index_of).collect();
+    let reindex = |&old_index: &u16| new_indexes.get(usize::from(old_index)).copied().unwrap_or(MISSING);
+    let cells = table.rows().flatten().map(reindex).collect();
+
+    // The table keeps its shape, so `from_cells` cannot fail.
     AssignmentTable::from_cells(table.replicas(), cells).unwrap_or_else(|| table.clone())
 }
 

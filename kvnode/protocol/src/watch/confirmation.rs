@@ -75,6 +75,7 @@ pub struct Required {
 }
 
 impl Required {
+    /// Whether the confirmations can replace a quorum read of the key. They never do while its partition is moving.
     pub(super) fn is_met(self, confirmations: &[Confirmation], key: &Key, ring: &RingEpoch) -> bool {
         let has_confirmed = |node: NodeId| {
             confirmations.iter().any(|it| it.node == node && it.epoch == ring.number() && it.poll > self.after_poll)
@@ -82,6 +83,10 @@ impl Required {
         let partition = ring.partition_of(key);
         let copies = ring.copies_among(partition, |node| has_confirmed(node.id));
         let is_quorum = copies >= Consistency::Quorum.required(ring.replica_count());
-        has_confirmed(self.supplier) && ring.move_of(partition).is_none() && (is_quorum || !self.needs_quorum)
+        let has_enough_confirmations = is_quorum || !self.needs_quorum;
+        let is_moving = ring.move_of(partition).is_some();
+
+        // The supplier is the node whose copy of the record is delivered, so it must be among those that confirmed.
+        has_confirmed(self.supplier) && has_enough_confirmations && !is_moving
     }
 }

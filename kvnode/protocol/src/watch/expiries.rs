@@ -28,12 +28,15 @@ pub(super) struct ExpiryQueue {
 }
 
 impl ExpiryQueue {
-    /// Tracks a value. Reads can finish out of order, so an older value may only bring the next read forward.
+    /// Schedules a read of the key for when its value expires.
     pub(super) fn track(&mut self, key: &Key, expiry: TrackedExpiry) {
-        let is_covered = self.by_key.get(key).is_some_and(|held| held.stamp >= expiry.stamp && held.at <= expiry.at);
-        if is_covered && self.passed(key).is_none() {
+        // Reads can finish out of order, so an older value must not postpone the expiry that is already scheduled.
+        let is_redundant = self.by_key.get(key).is_some_and(|held| held.stamp >= expiry.stamp && held.at <= expiry.at);
+        let is_still_scheduled = || self.passed(key).is_none();
+        if is_redundant && is_still_scheduled() {
             return;
         }
+
         self.remove(key);
         self.by_key.insert(key.clone(), expiry);
         self.waiting.insert((expiry.at, key.clone()));

@@ -6,8 +6,6 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-
 use super::filter::KeyFilter;
 use super::{FeedEntry, FeedPosition};
 use crate::id::EpochNumber;
@@ -117,7 +115,7 @@ impl ChangeFeed {
 
     /// Appends a durable write. The key is copied, because it may be a slice of a larger message.
     pub fn add(&mut self, key: &Key, stamp: Stamp) {
-        let Ok(key) = Key::parse(Bytes::copy_from_slice(key.as_bytes())) else { return };
+        let key = key.detached();
         self.bytes += entry_bytes(&key);
         self.hints.push_back(FeedEntry { key, stamp });
         while self.bytes > self.max_bytes
@@ -162,7 +160,8 @@ impl ChangeFeed {
     #[must_use]
     pub fn filtered_page(&self, since: FeedStart, filter: Option<&KeyFilter>) -> FeedPage {
         let end = self.end();
-        let after = self.previous_tail.as_ref().map_or(0, |tail| tail.first.process);
+        // The tail is the end of the previous process's feed. Pages name that process, or 0 if it left no tail.
+        let previous_process = self.previous_tail.as_ref().map_or(0, |tail| tail.first.process);
 
         let from = match since {
             FeedStart::Now => Some(end),
@@ -172,7 +171,7 @@ impl ChangeFeed {
                     Some(tail) if (tail.first.number..tail.end()).contains(&at.number) => {
                         let offset = usize::try_from(at.number - tail.first.number).unwrap_or(usize::MAX);
                         let (hints, skipped) = select_entries(tail.hints.iter().skip(offset), filter);
-                        return FeedPage { after, first: at, hints, continues: true, skipped };
+                        return FeedPage { after: previous_process, first: at, hints, continues: true, skipped };
                     }
                     // The end of the previous process's tail is the start of this feed.
                     Some(tail) if tail.end() == at.number => Some(0),
@@ -182,12 +181,13 @@ impl ChangeFeed {
             FeedStart::Epoch(epoch) => self.adopted_after(epoch),
         };
 
+        // An unknown or evicted position gives an empty page at the end of the feed, which reports the gap.
         let retained = from.filter(|from| (self.first..=end).contains(from));
         let from = retained.unwrap_or(end);
         let offset = usize::try_from(from - self.first).unwrap_or(usize::MAX);
         let (hints, skipped) = select_entries(self.hints.iter().skip(offset), filter);
         let first = FeedPosition { process: self.process, number: from };
-        FeedPage { after, first, hints, continues: retained.is_some(), skipped }
+        FeedPage { after: previous_process, first, hints, continues: retained.is_some(), skipped }
     }
 
     /// Returns the sequence number at which the first epoch after `epoch` was adopted, if that is known for certain.

@@ -30,11 +30,15 @@ impl KeyFilter {
     #[must_use]
     pub fn new<'a>(keys: impl IntoIterator<Item = &'a Key>, prefixes: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let mut items: Vec<&[u8]> = prefixes.into_iter().map(|it| &it[..it.len().min(MAX_PREFIX_BYTES)]).collect();
+        // Bit `n` is set if a prefix has `n` bytes, so that a lookup knows which prefixes of a key to try.
         let prefix_lengths = items.iter().fold(0, |lengths, prefix| lengths | 1 << prefix.len());
         items.extend(keys.into_iter().map(Key::as_bytes));
+
         let size = (items.len() * BYTES_PER_ITEM).clamp(MIN_BYTES, MAX_BYTES);
         let mut bits = vec![0_u8; size];
-        items.iter().flat_map(|item| bit_indexes(item, size)).for_each(|bit| bits[bit / 8] |= 1 << (bit % 8));
+        for bit in items.iter().flat_map(|item| bit_indexes(item, size)) {
+            bits[bit / 8] |= 1 << (bit % 8);
+        }
         Self { prefix_lengths, bits: bits.into() }
     }
 

@@ -73,6 +73,7 @@ impl FeedFollower {
         let is_new = self.sources.ring().is_none_or(|known| known.number() != ring.number());
         if is_new {
             self.scopes.reassign(ring);
+            // A node may now hold watched keys that the filter of its running poll would skip.
             self.polls.cancel_filtered(|poll, filter| !self.scopes.keys_on(poll.node).all(|key| filter.matches(key)));
         }
         match all_members {
@@ -95,7 +96,8 @@ impl FeedFollower {
         }
         let since = self.since(node)?;
 
-        // A node that has returned counts as missing until it replies, so it must not wait for a change.
+        // A long poll waits for a change. A node that was unreachable, or whose last poll was cancelled, must reply at
+        // once instead. That poll has no filter, so that a new watcher cannot cancel it.
         let may_wait = self.sources.is_heard(node) && !self.polls.is_lagging(node);
         let filter = if may_wait && can_filter { Some(self.scopes.filter_for(node)) } else { None };
 
@@ -132,6 +134,7 @@ impl FeedFollower {
         is_watched: impl Fn(&Key) -> bool,
         now: MonotonicTime,
     ) {
+        // Without confirmations, only the poll's node and start are used. Its other fields are placeholders.
         let poll = Poll { node, since: requested, may_wait: false, filter: None, number: 0 };
         self.confirmed_page(&poll, (page, Confirmed::NONE), is_watched, now);
     }

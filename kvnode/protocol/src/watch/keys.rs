@@ -19,6 +19,8 @@ use crate::stamp::Stamp;
 const QUORUM_REPORT_WAIT: Duration = Duration::from_millis(30);
 /// Maximum backoff between reads that find an older stamp than was reported.
 const MAX_READ_BACKOFF: Duration = Duration::from_secs(2);
+/// The backoff reaches its maximum after this many doublings.
+const MAX_BACKOFF_DOUBLINGS: u32 = 7;
 /// Keys per generation of the cache of delivered versions, which saves a read when other replicas report the same
 /// write.
 const DELIVERED_CACHE_KEYS: usize = 32 * 1024;
@@ -202,6 +204,7 @@ impl KeyReadQueue {
 
     /// Starts and returns the next read that is due.
     pub fn next(&mut self, now: MonotonicTime) -> Option<KeyRead> {
+        // The keys whose delay has ended join the ready queue.
         while let Some((at, _)) = self.later.first()
             && *at <= now
             && let Some((_, key)) = self.later.pop_first()
@@ -266,15 +269,18 @@ impl KeyReadQueue {
         let mut outcome = KeyReadOutcome { is_news, pages: Vec::new(), unproven: Vec::new() };
         let Some(pending) = self.open.get_mut(key) else { return outcome };
 
-        // A read of all replicas disproves only a stamp that was reported before it began. A later one resets `tries`.
-        let is_resolved = found.is_some_and(|found| found.stamp >= pending.stamp || (*of_all && pending.tries > 0));
+        let has_found_report = found.is_some_and(|found| found.stamp >= pending.stamp);
+        // A read of all replicas shows that a reported record is gone, but only if the report came before the read. A
+        // newer report during the read has reset `tries` to 0.
+        let has_disproved_report = found.is_some() && *of_all && pending.tries > 0;
+        let is_resolved = has_found_report || has_disproved_report;
         // A write that has not reached a quorum by now was not acknowledged, and never will be.
         let expired = found.is_some() && pending.read_at.since(pending.since) >= MAX_WRITE_IN_FLIGHT;
         if !is_resolved && !expired {
-            // The read started too early, but a quorum has reported the write since, so retry immediately.
-            let at_once = pending.has_quorum && pending.tries == 0 && found.is_some();
-            let pause = (QUORUM_REPORT_WAIT * (1 << pending.tries.min(7))).min(MAX_READ_BACKOFF);
-            let at = if at_once { now } else { now + pause };
+            // A first read may have begun before the write was on a quorum. If it is now, no backoff is needed.
+            let was_too_early = pending.has_quorum && pending.tries == 0 && found.is_some();
+            let backoff = (QUORUM_REPORT_WAIT * (1 << pending.tries.min(MAX_BACKOFF_DOUBLINGS))).min(MAX_READ_BACKOFF);
+            let at = if was_too_early { now } else { now + backoff };
             pending.tries += 1;
             pending.state = KeyReadState::Later(at);
             self.later.insert((at, key.clone()));
@@ -299,13 +305,15 @@ impl KeyReadQueue {
         self.reported.iter_mut().filter_map(|reported| reported.get_mut(key)).for_each(|seen| seen.ended = false);
     }
 
-    /// Lets the report of a value that has already expired count as new. It means that a replica erased the value, which
-    /// a watcher that is just resuming can then no longer find.
+    /// Forgets that the expiry of this version was delivered, so that a feed's report of it is delivered again. Such a
+    /// report means that a replica has erased the expired value, so a resuming watcher cannot find the expiry itself.
     pub(super) fn forget_if_erased(&mut self, key: &Key, stamp: Stamp) {
-        if self.seen(key) == Some(ObservedVersion { stamp, ended: true }) {
-            for reported in &mut self.reported {
-                reported.remove(key);
+        let was_expiry_delivered = self.seen(key) == Some(ObservedVersion { stamp, ended: true });
+        if was_expiry_delivered {
+            for generation in &mut self.reported {
+                generation.remove(key);
             }
+            // The polls sent so far may confirm a version older than the forgotten one, so they no longer count.
             self.polls_at_eviction = self.polls;
         }
     }

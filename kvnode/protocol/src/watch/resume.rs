@@ -83,10 +83,12 @@ impl CursorResume {
     #[must_use]
     pub fn asks(&self) -> Vec<(NodeId, FeedStart)> {
         let mut requests = Vec::new();
-        for (node, range) in self.ranges.iter().filter(|(_, range)| range.goal.is_some()) {
+        let followed_feeds = self.ranges.iter().filter(|(_, range)| range.goal.is_some());
+        for (node, range) in followed_feeds {
             if let Some(position) = range.from {
                 requests.push((*node, FeedStart::Position(position)));
             } else if self.epoch < self.ring.number() {
+                // The cursor has no position in this feed, but the node may have gained partitions since its epoch.
                 requests.push((*node, FeedStart::Epoch(self.epoch)));
             }
         }
@@ -105,9 +107,10 @@ impl CursorResume {
 
         self.keys.extend(page.hints.iter().map(|hint| &hint.key).filter(|key| is_watched(key)).map(Key::detached));
         let has_reached_goal = next.process == goal.process && next.number >= goal.number;
-        // The node has restarted since the follower last polled it.
-        let is_beyond = page.first.process != goal.process && page.after == goal.process;
-        if has_reached_goal || is_beyond || page.hints.is_empty() {
+        // `page.after` names the node's previous process. If the goal was in that one's feed, this page is past it.
+        let has_restarted_since_goal = page.first.process != goal.process && page.after == goal.process;
+        let is_end_of_feed = page.hints.is_empty();
+        if has_reached_goal || has_restarted_since_goal || is_end_of_feed {
             range.status = RangeStatus::Complete;
             return None;
         }
@@ -135,16 +138,17 @@ impl CursorResume {
             return None;
         }
 
-        let mut nodes = Vec::new();
+        let mut unread_feeds = Vec::new();
         for (node, range) in &self.ranges {
-            match range.status {
+            let retry_from = match range.status {
+                RangeStatus::Complete => continue,
                 // A node that merely did not answer is asked again by the follower.
-                RangeStatus::Pending => nodes.push((*node, range.from)),
-                RangeStatus::Abandoned => nodes.push((*node, None)),
-                RangeStatus::Complete => {}
-            }
+                RangeStatus::Pending => range.from,
+                RangeStatus::Abandoned => None,
+            };
+            unread_feeds.push((*node, retry_from));
         }
-        Some(MissedChanges { keys: self.keys, nodes })
+        Some(MissedChanges { keys: self.keys, nodes: unread_feeds })
     }
 }
 

@@ -49,16 +49,24 @@ impl WatchScopes {
         true
     }
 
+    /// Removes a watcher. If it was the last with its scope, the cached filters that include the scope are dropped.
     pub(super) fn remove(&mut self, scope: &WatchScope, ring: Option<&RingEpoch>) {
         match scope {
-            WatchScope::Prefix(prefix) if count_down(&mut self.prefixes, prefix) => self.filters.clear(),
-            WatchScope::Key(key) if count_down(&mut self.keys, key) => {
-                for node in ring.into_iter().flat_map(|ring| holders(ring, key)) {
-                    self.keys_by_holder.entry(node).or_default().remove(key);
-                    self.filters.remove(&node);
+            WatchScope::Prefix(prefix) => {
+                let was_last = count_down(&mut self.prefixes, prefix);
+                if was_last {
+                    self.filters.clear();
                 }
             }
-            _ => {}
+            WatchScope::Key(key) => {
+                let was_last = count_down(&mut self.keys, key);
+                if was_last && let Some(ring) = ring {
+                    for node in holders(ring, key) {
+                        self.keys_by_holder.entry(node).or_default().remove(key);
+                        self.filters.remove(&node);
+                    }
+                }
+            }
         }
     }
 

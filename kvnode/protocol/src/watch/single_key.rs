@@ -68,7 +68,8 @@ impl KeyFeeds {
         Self { key, read_after, settles_at, uncovered_since: None }
     }
 
-    /// Call this before the watcher waits, and again after a transition, a new epoch or a few seconds.
+    /// Decides whether the watcher can rely on the feeds or must read its key. Call it before the watcher waits, every
+    /// few seconds, and after each *transition*: a new epoch, or a feed that starts, fails, returns or has a gap.
     pub fn check(&mut self, sources: &FeedSources, now: MonotonicTime) -> KeyFeedsVerdict {
         if is_covered(sources, &self.key) {
             self.uncovered_since = None;
@@ -79,14 +80,16 @@ impl KeyFeeds {
             return KeyFeedsVerdict::Unreachable;
         }
 
-        let last = last_transition(sources, &self.key);
-        if last != self.read_after {
-            self.read_after = last;
+        let transition = last_transition(sources, &self.key);
+        let is_new_transition = transition != self.read_after;
+        if is_new_transition {
+            self.read_after = transition;
             self.settles_at = Some(now + MAX_WRITE_IN_FLIGHT);
             return KeyFeedsVerdict::Read;
         }
 
-        // A write that began before the last transition may have ended on a holder whose feed is not received.
+        // A write that was in flight at the last transition may have completed on a holder whose feed is not received.
+        // One more read finds it, once all such writes have ended.
         let has_settled = self.settles_at.take_if(|at| *at <= now).is_some();
         let lacks_feed = || sources.ring().is_some_and(|ring| holders(ring, &self.key).any(|it| !sources.is_heard(it)));
         if has_settled && lacks_feed() { KeyFeedsVerdict::Read } else { KeyFeedsVerdict::Complete }
@@ -137,8 +140,11 @@ impl KeyView {
             return None;
         }
 
-        let stamp = Stamp { time: first.process, writer: !second.process, rmw: u32::try_from(first.number).ok()? };
-        Some(KeyState { stamp, has_value: second.number & 1 == 1 })
+        // The cursor holds the writer with its bits inverted, so that it is not mistaken for the id of a real feed.
+        let writer = !second.process;
+        let rmw = u32::try_from(first.number).ok()?;
+        let has_value = second.number & 1 == 1;
+        Some(KeyState { stamp: Stamp { time: first.process, writer, rmw }, has_value })
     }
 
     /// Returns the cursor; `None` while the client's state is unknown or partial.

@@ -119,16 +119,20 @@ impl FeedSources {
         self.nodes.get(&node).and_then(|source| source.next).map_or(FeedStart::Now, FeedStart::Position)
     }
 
-    /// Records a received page, of which `open` keys must be read.
-    pub fn heard(&mut self, node: NodeId, page: &FeedPage, open: usize, now: MonotonicTime) {
+    /// Records a received page, and how many of its keys must still be read.
+    pub fn heard(&mut self, node: NodeId, page: &FeedPage, unread_keys: usize, now: MonotonicTime) {
         let gap_can_hide_writes = self.relied_on && self.rings().any(|ring| ring.node(node).is_some());
         let Some(source) = self.nodes.get_mut(&node) else { return };
 
-        if !source.is_heard() || !page.continues {
+        let has_gap = !page.continues;
+        let is_first_page = source.next.is_none();
+        let was_silent = source.silent_since.is_some();
+        if is_first_page || was_silent || has_gap {
+            // A transition makes the watchers of single keys read their keys again.
             self.transitions += 1;
             source.last_transition = self.transitions;
         }
-        if source.next.is_none() || !page.continues {
+        if is_first_page || has_gap {
             source.pending_pages.clear();
             if gap_can_hide_writes {
                 source.gap_until = Some(now + MAX_WRITE_IN_FLIGHT);
@@ -139,15 +143,15 @@ impl FeedSources {
         source.previous_process = page.after;
         source.silent_since = None;
         source.is_assumed = false;
-        if open > 0 {
-            source.pending_pages.push_back((page.first, open));
+        if unread_keys > 0 {
+            source.pending_pages.push_back((page.first, unread_keys));
         }
     }
 
     /// Starts the feeds that have not replied yet at the positions in `cursor`, so that a late reply is not a gap.
     ///
-    /// This has no effect after [`FeedSources::rely`], when a cursor may be newer than the start of another watcher. A
-    /// cursor names processes and not nodes, so its unknown positions are assigned in node order. A wrong assignment
+    /// This has no effect once other watchers rely on the feeds, because they may need entries from before the cursor.
+    /// A cursor names processes and not nodes, so its unknown positions are assigned in node order. A wrong assignment
     /// is safe, because a node reports a gap for a position that is not its own.
     #[doc(hidden)]
     pub fn assume_positions(&mut self, cursor: &WatchCursor, now: MonotonicTime) {
@@ -156,7 +160,8 @@ impl FeedSources {
         }
         let mut unknown = cursor.positions.clone();
         unknown.retain(|position| !self.nodes().any(|node| self.leads_to(position.process, node)));
-        for (source, position) in self.nodes.values_mut().filter(|source| source.next.is_none()).zip(unknown) {
+        let unstarted_feeds = self.nodes.values_mut().filter(|source| source.next.is_none());
+        for (source, position) in unstarted_feeds.zip(unknown) {
             source.next = Some(position);
             source.is_assumed = true;
             source.silent_since.get_or_insert(now);

@@ -102,7 +102,7 @@ pub struct Viewer<T> {
     queued_key_bytes: usize,
     missed_key_bytes: usize,
     /// Entries of the queue that come before the next page or missed key.
-    turns: usize,
+    changes_before_next_read: usize,
     /// The queue overflowed during a listing, so a reset follows the listing.
     has_overflowed: bool,
     /// Versions delivered while the follower was reading the same key. Its older results must be suppressed.
@@ -125,7 +125,7 @@ impl<T> Viewer<T> {
             bytes: 0,
             queued_key_bytes: 0,
             missed_key_bytes: 0,
-            turns: 0,
+            changes_before_next_read: 0,
             has_overflowed: false,
             newer: HashMap::new(),
             needs_reset: false,
@@ -183,7 +183,9 @@ impl<T> Viewer<T> {
     /// Drops the queue for lack of memory and schedules a reset. A running full listing finishes first, or busy keys
     /// could keep the client from ever receiving the last keys.
     pub fn overflow(&mut self) {
-        if matches!(self.phase, ViewerPhase::Listing { is_quiet: false, .. } | ViewerPhase::Complete) {
+        let must_defer_reset =
+            matches!(self.phase, ViewerPhase::Listing { is_quiet: false, .. } | ViewerPhase::Complete);
+        if must_defer_reset {
             self.has_overflowed = true;
             self.clear_queue();
         } else {
@@ -202,15 +204,17 @@ impl<T> Viewer<T> {
         self.enqueue(key, read, QueuedChange { seen, bytes: 0, payload: None });
     }
 
-    fn enqueue(&mut self, key: Key, read: u64, mut change: QueuedChange<T>) {
-        if read <= self.joined {
+    /// Queues a change that the follower's read with this number found, unless the client does not need it.
+    fn enqueue(&mut self, key: Key, read_number: u64, mut change: QueuedChange<T>) {
+        let predates_watcher = read_number <= self.joined;
+        if predates_watcher {
             return;
         }
-        let is_old = self.newer.remove(&key).is_some_and(|newer| newer >= change.seen);
-        if is_old || self.needs_reset || self.has_overflowed || self.will_be_listed(&key) {
-            return;
-        }
-        if self.queued.get(&key).is_some_and(|held| held.seen >= change.seen) {
+
+        let is_delivered = self.newer.remove(&key).is_some_and(|delivered| delivered >= change.seen);
+        let is_covered_by_listing = self.needs_reset || self.has_overflowed || self.will_be_listed(&key);
+        let is_queued = self.queued.get(&key).is_some_and(|queued| queued.seen >= change.seen);
+        if is_delivered || is_covered_by_listing || is_queued {
             return;
         }
 
@@ -236,19 +240,24 @@ impl<T> Viewer<T> {
     /// Returns the step for the first queued change, unless it is the listing's turn.
     fn dequeue(&mut self) -> Option<ViewerStep<T>> {
         let is_live = matches!(self.phase, ViewerPhase::Live);
-        while (is_live || self.turns > 0)
+        while (is_live || self.changes_before_next_read > 0)
             && let Some(key) = self.order.pop_front()
         {
-            self.turns = self.turns.saturating_sub(1);
+            self.changes_before_next_read = self.changes_before_next_read.saturating_sub(1);
             self.queued_key_bytes -= entry_bytes(&key);
+            // The change is gone if a read for this watcher alone has superseded it.
             let Some(change) = self.queued.remove(&key) else { continue };
             self.bytes -= change.bytes;
-            if self.order.is_empty() && self.order.capacity() > MAX_IDLE_CAPACITY {
+            let has_oversized_buffers = self.order.is_empty() && self.order.capacity() > MAX_IDLE_CAPACITY;
+            if has_oversized_buffers {
                 self.clear_queue();
             }
 
-            let is_all = is_live && self.queued.is_empty();
-            return Some(change.payload.map_or(ViewerStep::Read(key), |what| ViewerStep::Tell { what, is_all }));
+            let is_caught_up = is_live && self.queued.is_empty();
+            return Some(match change.payload {
+                Some(what) => ViewerStep::Tell { what, is_all: is_caught_up },
+                None => ViewerStep::Read(key),
+            });
         }
         None
     }
@@ -267,7 +276,9 @@ impl<T> Viewer<T> {
 
     /// Returns the next action. The caller must complete a requested read before the next call.
     pub fn step(&mut self) -> ViewerStep<T> {
-        if std::mem::take(&mut self.needs_reset) || (self.has_overflowed && matches!(self.phase, ViewerPhase::Live)) {
+        let is_deferred_reset_due = self.has_overflowed && matches!(self.phase, ViewerPhase::Live);
+        if self.needs_reset || is_deferred_reset_due {
+            self.needs_reset = false;
             self.own_reads = VecDeque::new();
             self.has_overflowed = false;
             self.phase = ViewerPhase::Listing { next: self.prefix.clone(), is_quiet: false, is_reading: false };
@@ -293,7 +304,7 @@ impl<T> Viewer<T> {
             ViewerPhase::CatchingUp(keys) => match keys.pop_front() {
                 Some(key) => {
                     self.missed_key_bytes -= entry_bytes(&key);
-                    self.turns = self.order.len();
+                    self.changes_before_next_read = self.order.len();
                     ViewerStep::Read(key)
                 }
                 None => self.list_quietly(),
@@ -311,29 +322,35 @@ impl<T> Viewer<T> {
         ViewerStep::List { start: self.prefix.clone(), is_quiet: true }
     }
 
-    /// Handles a listed page. `next` is the start of the next page, or `None` at the end. `is_read` returns whether the
-    /// follower is currently reading a key.
-    pub fn listed(&mut self, page: Vec<ViewerChange<T>>, next: Option<Bytes>, is_read: impl Fn(&Key) -> bool) {
+    /// Handles a listed page. `next` is the start of the next page, or `None` at the end.
+    pub fn listed(
+        &mut self,
+        page: Vec<ViewerChange<T>>,
+        next: Option<Bytes>,
+        is_follower_reading: impl Fn(&Key) -> bool,
+    ) {
         for reported in page {
-            self.read(reported, &is_read);
+            self.read(reported, &is_follower_reading);
         }
-        self.turns = self.order.len();
+        self.changes_before_next_read = self.order.len();
         let ViewerPhase::Listing { is_quiet, .. } = self.phase else { return };
         self.phase = match next {
             Some(next) => ViewerPhase::Listing { next, is_quiet, is_reading: false },
+            // A quiet listing only looks for missed changes, so the client is not told of its end.
             None if is_quiet => ViewerPhase::Live,
             None => ViewerPhase::Complete,
         };
     }
 
     /// Handles the result of a read made for this watcher alone.
-    pub fn read(&mut self, reported: ViewerChange<T>, is_read: impl Fn(&Key) -> bool) {
-        if is_read(&reported.key) {
-            // A finished follower read can no longer deliver an older version.
-            self.newer.retain(|key, _| is_read(key));
+    pub fn read(&mut self, reported: ViewerChange<T>, is_follower_reading: impl Fn(&Key) -> bool) {
+        if is_follower_reading(&reported.key) {
+            // The follower's read may return an older version, which `newer` suppresses. The entries for reads that
+            // have finished are no longer needed.
+            self.newer.retain(|key, _| is_follower_reading(key));
             self.newer.insert(reported.key.clone(), reported.seen);
         } else {
-            // If time went back, this read undoes an expiry, which must not count as delivered any more.
+            // After the clock was set back, an expired value is live again. An old entry would hide its next expiry.
             self.newer.remove(&reported.key);
         }
         if self.queued.get(&reported.key).is_some_and(|held| held.seen <= reported.seen) {

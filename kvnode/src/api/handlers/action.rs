@@ -144,6 +144,7 @@ impl ApiAction {
         match self {
             Self::Livez | Self::Readyz | Self::Version | Self::Dashboard => None,
             Self::Metrics => Some(Role::Metrics),
+            // Recording a backup needs only the role that making one does.
             Self::RecordBackup | Self::Terraform(StateAction::Read) => Some(Role::Read),
             Self::Terraform(_) => Some(Role::Write),
             Self::Write | Self::Delete => Some(Role::Write),

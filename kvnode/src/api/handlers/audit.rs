@@ -62,6 +62,7 @@ struct LineRateLimit {
 impl LineRateLimit {
     /// Returns the number of lines suppressed since the last one, or `None` if this one is suppressed too.
     fn admit(&mut self, now: Instant) -> Option<u64> {
+        // This is a token bucket, stored as the time at which it is full again. Each line adds one interval to that.
         let full_at = self.full_at.map_or(now, |at| at.max(now)) + LINE_INTERVAL;
         if full_at > now + LINE_INTERVAL * MAX_BURST_LINES {
             self.suppressed += 1;
@@ -179,18 +180,22 @@ impl AuditGuard<'_> {
         }
     }
 
+    /// Logs the line, unless the rate limit for `limited_as` is used up.
     fn write(
         &self,
-        limit: AuditKind,
+        limited_as: AuditKind,
         line: &AuditLine,
         outcome: &str,
         status: Option<StatusCode>,
         reason: Option<&str>,
     ) {
-        let Some(suppressed) = self.log.0[limit as usize].lock().admit(clock::monotonic_now()) else { return };
+        let rate_limit = &self.log.0[limited_as as usize];
+        let Some(suppressed) = rate_limit.lock().admit(clock::monotonic_now()) else { return };
 
-        let known = self.notes.as_ref().map(|notes| notes.token.clone());
-        let token = known.unwrap_or_else(|| token_name(self.access, self.authorization.as_ref()));
+        let token = match &self.notes {
+            Some(notes) => notes.token.clone(),
+            None => token_name(self.access, self.authorization.as_ref()),
+        };
         let action = match line.kind {
             Some(AuditKind::PrefixDelete) => "delete-prefix",
             Some(AuditKind::BatchDelete) => "delete-batch",
@@ -271,8 +276,8 @@ pub(super) fn describe_caller(parts: &Parts) -> String {
 /// The positions of the deletes in an audited batch.
 pub(super) struct DeletePositions(Vec<usize>);
 
-/// Marks a batch for the audit log if it names a prefix, or deletes several keys: the header is the client's choice, so
-/// the line cannot depend on it. Returns none for any other batch.
+/// Marks a bulk delete for the audit log, and returns the positions of its deletes; `None` for any other batch. A bulk
+/// delete has the `kv-delete-prefix` header or, because a client can omit that, deletes several keys.
 ///
 /// # Errors
 /// Fails if the batch does anything other than what its header claims, since the audit line would be false.

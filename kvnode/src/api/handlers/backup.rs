@@ -33,8 +33,11 @@ pub(super) async fn record<S: NodeService>(
     query::reject_parameters(parts.uri.query())?;
     let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
     let mut request: BackupRequest = body::parse_json(&bytes)?;
-    if api.shared.access.require(Role::Admin, &parts.headers).is_err() {
-        // The backup is recorded all the same, so that existing schedules keep working.
+
+    // A very long maximum age would silence the alert for overdue backups, so only an admin may set one. For other
+    // tokens it is ignored instead of refused, so that their scheduled backups are still recorded.
+    let is_admin = api.shared.access.require(Role::Admin, &parts.headers).is_ok();
+    if !is_admin {
         request.max_age_seconds = request.max_age_seconds.filter(|age| *age <= MAX_UNPRIVILEGED_AGE_SECONDS);
     }
     let not_stored = |reason: String| ApiError::new(NOT_KEPT, reason).with_outcome(Outcome::Unknown);

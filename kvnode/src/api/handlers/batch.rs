@@ -41,6 +41,8 @@ use crate::runtime::clock;
 const BODY_COPIES: usize = 3;
 /// Memory of an operation in flight besides its value: its state machine, its requests and its result.
 const OPERATION_BYTES: usize = 4096;
+/// The operations of a batch are cheaper than single ones, because they share messages.
+const BATCHED_OPERATION_WORK: usize = OPERATION_WORK / 4;
 
 /// POST of a batch; role read if it only gets, else write.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/batch", operation_id = "batch", tag = "data", params(super::openapi::Data, super::openapi::Retries),
@@ -69,10 +71,10 @@ pub(super) async fn batch<S: NodeService>(
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
     let request: BatchRequest = body::parse_json(&raw_body)?;
     let body_bytes = BODY_COPIES * raw_body.len();
-    // The operations of a batch are cheaper than single ones, because they share messages. Values count without base64.
-    let upload = raw_body.len() / 4 * 3;
-    ticket.add_upload(upload);
-    ticket.add_work((OPERATION_WORK / 4 * request.operations.len()).saturating_sub(upload));
+    // The batch is charged for the larger of its data and its operations. Base64 takes 4 characters for 3 bytes.
+    let decoded_bytes = raw_body.len() / 4 * 3;
+    ticket.add_upload(decoded_bytes);
+    ticket.add_work((BATCHED_OPERATION_WORK * request.operations.len()).saturating_sub(decoded_bytes));
     drop(raw_body);
 
     scope::check_batch(parts, &request.operations)?;
@@ -121,6 +123,7 @@ pub(super) async fn batch<S: NodeService>(
     }
 
     let value_bytes = results.iter().filter_map(|result| result.value.as_ref()).map(String::len).sum();
+    // The results are written into an empty response. They already contain their values, so none is attached.
     let results = results.into_iter().map(|result| (result, Bytes::new()));
     let response = json_with_items(&BatchResponse { results: Vec::new() }, results, value_bytes).await;
     Ok(session.outbox.track_reserved(response, ticket))

@@ -50,14 +50,18 @@ impl UpdateBatch {
         self.attempts.iter().find_map(|(id, verdicts)| Some((proposal.outcome_of(*id)?, verdicts.as_slice())))
     }
 
-    /// Returns the result of the update at this position if it must not be applied.
+    /// Returns the stored result of the update at this position, or an unknown result if it may have had one. Returns
+    /// `None` if the update is new and must be applied.
     fn earlier_result(&self, position: usize, name: UpdateId, known: &KnownResults<'_>) -> Option<UpdateResult> {
         let was_proposed =
             || self.attempts.iter().any(|(_, verdicts)| verdicts[position].ending != UpdateStatus::Forgotten);
         match known.look_up(name, self.updates[position].issued) {
             Lookup::Found(verdict) => Some(verdict),
             Lookup::New => None,
+            // Without a reliable issue time, an update is new if no result within the retry window is missing.
             Lookup::NewSinceArrival { .. } | Lookup::Untimed if known.covers_window(name) => None,
+            // The update is no newer than an evicted result. If this proposer never proposed it, the result also tells
+            // the sender from which issue time it would count as new.
             Lookup::BelowMark(mark) if !was_proposed() => Some(UpdateResult::below_mark(mark)),
             _ => Some(UNKNOWN_RESULT),
         }
@@ -81,12 +85,16 @@ impl UpdateBatch {
             };
 
             let fingerprint = self.fingerprints[position];
-            // A retry can wait in the same batch as its first attempt.
-            let earlier = match newly_decided.iter().rfind(|(other, _)| other.slot == name.slot) {
-                Some((other, at)) if *other == name && fingerprint.differs_from(self.fingerprints[*at]) => {
+            // A retry can wait in the same batch as its first attempt. The requests of one client session share a slot,
+            // which keeps only the result with the highest sequence number.
+            let last_in_slot = newly_decided.iter().rfind(|(other, _)| other.slot == name.slot);
+            let earlier = match last_in_slot {
+                Some((other, other_position))
+                    if *other == name && fingerprint.differs_from(self.fingerprints[*other_position]) =>
+                {
                     Some(UpdateResult::KEY_REUSED)
                 }
-                Some((other, at)) if other.sequence == name.sequence => Some(verdicts[*at]),
+                Some((other, other_position)) if other.sequence == name.sequence => Some(verdicts[*other_position]),
                 Some((other, _)) if other.sequence > name.sequence => Some(UNKNOWN_RESULT),
                 Some(_) => None,
                 None if known.is_reused(name, fingerprint, now) => Some(UpdateResult::KEY_REUSED),
@@ -208,18 +216,24 @@ impl Cas {
         let (mut verdicts, newly_decided) =
             batch.apply(&mut state, &self.known_results(&history), may_be_applied, self.confirmed_seconds);
 
-        // The last state becomes the record.
-        for verdict in verdicts.iter_mut().filter(|it| state.steps > 0 && (it.stamp, it.step) == (base, state.steps)) {
-            verdict.stamp = stamp;
-            verdict.step = 0;
+        // Results identify the states within a batch as `(base, step)`. The last state becomes the record, so the
+        // results that refer to it get the record's own stamp.
+        let has_changed = state.steps > 0;
+        let last_state = (base, state.steps);
+        for verdict in &mut verdicts {
+            if has_changed && (verdict.stamp, verdict.step) == last_state {
+                verdict.stamp = stamp;
+                verdict.step = 0;
+            }
         }
 
-        let content =
-            if state.steps == 0 { None } else { Some(state.value.map_or(Content::Tombstone, Content::Value)) };
+        let content = if has_changed { Some(state.value.map_or(Content::Tombstone, Content::Value)) } else { None };
         if content.as_ref().is_some_and(|content| self.needs_promise(version, content, now_micros)) {
             return self.fall_back_to_prepare();
         }
 
+        // A refusal needs a vote if a minority may have accepted an earlier attempt, or if a half-finished write could
+        // bring an expired value back.
         let needs_no_vote = batch.is_plain_refusal(&verdicts) && !self.is_unsettled && !version.ended_by(now_micros);
         let results = batch.new_results(&newly_decided, &verdicts);
         let Some(batch) = &mut self.batch else { return CasStep::Pause };
@@ -228,11 +242,11 @@ impl Cas {
             return CasStep::Done(super::CasOutcome::NotMet(version));
         }
 
-        let id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
-        batch.attempts.push((id, verdicts));
+        let attempt_id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
+        batch.attempts.push((attempt_id, verdicts));
         let mut proposal = match content {
-            Some(content) => latest.followed_by(Record { stamp, content }, id, is_live, self.retained_outcomes),
-            None => latest.refusing(id, version.stamp, is_live, self.retained_outcomes),
+            Some(content) => latest.followed_by(Record { stamp, content }, attempt_id, is_live, self.retained_outcomes),
+            None => latest.refusing(attempt_id, version.stamp, is_live, self.retained_outcomes),
         };
         self.record_results(history, &results, &mut proposal, now_micros);
         self.accept_own(proposal)

@@ -12,6 +12,9 @@ use crate::register::result_cache::{CachedResults, ResultQuery};
 use crate::register::retries::{self, IssueTime, Issuer, KnownResults, Lookup, RetryRule};
 use crate::register::update::{UpdateId, UpdateResult};
 
+/// Stands for the current time in a lookup that has none. It leaves a history's retry window where it is.
+const UNKNOWN_TIME: u64 = 0;
+
 /// The state of a conditional write's earlier attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EarlierAttempts {
@@ -67,7 +70,7 @@ impl Cas {
     /// Returns the expiry time of the applied attempt's value, if it has a TTL and its result is still known.
     #[must_use]
     pub fn expires_at(&self) -> Option<u64> {
-        let history = self.history_of(self.latest.as_ref()?, 0);
+        let history = self.history_of(self.latest.as_ref()?, UNKNOWN_TIME);
         match self.known_results(&history).look_up(self.change.history_name()?, None) {
             Lookup::Found(verdict) => verdict.expires_at,
             _ => None,
@@ -79,12 +82,14 @@ impl Cas {
         self.chosen_news.take()
     }
 
-    /// Returns the names to look up in the replicas' caches; `None` if the results at hand suffice.
+    /// Returns the query for evicted results in the replicas' caches; `None` if the results at hand suffice.
     #[must_use]
     pub fn sought(&self, now_micros: u64) -> Option<ResultQuery> {
         let history = self.history_of(self.latest.as_ref()?, now_micros);
         let range = history.recently_evicted()?;
         let known = self.known_results(&history);
+
+        // Only a request with a name, which is its idempotency key, can have a stored result.
         let updates = self.batch.iter().flat_map(|batch| &batch.updates).map(|update| (update.name, update.issued));
         let requests = updates.chain([(self.change.history_name(), self.change.issued)]);
         let named: Vec<_> = requests.filter_map(|(name, issued)| Some((name?, issued))).collect();
@@ -92,7 +97,7 @@ impl Cas {
             return None;
         }
 
-        // All names are sought, because the ranges that a cache covers lower the mark for each of them.
+        // The query must list every name, because a request that is missing from the reply is taken to be new.
         let slots = named.iter().map(|(name, _)| name.slot).collect();
         Some(ResultQuery { lineage: history.lineage, range, slots })
     }
@@ -120,17 +125,22 @@ impl Cas {
         self.latest.as_ref().is_some_and(|latest| self.is_key_reused_in(latest))
     }
 
+    /// Whether a different request has used this write's idempotency key, according to either the outcomes that
+    /// `latest` lists or its history. A write without a request digest cannot be compared, and never counts as reuse.
     pub(super) fn is_key_reused_in(&self, latest: &Proposal) -> bool {
         if self.fingerprint.digest == RequestDigest::UNKNOWN || self.disabled_rule == Some(RetryRule::Fingerprints) {
             return false;
         }
-        let history = self.history_of(latest, 0);
+
+        let history = self.history_of(latest, UNKNOWN_TIME);
         let is_reused = |name| self.known_results(&history).is_reused(name, self.fingerprint, self.confirmed_seconds);
         history.listed_digest(self.change.id).differs_from(self.fingerprint.digest)
             || self.change.history_name().is_some_and(is_reused)
     }
 
+    /// Returns the history in a proposal, brought up to date with the current time.
     pub(super) fn history_of(&self, proposal: &Proposal, now_micros: u64) -> UpdateHistory {
+        // A new history needs a random id, and the ballot's proposer number is random.
         let mut history = UpdateHistory::from_proposal(proposal, self.ballot.proposer);
         history.advance_window(micros_to_seconds(now_micros));
         if let Some(now) = self.confirmed_seconds {
@@ -149,9 +159,10 @@ impl Cas {
             return Lookup::Untimed;
         }
         let Some(name) = self.change.history_name() else { return Lookup::Untimed };
-        self.known_results(&self.history_of(latest, 0)).look_up(name, self.change.issued)
+        self.known_results(&self.history_of(latest, UNKNOWN_TIME)).look_up(name, self.change.issued)
     }
 
+    /// Determines whether an earlier attempt of this write was decided, and whether its result is still known.
     pub(super) fn earlier_attempts(&self, latest: &Proposal) -> EarlierAttempts {
         if self.is_key_reused_in(latest) {
             return EarlierAttempts::Forgotten;
@@ -163,6 +174,8 @@ impl Cas {
         let may_be_forgotten = match self.look_up_change(latest) {
             Lookup::Found(verdict) => return EarlierAttempts::Recorded(verdict),
             Lookup::New => false,
+            // The client sent no issue time, so its earlier attempts can be of any age. An ETag shows how far back an
+            // applied one would be. For other conditions, only the retry window is checked.
             Lookup::NewSinceArrival { lacks_recent_results } => match self.change.condition {
                 CasCondition::OneOf(_) => self.change.is_older_than_lists(latest),
                 CasCondition::Absent | CasCondition::Present => lacks_recent_results,
@@ -180,14 +193,16 @@ impl Cas {
 
     /// Whether an attempt may have been applied and then evicted from the proposal's lists.
     pub(super) fn lists_may_lack_attempt(&self, latest: &Proposal) -> bool {
-        let first_count = match self.proposed {
+        // A key's proposals are numbered from 1, and `latest.count` is the number of the latest.
+        let first_attempt_number = match self.proposed {
             // The attempt of the node that did not reply may have been the key's very first proposal.
             None if self.change.earlier == PriorAttempt::Unanswered => Some(1),
             proposed => proposed,
         };
-        self.gc_horizon_advanced
-            || self.change.is_older_than_lists(latest)
-            || first_count.is_some_and(|count| count + self.retained_outcomes as u64 <= latest.count)
+        let may_be_evicted =
+            first_attempt_number.is_some_and(|number| number + self.retained_outcomes as u64 <= latest.count);
+        let may_be_collected = self.gc_horizon_advanced;
+        may_be_evicted || may_be_collected || self.change.is_older_than_lists(latest)
     }
 
     /// Whether an attempt on a node of an older release could be applied after this decision. It may wait for more
@@ -196,7 +211,8 @@ impl Cas {
         self.change.earlier == PriorAttempt::Unanswered && !matches!(self.change.condition, CasCondition::OneOf(_))
     }
 
-    /// Gives `proposal` the history of its predecessor `latest`, with the result of the conditional write if it is new.
+    /// Gives `proposal` the history of its predecessor `latest`, and adds `verdict` if the write is newly decided. A
+    /// proposer keeps a history only if [`Cas::set_time`] has given it a time to store.
     pub(super) fn record_change(
         &mut self,
         latest: &Proposal,
@@ -212,6 +228,7 @@ impl Cas {
         let mut result = None;
         if let Some(verdict) = verdict {
             history.listed_digests.push((self.change.id, self.fingerprint.digest));
+            // A refusal is recorded too, or a late retry of the refused write could still be applied.
             let is_recorded = verdict.ending.is_applied() || self.disabled_rule != Some(RetryRule::RecordedRefusals);
             if is_recorded && let Some(name) = self.change.history_name() {
                 result = Some(NewResult { name, issued: self.change.issued, fingerprint: self.fingerprint, verdict });
@@ -232,7 +249,7 @@ impl Cas {
         let mut entries: Vec<HistoryEntry> = Vec::with_capacity(results.len());
         for &NewResult { name, issued, fingerprint, verdict } in results {
             let mut seconds = match issued {
-                // The retry window of such a request starts with its proposal.
+                // The client sent no issue time, so the retry window starts no earlier than the proposal.
                 Some(IssueTime { seconds: arrival, issuer: Issuer::Arrival }) => {
                     arrival.max(micros_to_seconds(proposed_at))
                 }
@@ -243,15 +260,17 @@ impl Cas {
                 }
             };
 
-            // The entry also stands for those of its session that it replaces, which never reach the mark themselves.
-            let in_batch = entries.iter().rfind(|other| other.name.slot == name.slot);
+            // A client session has one slot, so this entry replaces its previous one. It keeps the later issue time, or
+            // a retry of the replaced request could look new once this entry is evicted.
+            let earlier_in_batch = entries.iter().rfind(|other| other.name.slot == name.slot);
             if self.disabled_rule != Some(RetryRule::SessionKeepsTime)
-                && let Some(replaced) = in_batch.or_else(|| history.find(name.slot))
+                && let Some(replaced) = earlier_in_batch.or_else(|| history.find(name.slot))
             {
                 seconds = seconds.max(replaced.seconds);
             }
 
             let verdict = fingerprint.stored_result(verdict, self.confirmed_seconds);
+            // `history.record` assigns the serial.
             entries.push(HistoryEntry { name, serial: 0, seconds, verdict, digest: fingerprint.digest });
         }
 

@@ -45,16 +45,20 @@ impl KeptBallot {
     pub fn rules_out(&self, change: &CasWrite) -> bool {
         let CasCondition::OneOf(stamps) = &change.condition else { return false };
         let latest = &self.proposal;
-        let is_new = |name| {
-            let history = &UpdateHistory::from_proposal(latest, 0);
+        let are_all_replaced = stamps.iter().all(|stamp| *stamp < latest.stamp);
+        let has_earlier_attempt = change.earlier == PriorAttempt::Unanswered || latest.outcome_of(change.id).is_some();
+        if !are_all_replaced || has_earlier_attempt {
+            return false;
+        }
+
+        // If the proposal may have evicted the outcome of an attempt, only the key's history can show that none exists.
+        let is_new_to_history = |name| {
+            let history = &UpdateHistory::existing_in(latest);
             let recalled = &CachedResults::default();
             let known = KnownResults { history, recalled, collected_until: self.collected_until, disabled_rule: None };
             known.look_up(name, change.issued) == Lookup::New
         };
-        stamps.iter().all(|stamp| *stamp < latest.stamp)
-            && change.earlier != PriorAttempt::Unanswered
-            && latest.outcome_of(change.id).is_none()
-            && (!change.is_older_than_lists(latest) || change.history_name().is_some_and(is_new))
+        if change.is_older_than_lists(latest) { change.history_name().is_some_and(is_new_to_history) } else { true }
     }
 }
 
@@ -66,8 +70,10 @@ impl Cas {
             return None;
         }
 
+        // `proposer` is the least significant part of a ballot, so adding one gives the very next ballot.
         let proposer = kept.ballot.proposer.checked_add(1)?;
         self.shortcut = Some(Ballot { proposer, ..kept.ballot });
+        // If the shortcut fails, the prepare that follows must use a higher ballot.
         self.ballot.round = self.ballot.round.max(kept.ballot.round.saturating_add(1));
         self.latest = Some(kept.proposal.clone());
         self.kept_ballot = Some(kept);
@@ -90,12 +96,14 @@ impl Cas {
     }
 
     /// Predicts from the version on the proposer's own replica which first step takes the fewest round trips.
-    /// Returns `None` if it is that of the shortcut. A wrong prediction costs only time.
+    /// Returns `None` if the caller should go on with the shortcut. A wrong prediction costs only time.
     #[doc(hidden)]
     pub fn predict_first_step(&mut self, own: Version, now_micros: u64) -> Option<CasStep> {
+        // An expired value counts as a match, because even a refusal then needs a vote.
         self.expects_match = self.change.condition.is_met_by(own, now_micros) || own.ended_by(now_micros);
 
-        let outlives_value = match &self.batch {
+        // A write that extends a value's lifetime needs a prepare, which stops the replicas from reclaiming the value.
+        let extends_lifetime = match &self.batch {
             Some(batch) => batch.updates.iter().any(|update| match &update.effect {
                 UpdateEffect::Renew => own.expires_at.is_some(),
                 UpdateEffect::Write(content) => {
@@ -106,9 +114,10 @@ impl Cas {
             None => self.expects_match && self.needs_promise(own, &self.change.content, now_micros),
         };
 
-        // A stamp of a conditional write shows that the key has votes, which rules out round 0.
-        let has_shortcut = self.kept_ballot.is_some() || (self.shortcut.is_some() && own.stamp.rmw == 0);
-        if has_shortcut && !outlives_value {
+        // Round 0 needs a key without votes, and only a conditional write gives a stamp a nonzero `rmw`.
+        let can_use_round_zero = self.shortcut.is_some() && own.stamp.rmw == 0;
+        let has_shortcut = self.kept_ballot.is_some() || can_use_round_zero;
+        if has_shortcut && !extends_lifetime {
             return None;
         }
         let prepare = self.fall_back_to_prepare();

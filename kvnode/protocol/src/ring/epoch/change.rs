@@ -126,7 +126,9 @@ pub(super) fn find_invalid_rebuild(draft: &UncheckedEpoch) -> Option<NodeId> {
         // No change can begin in the first epoch.
         let has_valid_start = (2..=draft.number.0).contains(&rebuild.since.0);
         let is_sorted = previous.is_none_or(|previous| previous < rebuild.node);
-        if !(has_valid_start && is_sorted && is_in_ring(rebuild.node) && !is_in_ring(rebuild.replaced)) {
+        let is_substituted = is_in_ring(rebuild.node) && !is_in_ring(rebuild.replaced);
+        let is_valid = has_valid_start && is_sorted && is_substituted;
+        if !is_valid {
             return Some(rebuild.node);
         }
         previous = Some(rebuild.node);
@@ -149,8 +151,10 @@ pub(super) fn has_invalid_rebalance(draft: &UncheckedEpoch) -> bool {
     };
     let avoids_rebuilds = moves.is_empty() || draft.change.as_ref().is_some_and(|change| change.rebuilding.is_empty());
     let is_sorted = moves.windows(2).all(|pair| pair[0].partition < pair[1].partition);
+    // Epoch 1 creates the ring, so moves begin in epoch 2 at the earliest.
     let has_valid_start = (2..=draft.number.0).contains(&rebalance.since.0);
-    !(avoids_rebuilds && is_sorted && has_valid_start && moves.iter().all(is_valid_move))
+    let is_valid = avoids_rebuilds && is_sorted && has_valid_start && moves.iter().all(is_valid_move);
+    !is_valid
 }
 
 /// Returns the first partition with too few voting replicas, and their number.

@@ -92,9 +92,11 @@ pub(super) fn check(draft: &UncheckedEpoch) -> Result<(), EpochError> {
 
 fn check_number_and_parent(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     let number = draft.number;
+    let needs_parent = number.0 > 1;
+    let has_parent = draft.parent != EpochHash::NONE;
     if number.0 == 0 {
         problems.push(EpochProblem::NumberZero);
-    } else if (number.0 == 1) != (draft.parent == EpochHash::NONE) {
+    } else if has_parent != needs_parent {
         problems.push(EpochProblem::Parent { number });
     }
 }
@@ -134,12 +136,13 @@ fn check_voters(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
 }
 
 fn check_table(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
-    let count = draft.table.replicas();
-    let found = draft.table.partitions();
-    if count > MAX_REPLICAS {
-        problems.push(EpochProblem::ReplicaCount { count });
+    let replicas = draft.table.replicas();
+    if replicas > MAX_REPLICAS {
+        problems.push(EpochProblem::ReplicaCount { count: replicas });
         return;
     }
+
+    let found = draft.table.partitions();
     let expected = usize::from(draft.partitioner.count());
     if expected != found {
         problems.push(EpochProblem::TableRows { expected, found });

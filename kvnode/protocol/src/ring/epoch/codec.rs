@@ -43,7 +43,8 @@ const REBALANCE_HELD: u8 = 2;
 
 /// Encodes a draft. It must have been validated, so that all counts fit their fields.
 pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
-    let mut out = Vec::with_capacity(256 + 128 * draft.nodes.len() + 2 * draft.table.rows().len());
+    let estimated_bytes = 256 + 128 * draft.nodes.len() + 2 * draft.table.rows().len();
+    let mut out = Vec::with_capacity(estimated_bytes);
     out.put_u8(match (&draft.change, draft.floor) {
         (Some(_), _) => VERSION_CHANGING,
         (None, GcHorizon::NONE) => VERSION_STABLE,
@@ -67,7 +68,7 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
     }
     put_count(&mut out, draft.voters.len());
     for voter in &draft.voters {
-        put_count(&mut out, draft.nodes.iter().position(|node| node.id == *voter).unwrap_or(usize::MAX));
+        put_node_index(&mut out, &draft.nodes, *voter);
     }
 
     for &cell in draft.table.rows().flatten() {
@@ -97,12 +98,15 @@ fn put_change(out: &mut Vec<u8>, change: &EpochChange, nodes: &[RingNode]) {
 
     put_count(out, change.rebuilding.len());
     for rebuild in &change.rebuilding {
-        put_count(out, nodes.iter().position(|node| node.id == rebuild.node).unwrap_or(usize::MAX));
+        put_node_index(out, nodes, rebuild.node);
         out.put_u128(rebuild.replaced.bits());
         out.put_u64(rebuild.since.0);
     }
 
-    let Some(Rebalance { since, is_held, moves }) = &change.rebalance else { return out.put_u8(NO_REBALANCE) };
+    let Some(Rebalance { since, is_held, moves }) = &change.rebalance else {
+        out.put_u8(NO_REBALANCE);
+        return;
+    };
     out.put_u8(if *is_held { REBALANCE_HELD } else { REBALANCE_RUNNING });
     out.put_u64(since.0);
     put_count(out, moves.len());
@@ -115,6 +119,11 @@ fn put_change(out: &mut Vec<u8>, change: &EpochChange, nodes: &[RingNode]) {
 
 fn put_count(out: &mut Vec<u8>, count: usize) {
     out.put_u16(u16::try_from(count).unwrap_or(u16::MAX));
+}
+
+/// Encodes a node as its index in `nodes`. Validation has ensured that it is there.
+fn put_node_index(out: &mut Vec<u8>, nodes: &[RingNode], id: NodeId) {
+    put_count(out, nodes.iter().position(|node| node.id == id).unwrap_or(usize::MAX));
 }
 
 fn put_node(out: &mut Vec<u8>, node: &RingNode) {

@@ -15,8 +15,10 @@ pub(in crate::ring) fn choose(nodes: &[RingNode]) -> Vec<NodeId> {
     let count = match interleaved.len() {
         few @ 0..=3 => few,
         many => {
-            let odd = || (3..=MAX_VOTERS.min(many)).rev().filter(|count| count % 2 == 1);
-            odd().find(|&count| survives_any_zone(&interleaved[..count])).or_else(|| odd().next()).unwrap_or(many)
+            let odd_counts_descending = || (3..=MAX_VOTERS.min(many)).rev().filter(|count| count % 2 == 1);
+            let largest_odd = odd_counts_descending().next().unwrap_or(many);
+            let largest_safe = odd_counts_descending().find(|&count| survives_any_zone(&interleaved[..count]));
+            largest_safe.unwrap_or(largest_odd)
         }
     };
     let mut voters: Vec<NodeId> = interleaved.into_iter().take(count).map(|node| node.id).collect();

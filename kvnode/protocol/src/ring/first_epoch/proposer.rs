@@ -206,6 +206,8 @@ impl FirstEpochProposer {
         if missing.is_empty() {
             return self.finish(epoch);
         }
+
+        // Only the voting is finished. The run goes on for as long as `committing` is set.
         self.rounds.phase = Phase::Finished;
         self.committing = Some((Arc::clone(&epoch), stored_by));
         FirstEpochStep::Send { to: missing, request: FirstEpochRequest::Commit { epoch } }

@@ -54,6 +54,8 @@ pub(super) async fn renew<S: NodeService>(
     Ok(Renewed { etag: etag.map_err(|refused| refused.with_epoch(updated.wrote.epoch.0))?, wrote: updated.wrote })
 }
 
+/// Writes the current value back with a new TTL, and retries after conflicts until the deadline. A renewal counts as a
+/// put in the metrics, even if it is its read that fails.
 async fn read_and_rewrite<S: NodeService>(
     api: &Api<S>,
     key: Key,
@@ -89,9 +91,8 @@ async fn read_and_rewrite<S: NodeService>(
             value: Some(value),
         };
         let changed = api.node.write_if(key.clone(), write, options).await;
-        if let ConditionalResult::Wrote(wrote) =
-            changed.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?
-        {
+        let changed = changed.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?;
+        if let ConditionalResult::Wrote(wrote) = changed {
             return Ok(wrote);
         }
     }
