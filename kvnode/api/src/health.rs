@@ -67,10 +67,11 @@ pub fn assess_with_failures(
     let mut conditions = failures::store_conditions(facts, failures);
     conditions.extend(without_repeats(nodes::conditions(facts), &conditions));
 
-    // Failing requests are named only if no known cause explains them.
-    let failing = failures::request_conditions(facts, failures);
-    let has_failing_requests = !failing.is_empty();
-    let failing = if availability.unwritable == 0 { without_repeats(failing, &conditions) } else { Vec::new() };
+    // Failing requests get a condition only if neither a lost quorum nor an unreachable node explains them.
+    let request_failures = failures::request_conditions(facts, failures);
+    let has_failing_requests = !request_failures.is_empty();
+    let has_write_quorums = availability.unwritable == 0;
+    let failing = if has_write_quorums { without_repeats(request_failures, &conditions) } else { Vec::new() };
     conditions.extend_from_slice(&failing);
 
     conditions.extend(work::conditions(facts));
@@ -83,7 +84,7 @@ pub fn assess_with_failures(
     conditions
         .sort_by(|left, right| (left.severity, left.kind, &left.node).cmp(&(right.severity, right.kind, &right.node)));
 
-    let verdict = if facts.epoch == 0 || availability.unwritable > 0 {
+    let verdict = if !facts.has_ring() || availability.unwritable > 0 {
         Verdict::Unavailable
     } else if credentials.lock_out_clients() {
         "no client that verifies certificates can connect".clone_into(&mut availability.summary);
@@ -92,7 +93,7 @@ pub fn assess_with_failures(
         "requests fail through every node".clone_into(&mut availability.summary);
         Verdict::Unavailable
     } else if has_failing_requests {
-        // The other nodes may only be idle, so nothing shows that writes continue.
+        // The usual summary claims that writes continue, but the nodes without failures may just have no requests.
         "every partition has a quorum of running replicas".clone_into(&mut availability.summary);
         Verdict::Degraded
     } else if conditions.iter().any(|condition| condition.severity == Severity::Warning) {
@@ -133,11 +134,14 @@ pub fn reasons(health: &HealthDocument) -> Vec<String> {
     }
     let warnings = health.conditions.iter().filter(|condition| condition.severity == Severity::Warning);
     let mut reasons: Vec<String> = warnings.map(|condition| condition.summary.clone()).collect();
+    // A single surplus warning stays, because counting it would take a clause too.
     if reasons.len() > MAX_WARNINGS_IN_SUMMARY + 1 {
         let more = reasons.drain(MAX_WARNINGS_IN_SUMMARY..).count();
         reasons.push(format!("{more} more warnings"));
     }
-    if health.epoch > 0 {
+
+    let has_ring = health.epoch > 0;
+    if has_ring {
         reasons.push(health.availability.summary.clone());
     }
     if health.verdict == Verdict::Degraded && health.next_failure.node_stops_writes > 0 {
@@ -157,12 +161,12 @@ fn summary(health: &HealthDocument) -> String {
 }
 
 /// Conditions that share their kind with others, and the status that they give a node instead of that kind's.
-type OwnLabels<'a> = [(&'a [Condition], &'static str)];
+type LabelOverrides<'a> = [(&'a [Condition], &'static str)];
 
 /// Builds one entry per node name. A node that came back without its data replaces the entry of its old id.
-fn node_documents(facts: &Facts, conditions: &[Condition], labels: &OwnLabels<'_>) -> Vec<NodeHealth> {
+fn node_documents(facts: &Facts, conditions: &[Condition], overrides: &LabelOverrides<'_>) -> Vec<NodeHealth> {
     let document = |listed_member: &Member| {
-        let member = facts.successor(listed_member).unwrap_or(listed_member);
+        let member = facts.restarted_without_data(listed_member).unwrap_or(listed_member);
         NodeHealth {
             id: member.id.clone(),
             name: member.name.clone(),
@@ -170,7 +174,7 @@ fn node_documents(facts: &Facts, conditions: &[Condition], labels: &OwnLabels<'_
             api: member.api.clone(),
             version: member.version.clone(),
             state: member.state,
-            status: status_label(member, conditions, labels).to_owned(),
+            status: status_label(member, conditions, overrides).to_owned(),
             in_ring: listed_member.in_ring(),
             leaving: listed_member.leaving,
             reachable: member.is_reachable(),
@@ -187,12 +191,15 @@ fn node_documents(facts: &Facts, conditions: &[Condition], labels: &OwnLabels<'_
     nodes
 }
 
-fn status_label(member: &Member, conditions: &[Condition], labels: &OwnLabels<'_>) -> &'static str {
+/// Returns the status that a member's worst condition gives it. `conditions` must be sorted with the worst first.
+fn status_label(member: &Member, conditions: &[Condition], overrides: &LabelOverrides<'_>) -> &'static str {
     let worst = conditions.iter().find(|condition| condition.node.as_ref() == Some(&member.name));
     let quarantined = member.report().is_some_and(|report| report.quarantine.is_some());
 
-    if let Some((_, label)) = labels.iter().find(|(labelled, _)| worst.is_some_and(|worst| labelled.contains(worst))) {
-        return label;
+    for (overridden, label) in overrides {
+        if worst.is_some_and(|worst| overridden.contains(worst)) {
+            return label;
+        }
     }
     match worst.map(|condition| condition.kind) {
         Some(ConditionKind::NodeDown) if member.state == NodeState::Left => "stopped",

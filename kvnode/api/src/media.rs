@@ -22,7 +22,8 @@ pub fn join(content_type: Option<&[u8]>, coding: Option<&[u8]>) -> Result<Option
     };
     let stored = format!("{}{ENCODING_PARAMETER}{coding}\"", content_type.unwrap_or(OCTET_STREAM));
     if stored.len() > Value::MAX_CONTENT_TYPE_BYTES {
-        let max_chars = Value::MAX_CONTENT_TYPE_BYTES - ENCODING_PARAMETER.len() - 1;
+        let added_chars = ENCODING_PARAMETER.len() + "\"".len();
+        let max_chars = Value::MAX_CONTENT_TYPE_BYTES - added_chars;
         return Err(format!("Content-Type and Content-Encoding may have at most {max_chars} characters together"));
     }
     Ok(Some(stored.into()))

@@ -69,7 +69,8 @@ pub fn parse_ttl(text: &str, now_micros: u64) -> Result<Duration, InvalidPut> {
             times::parse_duration(text).ok_or_else(|| InvalidPut::Ttl(text.chars().take(MAX_QUOTED_CHARS).collect()))?
         }
     };
-    // A timestamp may be less than a millisecond away.
+
+    // The minimum of `TTL_RANGE` is not enforced, because a valid timestamp may be less than a millisecond away.
     if ttl.is_zero() || ttl > *TTL_RANGE.end() {
         return Err(InvalidPut::Ttl(format!("{}ms", ttl.as_micros().div_ceil(1000))));
     }

@@ -218,11 +218,15 @@ impl Entry {
 
     /// Returns the marker that hides this line from earlier releases, if they could not parse it.
     fn line_marker(&self) -> Option<&'static str> {
-        match self.split_name() {
-            (name, "") if name.contains('@') => Some(PREFIX_MARKER),
-            (_, "") if self.role == Role::Metrics => Some(EXTRA_MARKER),
-            (_, "") => None,
-            _ => Some(TERMS_MARKER),
+        let (name, terms) = self.split_name();
+        if !terms.is_empty() {
+            Some(TERMS_MARKER)
+        } else if name.contains('@') {
+            Some(PREFIX_MARKER)
+        } else if self.role == Role::Metrics {
+            Some(EXTRA_MARKER)
+        } else {
+            None
         }
     }
 }
@@ -295,6 +299,7 @@ pub fn text(entries: &[Entry]) -> String {
     let mut unmarked_count = 0;
     let mut lines = HEADER.to_owned();
     for entry in entries {
+        // An entry prints its own marker. Those without one are marked here once there are too many for release 0.1.0.
         if entry.line_marker().is_none() {
             unmarked_count += 1;
             if unmarked_count > MAX_UNMARKED_LINES {
@@ -373,6 +378,7 @@ impl Tokens {
     #[must_use]
     pub fn position_of(&self, presented: &[u8]) -> Option<usize> {
         let hash = TokenHash::of(presented);
+        // Every candidate is compared in constant time, so the timing reveals at most the first byte of a hash.
         let mut found = None;
         for position in self.by_first_hash_byte.get(&hash.0[0]).into_iter().flatten() {
             let entry = &self.entries[*position];

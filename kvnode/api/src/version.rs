@@ -20,6 +20,7 @@ pub fn of_etag(etag: &str) -> Option<String> {
 
 /// Like [`of_etag`], but without allocating, because a listing calls it for each key.
 fn digits_from_etag(etag: &str) -> Option<[u8; VERSION_DIGITS]> {
+    // An ETag is three or four hexadecimal numbers, joined by `-` and quoted. A missing fourth one counts as 0.
     let mut parts = etag.strip_prefix('"')?.strip_suffix('"')?.as_bytes().split(|byte| *byte == b'-');
     let fields = [parts.next()?, parts.next()?, parts.next()?, parts.next().unwrap_or(b"0")];
 

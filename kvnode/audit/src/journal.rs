@@ -165,11 +165,16 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
     let expected = line.expected.map(ValueId);
     let found = line.found.map(ValueId);
     let is_swap = matches!(line.op, Op::Swap);
-    if (expected.is_some() && !is_swap) || (line.ends.is_some() && !matches!(line.op, Op::Put)) {
+    let has_stray_expected = expected.is_some() && !is_swap;
+    let has_stray_expiry = line.ends.is_some() && !matches!(line.op, Op::Put);
+    if has_stray_expected || has_stray_expiry {
         return Err("only a swap can have an expected value, and only a put can expire");
     }
-    let is_not_met = matches!(line.outcome, Outcome::NotMet);
-    let is_consistent = if is_not_met { is_swap } else { found.is_none() };
+
+    let is_consistent = match line.outcome {
+        Outcome::NotMet => is_swap,
+        _ => found.is_none(),
+    };
     if !is_consistent {
         return Err("only a failed swap can have a found value");
     }

@@ -17,6 +17,18 @@ const SVG_WIDTH: usize = 720;
 const SVG_LABEL_WIDTH: usize = 330;
 /// The height of one row, in pixels.
 const SVG_ROW_HEIGHT: usize = 22;
+const SVG_RIGHT_MARGIN: usize = 20;
+const SVG_TITLE_BASELINE: usize = SVG_ROW_HEIGHT - 6;
+/// The distance from the top of a row to the baseline of its label.
+const SVG_LABEL_BASELINE: usize = SVG_ROW_HEIGHT - 7;
+/// The space above and below each bar.
+const SVG_BAR_MARGIN: usize = 3;
+/// Keeps the bar of an instantaneous operation visible.
+const SVG_MIN_BAR_LENGTH: usize = 2;
+const LIGHT_GREY: &str = "#d0d0d0";
+const DARK_GREY: &str = "#8d96a3";
+const RED: &str = "#d1495b";
+const AMBER: &str = "#edae49";
 
 /// An operation with its position on the time axis.
 struct TimelineRow<'a> {
@@ -56,16 +68,17 @@ fn render_bar(row: &TimelineRow<'_>, width: usize) -> String {
 /// Renders the violation as a complete SVG document.
 #[must_use]
 pub fn render_svg(violation: &Violation) -> String {
-    let (rows, width) = lay_out_rows(violation, SVG_WIDTH);
-    let total = SVG_LABEL_WIDTH + width + 20;
+    let (rows, axis_width) = lay_out_rows(violation, SVG_WIDTH);
+    let width = SVG_LABEL_WIDTH + axis_width + SVG_RIGHT_MARGIN;
+    // The title and the bottom margin take one row each.
     let height = (rows.len() + 2) * SVG_ROW_HEIGHT;
     let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{total}\" height=\"{height}\" font-family=\"monospace\" font-size=\"12\">\n"
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"monospace\" font-size=\"12\">\n"
     );
     let _ = writeln!(out, "<rect width=\"100%\" height=\"100%\" fill=\"white\"/>");
-    let _ = writeln!(out, "<text x=\"8\" y=\"{}\">{}</text>", SVG_ROW_HEIGHT - 6, escape(&violation.to_string()));
+    let _ = writeln!(out, "<text x=\"8\" y=\"{SVG_TITLE_BASELINE}\">{}</text>", escape(&violation.to_string()));
     for (number, row) in rows.iter().enumerate() {
-        draw_row(&mut out, row, (number + 1) * SVG_ROW_HEIGHT, width);
+        draw_row(&mut out, row, (number + 1) * SVG_ROW_HEIGHT, axis_width);
     }
     out.push_str("</svg>\n");
     out
@@ -73,20 +86,21 @@ pub fn render_svg(violation: &Violation) -> String {
 
 fn draw_row(out: &mut String, row: &TimelineRow<'_>, y: usize, width: usize) {
     let fill = match (row.deciding, row.operation.completion) {
-        (false, _) => "#d0d0d0",
-        (true, Completion::Ok { .. }) => "#d1495b",
-        (true, Completion::NotApplied { .. } | Completion::NotMet { .. }) => "#8d96a3",
-        (true, Completion::Unknown) => "#edae49",
+        (false, _) => LIGHT_GREY,
+        (true, Completion::Ok { .. }) => RED,
+        (true, Completion::NotApplied { .. } | Completion::NotMet { .. }) => DARK_GREY,
+        (true, Completion::Unknown) => AMBER,
     };
     let x = SVG_LABEL_WIDTH + row.start;
-    let length = row.end.unwrap_or(width).saturating_sub(row.start).max(2);
+    let length = row.end.unwrap_or(width).saturating_sub(row.start).max(SVG_MIN_BAR_LENGTH);
     let text = escape(&label(row.operation));
-    let _ = writeln!(out, "<text x=\"8\" y=\"{}\" xml:space=\"preserve\">{text}</text>", y + SVG_ROW_HEIGHT - 7);
-    let height = SVG_ROW_HEIGHT - 6;
+    let _ = writeln!(out, "<text x=\"8\" y=\"{}\" xml:space=\"preserve\">{text}</text>", y + SVG_LABEL_BASELINE);
+
+    let height = SVG_ROW_HEIGHT - 2 * SVG_BAR_MARGIN;
     let _ = writeln!(
         out,
         "<rect x=\"{x}\" y=\"{}\" width=\"{length}\" height=\"{height}\" rx=\"3\" fill=\"{fill}\"/>",
-        y + 3
+        y + SVG_BAR_MARGIN
     );
 }
 

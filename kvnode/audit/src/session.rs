@@ -59,6 +59,7 @@ impl Session {
             }
             (Ok(_), _) => self.recorder.complete(ticket, Completion::Ok { at }),
             (Err(error), _) if is_not_applied(error) => self.recorder.complete(ticket, Completion::NotApplied { at }),
+            // An operation that is never completed keeps its unknown outcome.
             (Err(_), _) => {}
         }
         result.map(drop)

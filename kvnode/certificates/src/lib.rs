@@ -160,7 +160,8 @@ impl CertificateAuthority {
 
     fn self_sign(common_name: &str, key: KeyPair, validity: Duration) -> Result<Self, Error> {
         let mut params = base_params(common_name, validity)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        let max_intermediates = 0;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(max_intermediates));
         params.key_usages =
             vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
         let certificate_pem = params.self_signed(&key)?.pem();
@@ -170,7 +171,7 @@ impl CertificateAuthority {
     }
 
     /// Loads an existing CA, created by [`Self::create`] or any other tool. Of several certificates, the one
-    /// that belongs to the key is used.
+    /// that belongs to the key is used, or the first if none does.
     pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, Error> {
         let key = KeyPair::from_pem(key_pem).map_err(|source| Error::Authority { what: "key", source })?;
         let matching = CertificateFacts::all(certificate_pem).find(|facts| facts.matches_key(key_pem) == Some(true));
@@ -226,8 +227,9 @@ impl CertificateAuthority {
         let mut params = base_params(label, validity)?;
 
         // `not_before` is backdated by the allowance, so adding that back gives the current time.
+        let now = params.not_before + CLOCK_SKEW_ALLOWANCE;
         let ca_expiry = OffsetDateTime::from_unix_timestamp(self.facts.not_after).unwrap_or(params.not_after);
-        if ca_expiry < params.not_before + CLOCK_SKEW_ALLOWANCE {
+        if ca_expiry < now {
             return Err(Error::ExpiredAuthority);
         }
         params.not_after = params.not_after.min(ca_expiry);
@@ -288,9 +290,21 @@ pub fn check_client(ca_pem: &[u8], chain_pem: &[u8]) -> Result<(), Error> {
     let (leaf, intermediates) = chain.split_first().ok_or(Error::NoCertificate)?;
     let anchors = anchors.map_err(refused)?;
     let leaf = webpki::EndEntityCert::try_from(leaf).map_err(refused)?;
+
     let algorithms = webpki::ALL_VERIFICATION_ALGS;
     let usage = webpki::KeyUsage::client_auth();
-    leaf.verify_for_usage(algorithms, &anchors, intermediates, UnixTime::now(), usage, None, None).map_err(refused)?;
+    let revocation_lists = None;
+    let extra_path_check = None;
+    leaf.verify_for_usage(
+        algorithms,
+        &anchors,
+        intermediates,
+        UnixTime::now(),
+        usage,
+        revocation_lists,
+        extra_path_check,
+    )
+    .map_err(refused)?;
     Ok(())
 }
 

@@ -96,22 +96,29 @@ fn format_host(name: &GeneralName<'_>) -> Option<String> {
     match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),
         GeneralName::IPAddress(bytes) => {
-            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-            Some(v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()?.to_string())
+            let address = match <[u8; 4]>::try_from(bytes) {
+                Ok(v4_octets) => IpAddr::from(v4_octets),
+                Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+            };
+            Some(address.to_string())
         }
         _ => None,
     }
 }
 
-/// Shortens `lifetime` to what is left of the CA's, and then by some days for each `zone` before this one. A missed
-/// renewal thus stops one zone before the others. In the CA's last weeks there is no room for that.
+/// Returns the validity of a certificate for the zone with index `zone`. It is `lifetime`, capped at the CA's expiry,
+/// less some days for each earlier zone. A missed renewal thus stops one zone before the others.
 #[must_use]
 pub fn staggered_validity(lifetime: Duration, zone: usize, ca_not_after: i64, now: i64) -> Duration {
     let lifetime = i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX);
     let available = lifetime.min(ca_not_after - now).max(1);
-    let step = (lifetime / DAY / LIFETIME_PER_STAGGER_STEP).clamp(1, MAX_STAGGER_DAYS) * DAY;
-    let offset = step * i64::try_from(zone % STAGGER_SLOTS).unwrap_or(0);
-    let seconds = if offset * 2 < available { available - offset } else { available };
+
+    let days_between_zones = (lifetime / DAY / LIFETIME_PER_STAGGER_STEP).clamp(1, MAX_STAGGER_DAYS);
+    let earlier_zones = i64::try_from(zone % STAGGER_SLOTS).unwrap_or(0);
+    let reduction = earlier_zones * days_between_zones * DAY;
+
+    // Staggering is skipped if it would cost half of the validity, as in the CA's last weeks.
+    let seconds = if reduction * 2 < available { available - reduction } else { available };
     Duration::from_secs(seconds.unsigned_abs())
 }
 

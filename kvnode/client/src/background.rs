@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::Client;
 use super::call::ApiCall;
-use super::endpoints::{Endpoint, EndpointOrder, LookupNeed, MIN_HEDGE_DELAY};
+use super::endpoints::{Endpoint, EndpointOrder, LookupNeed, MIN_HEDGE_DELAY, UNKNOWN_EPOCH};
 use super::pools::host_name;
 use crate::clock;
 
@@ -56,15 +56,19 @@ impl Client {
         }
 
         if need == LookupNeed::BeforeCall {
-            clock::until(now + MIN_HEDGE_DELAY.min(self.timeout / 4), join_all(lookups)).await;
+            // The call waits only briefly, so that it keeps most of its time. Slower lookups finish in the background.
+            let max_wait = MIN_HEDGE_DELAY.min(self.timeout / 4);
+            clock::until(now + max_wait, join_all(lookups)).await;
         }
     }
 
     /// Reads the list of nodes and probes the failed endpoints, in the background.
     pub(super) fn refresh_if_due(&self) {
         // A caller that names one endpoint may want exactly that node.
-        let may_follow = self.endpoints.len() > 1 || matches!(self.order, EndpointOrder::Random(_));
-        if may_follow && self.may_be_balanced && self.table().begin_refresh(clock::monotonic_now()) {
+        let accepts_other_nodes = self.endpoints.len() > 1 || matches!(self.order, EndpointOrder::Random(_));
+        let may_discover_nodes = accepts_other_nodes && self.may_be_balanced;
+        if may_discover_nodes && self.table().begin_refresh(clock::monotonic_now()) {
+            // With the issue time of the caller's write, these requests would count as attempts of that write.
             let client = Self { timeout: REFRESH_TIMEOUT, issue_time: None, ..self.clone() };
             tokio::runtime::Handle::current().spawn(async move {
                 client.read_nodes().await;
@@ -74,13 +78,17 @@ impl Client {
         }
     }
 
+    /// Updates the endpoint table from the cluster's list of nodes. After a failure, the next refresh tries again.
     async fn read_nodes(&self) {
-        if !self.table().may_be_direct() {
+        let is_behind_load_balancer = !self.table().may_be_direct();
+        if is_behind_load_balancer {
             return;
         }
+
         let Ok(response) = self.send(&ApiCall::read("/v1/nodes")).await else { return };
         if matches!(response.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
-            // An empty list stops these requests, unless an endpoint is already known to be a node.
+            // This client has no access to the list. Unless an earlier list named a configured endpoint, an empty one
+            // makes the table assume a load balancer, so the client stops asking.
             self.table().set_nodes(Vec::new());
         } else if let Ok(document) = response.json::<NodesDocument>() {
             let nodes = document.nodes.iter().map(|node| (format!("https://{}", node.api), node.in_ring));
@@ -93,7 +101,8 @@ impl Client {
         let call = ApiCall::read("/readyz");
         let head = self.attempt(endpoint, &call.path_and_query, &call, started + self.timeout).await;
         if head.is_ok_and(|response| response.status().is_success()) {
-            self.table().record_response(endpoint, clock::monotonic_now() - started, 0);
+            let latency = clock::monotonic_now() - started;
+            self.table().record_response(endpoint, latency, UNKNOWN_EPOCH);
         }
     }
 }

@@ -147,8 +147,13 @@ impl CredentialState {
             self.current.generation += 1;
         }
 
-        // The system's roots are many files, so they are not read every second.
-        let Some(content) = files.trust.file().map_or(Some(Vec::new()), read_again) else { return };
+        let content = match files.trust.file() {
+            Some(ca_file) => read_again(ca_file),
+            None => Some(Vec::new()),
+        };
+        let Some(content) = content else { return };
+        // `to_pem` may read the system's roots, which are many files. A periodic reload therefore stops here unless
+        // the CA file has changed.
         if mode == ReloadMode::IfDue && content == files.ca_content {
             return;
         }

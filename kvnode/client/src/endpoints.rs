@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 pub(super) const MIN_HEDGE_DELAY: Duration = Duration::from_millis(250);
 pub(super) const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// Stands for the ring epoch of a response that reports none. Real epochs begin at 1.
+pub(super) const UNKNOWN_EPOCH: u64 = 0;
 /// The interval between refreshes after a failure or a ring change.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(15);
@@ -83,7 +85,7 @@ pub(super) struct EndpointTable {
     latency: Duration,
     epoch: u64,
     refreshed_at: Instant,
-    is_outdated: bool,
+    needs_early_refresh: bool,
 }
 
 impl EndpointTable {
@@ -99,7 +101,7 @@ impl EndpointTable {
             latency: Duration::ZERO,
             epoch: 0,
             refreshed_at: now,
-            is_outdated: true,
+            needs_early_refresh: true,
         }
     }
 
@@ -107,7 +109,7 @@ impl EndpointTable {
         self.ordered_for(order, None)
     }
 
-    /// Puts the replica of `key` first among the endpoints that are as healthy and as favoured.
+    /// Returns all endpoints in the order in which a call on `key` tries them.
     pub(super) fn ordered_for(&self, order: EndpointOrder, key: Option<&str>) -> Vec<Endpoint> {
         let replica = key.and_then(|key| self.replicas.get(&hash_of(key)));
         let discovered = self.members.iter().filter(|member| !self.configured.contains(member));
@@ -119,24 +121,29 @@ impl EndpointTable {
             EndpointOrder::Random(seed) => endpoints.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
         }
 
-        // The application's choice of nodes stands until one of them is replaced.
-        let is_choice_intact = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
-        let favoured = if is_choice_intact { &self.configured } else { &self.members };
+        // The configured nodes are favoured while all of them are in the ring. Otherwise the ring's members are.
+        let are_configured_in_ring = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
+        let favoured = if are_configured_in_ring { &self.configured } else { &self.members };
         endpoints.sort_by_cached_key(|endpoint| {
             let is_favoured = favoured.contains(&endpoint.url);
             let is_replica = Some(&endpoint.url) == replica;
+            // `None` and `false` sort first: health matters most, then being favoured, then holding the key.
             (self.failed_at(endpoint), !is_favoured, !is_replica)
         });
         endpoints
     }
 
+    /// Returns an endpoint for each address of a URL that has several. Other URLs are resolved when connecting.
     fn endpoints_of<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> Vec<Endpoint> {
         let mut endpoints = Vec::new();
         for url in urls {
-            let at = |address| Endpoint { url: url.clone(), address };
             match self.addresses.get(url) {
-                Some(several) if several.len() > 1 => endpoints.extend(several.iter().copied().map(Some).map(at)),
-                _ => endpoints.push(at(None)),
+                Some(addresses) if addresses.len() > 1 => {
+                    for &address in addresses {
+                        endpoints.push(Endpoint { url: url.clone(), address: Some(address) });
+                    }
+                }
+                _ => endpoints.push(Endpoint { url: url.clone(), address: None }),
             }
         }
         endpoints
@@ -146,22 +153,28 @@ impl EndpointTable {
         self.addresses.values().any(|addresses| addresses.len() > 1)
     }
 
+    /// Decides whether the configured names are due for a DNS lookup. If they are, it records that one begins now.
     pub(super) fn begin_lookup(&mut self, now: Instant) -> LookupNeed {
         let has_new_failure = || self.health.values().any(|health| health.failed_at() > self.looked_up_at);
         let need = match self.looked_up_at.map(|at| now.saturating_duration_since(at)) {
-            Some(age) if age < MIN_REFRESH_INTERVAL || (age < MAX_REFRESH_INTERVAL && !has_new_failure()) => {
-                return LookupNeed::NotDue;
-            }
+            Some(age) if age < MIN_REFRESH_INTERVAL => return LookupNeed::NotDue,
+            Some(age) if age < MAX_REFRESH_INTERVAL && !has_new_failure() => return LookupNeed::NotDue,
             Some(age) if age < 2 * MAX_REFRESH_INTERVAL => LookupNeed::InBackground,
+            // The client is new or has been idle, so its addresses may all be wrong.
             _ => LookupNeed::BeforeCall,
         };
         self.looked_up_at = Some(now);
         need
     }
 
-    /// Known addresses keep their order, so that a resolver that rotates them does not move the client.
+    /// Stores the result of a DNS lookup. Known addresses keep their order, so that a resolver that rotates them does
+    /// not move the client to another node.
     pub(super) fn set_addresses(&mut self, url: &str, found: &[SocketAddr]) {
-        self.health.retain(|endpoint, _| endpoint.url != url || endpoint.address.is_none_or(|it| found.contains(&it)));
+        let is_gone = |endpoint: &Endpoint| {
+            endpoint.url == url && endpoint.address.is_some_and(|address| !found.contains(&address))
+        };
+        self.health.retain(|endpoint, _| !is_gone(endpoint));
+
         let known = self.addresses.entry(url.to_owned()).or_default();
         known.retain(|address| found.contains(address));
         for address in found {
@@ -188,12 +201,17 @@ impl EndpointTable {
     pub(super) fn record_response(&mut self, endpoint: &Endpoint, latency: Duration, epoch: u64) {
         self.health.insert(endpoint.clone(), EndpointHealth::Responded);
 
-        // The moving average rises quickly, because a new client of an overloaded cluster has few samples.
-        let weight: u32 = if latency > self.latency { 2 } else { 8 };
-        self.latency = ((weight - 1) * self.latency + latency.min(MAX_HEDGE_DELAY)) / weight;
+        // `self.latency` is a moving average. A slower sample has a weight of 1/2 and a faster one of 1/8, so that a
+        // new client notices an overloaded cluster after few samples.
+        let window: u32 = if latency > self.latency { 2 } else { 8 };
+        let sample = latency.min(MAX_HEDGE_DELAY);
+        self.latency = ((window - 1) * self.latency + sample) / window;
 
-        self.is_outdated |= epoch > self.epoch;
-        self.epoch = self.epoch.max(epoch);
+        // A new ring epoch may have added or removed nodes.
+        if epoch > self.epoch {
+            self.epoch = epoch;
+            self.needs_early_refresh = true;
+        }
     }
 
     /// Ignores an address that is not a known endpoint, such as a node behind a load balancer.
@@ -209,7 +227,7 @@ impl EndpointTable {
 
     pub(super) fn record_failure(&mut self, endpoint: &Endpoint, now: Instant) {
         self.health.insert(endpoint.clone(), EndpointHealth::Failed(now));
-        self.is_outdated = true;
+        self.needs_early_refresh = true;
     }
 
     /// Returns the failed endpoints that may come back.
@@ -223,18 +241,20 @@ impl EndpointTable {
     }
 
     pub(super) fn begin_refresh(&mut self, now: Instant) -> bool {
-        let interval = if self.is_outdated { MIN_REFRESH_INTERVAL } else { MAX_REFRESH_INTERVAL };
+        let interval = if self.needs_early_refresh { MIN_REFRESH_INTERVAL } else { MAX_REFRESH_INTERVAL };
         let is_due = now >= self.refreshed_at + interval;
         if is_due {
             self.refreshed_at = now;
-            self.is_outdated = false;
+            self.needs_early_refresh = false;
         }
         is_due
     }
 
     /// Takes each node's endpoint and whether it is in the ring. A client of a load balancer ignores them.
     pub(super) fn set_nodes(&mut self, nodes: Vec<(String, bool)>) {
-        let is_direct = self.access == NodeAccess::Direct || nodes.iter().any(|(url, _)| self.configured.contains(url));
+        // A client that was configured with a node's own address reaches the nodes without a load balancer.
+        let lists_configured_endpoint = nodes.iter().any(|(url, _)| self.configured.contains(url));
+        let is_direct = self.access == NodeAccess::Direct || lists_configured_endpoint;
         self.access = if is_direct { NodeAccess::Direct } else { NodeAccess::Indirect };
 
         let members: Vec<_> = nodes.into_iter().filter(|(_, is_in_ring)| *is_in_ring).map(|(url, _)| url).collect();

@@ -64,9 +64,7 @@ impl Config {
 impl Context {
     fn from_variables(lookup: impl Fn(&str) -> Option<OsString>) -> Result<Self, EnvironmentError> {
         let path = |name: &str| lookup(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let list = lookup("KVCTL_ENDPOINT").unwrap_or_default().to_string_lossy().into_owned();
-        let url = |text: &str| if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
-        let endpoints: Vec<String> = list.split([',', ' ']).filter(|text| !text.is_empty()).map(url).collect();
+        let endpoints = parse_endpoint_list(&lookup("KVCTL_ENDPOINT").unwrap_or_default().to_string_lossy());
 
         let context = match (path("KVCTL_CA_FILE"), path("KVCTL_TOKEN_FILE")) {
             (Some(_), None) => {
@@ -78,7 +76,7 @@ impl Context {
             (ca_file, token_file) => {
                 let base = selected_context(path)?;
 
-                // The system's roots vouch for any public host, so they would not keep the token within its cluster.
+                // The system's roots accept any public host, so the context's token could leak to a foreign endpoint.
                 let is_foreign = |text: &String| !base.endpoints.iter().any(|own| own == text.trim_end_matches('/'));
                 let trusts_system = !matches!(Trust::parse(&base.ca_file), Trust::File(_));
                 if trusts_system && token_file.is_none() && endpoints.iter().any(is_foreign) {
@@ -102,6 +100,12 @@ impl Context {
         let ca_pem = trust.to_pem(&trust.file().map(read).transpose()?.unwrap_or_default());
         Ok(Config::new(self.endpoints.clone(), ca_pem, Some(token)))
     }
+}
+
+/// Splits a list at commas and spaces, and adds `https://` to each endpoint that has no scheme.
+fn parse_endpoint_list(list: &str) -> Vec<String> {
+    let to_url = |text: &str| if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
+    list.split([',', ' ']).filter(|text| !text.is_empty()).map(to_url).collect()
 }
 
 /// Reads the context that kvctl would use. `path` returns the value of an environment variable.

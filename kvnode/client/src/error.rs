@@ -106,13 +106,11 @@ impl Error {
     #[must_use]
     pub fn is_untrusted(&self) -> bool {
         let Self::Unreachable { attempts } = self else { return false };
-        // A name has an attempt for each address, and often nothing listens on its IPv6 address.
-        let count_endpoints = |reason: &str| {
-            let failed = attempts.iter().filter(|attempt| attempt.reason.starts_with(reason));
-            failed.map(|attempt| &attempt.endpoint).collect::<BTreeSet<_>>().len()
-        };
-        let all_endpoints = count_endpoints("");
-        2 * count_endpoints(INVALID_CERTIFICATE) > all_endpoints
+        // Counting attempts would mislead: a name has one for each address, and often nothing listens on the IPv6 one.
+        let all_endpoints: BTreeSet<_> = attempts.iter().map(|attempt| &attempt.endpoint).collect();
+        let rejections = attempts.iter().filter(|attempt| attempt.reason.starts_with(INVALID_CERTIFICATE));
+        let untrusted_endpoints: BTreeSet<_> = rejections.map(|attempt| &attempt.endpoint).collect();
+        2 * untrusted_endpoints.len() > all_endpoints.len()
     }
 
     /// Returns the problem document, if a node responded with one.

@@ -104,10 +104,11 @@ impl Client {
         let issue_time = request.operations.iter().any(has_idempotency_key).then(|| issued.clone());
         let response = Self { issue_time, ..self.clone() }.batch(request, options).await?;
 
-        // If all idempotency keys were refused as stale, this attempt does not fix the issue time.
-        let mut named =
+        // If every write with an idempotency key was refused because its issue time was too old, none was applied.
+        // This attempt then does not bind a retry to the same time.
+        let mut idempotent_writes =
             request.operations.iter().zip(&response.results).filter(|(operation, _)| has_idempotency_key(operation));
-        if named.all(|(_, result)| result.problem.as_ref().is_some_and(is_stale)) {
+        if idempotent_writes.all(|(_, result)| result.problem.as_ref().is_some_and(is_stale)) {
             issued.retract_attempt();
         }
         Ok(response)
@@ -117,24 +118,26 @@ impl Client {
         self.cluster_time.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gets a response from any node, which reports the time and puts silent endpoints last.
+    /// Sends cheap requests until a node responds. The client thereby learns the cluster's time, and which endpoints
+    /// are silent.
     pub(super) async fn find_node(&self, deadline: Instant) -> Result<(), Error> {
         // The copy has no issue time, so that these requests do not count as attempts of the caller's write.
         let client = Self { issue_time: None, ..self.clone() };
         let mut attempts = Vec::new();
         for target in TIME_TARGETS {
             let call = ApiCall::read(target);
-            let mut has_gateway = false;
+            let mut load_balancer_responded = false;
             let mut round = Round::new(&client, target, &call, deadline);
             attempts.clear();
             while let Some((endpoint, head)) = round.next_result().await {
                 let reason = match BufferedResponse::read(&endpoint.url, head, &call, deadline).await {
                     Ok(response) => {
                         self.cluster_time().observe(&response, clock::monotonic_now());
-                        if *self.cluster_time() != ClusterTime::Unknown {
+                        let has_heard_from_node = *self.cluster_time() != ClusterTime::Unknown;
+                        if has_heard_from_node {
                             return Ok(());
                         }
-                        has_gateway = true;
+                        load_balancer_responded = true;
                         format!("a load balancer or proxy returned {}", response.status)
                     }
                     Err(error) => error.to_string(),
@@ -143,10 +146,11 @@ impl Client {
             }
 
             // The next target can help only if a load balancer refused to forward this one.
-            if !has_gateway {
+            if !load_balancer_responded {
                 break;
             }
-            // A call that needs no time can deal with the load balancer's responses itself.
+            // Only a write with an issue time needs the cluster's time. Any other call can go ahead, and handles the
+            // load balancer's errors itself.
             if self.issue_time.is_none() {
                 return Ok(());
             }

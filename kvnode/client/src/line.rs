@@ -93,9 +93,11 @@ impl Line {
 
     /// Parses a line and validates it as far as possible without a cluster. Also returns the names of unknown fields.
     pub fn read(line: &[u8]) -> Result<(Self, Vec<String>), LineError> {
-        let form = |error: serde_json::Error| LineError::Form { reason: error.to_string().replace(" line 1", "") };
+        // The parser sees only this line, so the "line 1" in its messages would be wrong for the file.
+        let form_error =
+            |error: serde_json::Error| LineError::Form { reason: error.to_string().replace(" line 1", "") };
         let Written { key, value, content_type, content_encoding, expires_at, others } =
-            serde_json::from_slice(line).map_err(form)?;
+            serde_json::from_slice(line).map_err(form_error)?;
 
         let bytes = key_text::decode(key.as_bytes()).map_err(|error| LineError::Key { reason: error.to_string() })?;
         Key::parse(bytes.into_owned()).map_err(|error| LineError::Key { reason: error.to_string() })?;
@@ -103,8 +105,8 @@ impl Line {
         if expires_at.as_deref().is_some_and(|text| times::parse_moment(text).is_none()) {
             return Err(LineError::Expiry);
         }
-        let skipped = others.into_keys().filter(|name| !IGNORED_FIELDS.contains(&name.as_str())).collect();
-        Ok((Self { key, value, content_type, content_encoding, expires_at }, skipped))
+        let unknown_fields = others.into_keys().filter(|name| !IGNORED_FIELDS.contains(&name.as_str())).collect();
+        Ok((Self { key, value, content_type, content_encoding, expires_at }, unknown_fields))
     }
 }
 

@@ -38,7 +38,7 @@ pub struct Lock {
     /// When the request for the current lease was first sent; `None` once the lock is lost.
     lease_start: Option<Instant>,
     /// The acquisition or renewal whose outcome is not known yet, and when it was first sent.
-    renewal: Option<(NamedWrite, Instant)>,
+    pending_write: Option<(NamedWrite, Instant)>,
     renewal_error: Option<Error>,
     releases_on_drop: bool,
     leaving_queue: Option<tokio::task::JoinHandle<()>>,
@@ -65,22 +65,25 @@ impl Client {
 
             // If this future is dropped or fails, dropping the lock frees whatever the write may have taken.
             let mut lock = Lock::unacquired(self, name, value.clone(), ttl).release_on_drop();
-            let (write, _) = lock.renewal.insert((write, sent));
-            let decided = lock.client.retry_until_decided(write, attempt_timeout_for_ttl(ttl), deadline).await;
+            let (write, _) = lock.pending_write.insert((write, sent));
+            let result = lock.client.retry_until_decided(write, attempt_timeout_for_ttl(ttl), deadline).await;
             // A write of unknown outcome stays pending, so that the cleanup can learn its ETag and delete the key.
-            if !decided.as_ref().is_err_and(|error| error.outcome() == Outcome::Unknown) {
-                lock.renewal = None;
+            let is_outcome_unknown = result.as_ref().is_err_and(|error| error.outcome() == Outcome::Unknown);
+            if !is_outcome_unknown {
+                lock.pending_write = None;
             }
 
-            let response = decided?;
+            let response = result?;
             let token = response.version();
             let Changed::Done(receipt) = parse_conditional_result(response)? else { return Ok(None) };
             lock.token = token?;
             lock.etag = receipt.etag;
             lock.lease_start = Some(sent);
 
-            // The response may have come so late that little or nothing of the lease is left.
-            if clock::monotonic_now() < sent + ttl / 3 || lock.renew().await.is_ok() {
+            // A late response leaves little of the lease, which is then renewed at once. If that fails, the loop frees
+            // the key and starts again.
+            let is_lease_fresh = clock::monotonic_now() < sent + renewal_interval(ttl);
+            if is_lease_fresh || lock.renew().await.is_ok() {
                 lock.releases_on_drop = false;
                 return Ok(Some(lock));
             }
@@ -171,11 +174,12 @@ impl KeyWatch {
         Self { key: key.to_vec(), watching: client.watch_key(key, true), has_value: false }
     }
 
-    /// Returns false if the watch fails, so that the caller polls.
+    /// Returns true once the key is absent. Returns false after a pause if the watch fails, so that the caller polls.
     async fn wait_until_absent(&mut self) -> bool {
         loop {
             match self.watching.next_event().await {
                 Ok(Event::Put(_)) => self.has_value = true,
+                // A snapshot runs from `Reset` to `Complete`, and contains a `Put` only if the key exists.
                 Ok(Event::Reset) => self.has_value = false,
                 Ok(Event::Complete) if self.has_value => {}
                 Ok(Event::Delete(_) | Event::Complete) => {
@@ -193,12 +197,13 @@ impl KeyWatch {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // `drop` cannot wait, so a copy that does not release itself deletes the key in the background.
-        let renewal = self.renewal.take().filter(|(write, _)| write.may_have_arrived());
-        if self.releases_on_drop && (renewal.is_some() || !self.etag.is_empty()) {
+        let pending_write = self.pending_write.take().filter(|(write, _)| write.may_have_arrived());
+        let may_own_key = self.is_acquired() || pending_write.is_some();
+        if self.releases_on_drop && may_own_key {
+            // `drop` cannot wait, so a copy deletes the key in the background. If that fails, the key expires.
             let mut orphan = Self::unacquired(&self.client, &self.name, Bytes::new(), self.ttl);
             orphan.etag = std::mem::take(&mut self.etag);
-            orphan.renewal = renewal;
+            orphan.pending_write = pending_write;
             self.client.spawn_cleanup(async move { drop(orphan.delete().await) });
         }
     }
@@ -214,7 +219,7 @@ impl Lock {
             token: String::new(),
             etag: String::new(),
             lease_start: None,
-            renewal: None,
+            pending_write: None,
             renewal_error: None,
             releases_on_drop: false,
             leaving_queue: None,
@@ -256,6 +261,7 @@ impl Lock {
             lost = self.keep() => Err(lost),
             result = work => Ok(result),
         };
+        // The lease may have expired during the last poll of `work`, which then finished without the lock.
         if self.remaining().is_zero() { Err(Lost) } else { result }
     }
 
@@ -268,24 +274,26 @@ impl Lock {
     /// Waits until a third of the lease has passed, and renews it once. The future may be dropped at any time.
     pub async fn renew(&mut self) -> Result<(), Lost> {
         let lease_start = self.lease_start.ok_or(Lost)?;
-        clock::sleep((lease_start + self.ttl / 3).saturating_duration_since(clock::monotonic_now())).await;
+        let renew_at = lease_start + renewal_interval(self.ttl);
+        clock::sleep(renew_at.saturating_duration_since(clock::monotonic_now())).await;
 
         while !self.remaining().is_zero() {
-            if self.renewal.is_none() {
+            if self.pending_write.is_none() {
                 let write = self.renewal_write().map_err(|_| Lost)?;
-                self.renewal = Some((write, clock::monotonic_now()));
+                self.pending_write = Some((write, clock::monotonic_now()));
             }
 
-            match self.settle_renewal(lease_start + self.ttl).await {
-                // A late success does not revive a lock whose lease has expired.
+            match self.settle_pending_write(lease_start + self.ttl).await {
                 Ok(Some(sent)) if !self.remaining().is_zero() => {
                     self.lease_start = Some(sent);
                     return Ok(());
                 }
+                // The key has changed, or the renewal succeeded only after the lease had expired.
                 Ok(_) => break,
                 Err(error) => {
-                    // The end of the lease may have cut this attempt short, which says less than an earlier error.
-                    if self.renewal_error.is_none() || !self.remaining().is_zero() {
+                    // A timeout at the end of the lease must not replace an earlier, more informative error.
+                    let has_time_left = !self.remaining().is_zero();
+                    if has_time_left || self.renewal_error.is_none() {
                         self.renewal_error = Some(error);
                     }
                     clock::sleep(RETRY_DELAY.min(self.remaining())).await;
@@ -301,19 +309,22 @@ impl Lock {
         let precondition = Precondition::Is(self.etag.clone());
         let put = options_with_ttl(self.ttl);
         let mut write = self.client.named_write(&self.name, &precondition, Some(self.value.clone()), &put)?.for_lease();
-        // A long lease must outlast an outage. The ETag matches only once, and a wrong refusal only ends the lease.
+        // After a long outage, nodes refuse the write as too old, so it may be sent again as a new one. That is safe,
+        // because the ETag matches only once. At worst, an applied renewal looks refused and the lock counts as lost.
         write.may_reissue = true;
         Ok(write)
     }
 
     /// Releases the lock. Returns false if its key had already expired or been changed.
     pub fn release(self) -> impl Future<Output = Result<bool, WriteError>> + Send {
-        // Outside the future, which may be dropped before it is polled.
+        // This happens before the future is built, so the lock is released even if the future is never polled.
         let mut lock = self.release_on_drop();
         async move {
             let released = lock.delete().await;
             lock.releases_on_drop = false;
-            // The runtime may end next, and a ticket that stays would delay the next waiter.
+
+            // A background task may still be deleting this holder's ticket from the queue of waiters. If the program
+            // exited before it ends, that ticket would delay the next waiter.
             if let Some(leaving) = lock.leaving_queue.take() {
                 drop(leaving.await);
             }
@@ -321,37 +332,44 @@ impl Lock {
         }
     }
 
+    /// Whether this lock has written its key and not deleted it since. The lease may have expired.
+    fn is_acquired(&self) -> bool {
+        !self.etag.is_empty()
+    }
+
+    /// Deletes the key if this lock still owns it, and returns whether it did.
     async fn delete(&mut self) -> Result<bool, Error> {
         let deadline = clock::monotonic_now() + self.client.timeout;
         // A pending renewal may have changed the ETag that the delete must match.
-        self.settle_renewal(deadline).await?;
-        if self.etag.is_empty() {
+        self.settle_pending_write(deadline).await?;
+        if !self.is_acquired() {
             return Ok(false);
         }
 
-        let write = self
-            .client
-            .named_write(&self.name, &Precondition::Is(self.etag.clone()), None, &PutOptions::default())?
-            .for_lease();
+        let if_unchanged = Precondition::Is(self.etag.clone());
+        let write = self.client.named_write(&self.name, &if_unchanged, None, &PutOptions::default())?.for_lease();
         let response = self.client.retry_until_decided(&write, attempt_timeout_for_ttl(self.ttl), deadline).await?;
         self.etag.clear();
         Ok(matches!(parse_conditional_result(response)?, Changed::Done(_)))
     }
 
-    /// Learns the outcome of the pending renewal. Returns when it was first sent, if there is one and it succeeded.
-    async fn settle_renewal(&mut self, deadline: Instant) -> Result<Option<Instant>, Error> {
-        let Some((write, sent)) = &self.renewal else { return Ok(None) };
-        let outcome = parse_conditional_result(
-            self.client.retry_until_decided(write, attempt_timeout_for_ttl(self.ttl), deadline).await?,
-        )?;
+    /// Learns the outcome of the pending write. Returns when it was first sent, if there is one and it succeeded.
+    async fn settle_pending_write(&mut self, deadline: Instant) -> Result<Option<Instant>, Error> {
+        let Some((write, sent)) = &self.pending_write else { return Ok(None) };
+        let response = self.client.retry_until_decided(write, attempt_timeout_for_ttl(self.ttl), deadline).await?;
+        let outcome = parse_conditional_result(response)?;
 
         let sent = *sent;
-        self.renewal = None;
+        self.pending_write = None;
         self.renewal_error = None;
         let Changed::Done(receipt) = outcome else { return Ok(None) };
         self.etag = receipt.etag;
         Ok(Some(sent))
     }
+}
+
+fn renewal_interval(ttl: Duration) -> Duration {
+    ttl / 3
 }
 
 fn options_with_ttl(ttl: Duration) -> PutOptions {

@@ -51,8 +51,12 @@ impl Mirror {
     pub async fn changed(&mut self) -> Result<(), Error> {
         loop {
             match self.watching.next_event().await {
-                Ok(event) if self.maps.apply(&event)? => return Ok(()),
-                Ok(_) => {}
+                Ok(event) => {
+                    let has_changed = self.maps.apply(&event)?;
+                    if has_changed {
+                        return Ok(());
+                    }
+                }
                 Err(error) if is_temporary(&error) => clock::sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error),
             }
@@ -63,6 +67,7 @@ impl Mirror {
 impl MirrorMaps {
     /// Applies a watch event, and returns whether the `current` map was updated.
     fn apply(&mut self, event: &Event) -> Result<bool, Error> {
+        // Between `Reset` and `Complete`, events fill the replacement map `next`, which readers do not see yet.
         let values = self.next.as_mut().unwrap_or(&mut self.current);
         match event {
             Event::Put(item) => values.extend([decode_entry(item)?]),

@@ -133,6 +133,7 @@ impl Client {
                 epoch: response.epoch()?,
                 value: response.body,
             })),
+            // A node that found no value reports its ring epoch. Another 404, such as a proxy's, is an error.
             StatusCode::NOT_FOUND if response.header(&kvnode_api::headers::KV_EPOCH).is_some() => Ok(None),
             _ => Err(response.into_error()),
         }
@@ -156,13 +157,13 @@ impl Client {
     /// Lists one page of keys. Pass its `next` as the `cursor` of the following query.
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
         let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
-        let lists_history = match self.lists_history {
-            // Backup tools read records, so the node decides for those.
-            None if query.form != Some(Form::Records) => Some(false),
-            chosen => chosen,
-        };
-        call.headers
-            .extend(lists_history.map(|is_included| (kvnode_api::headers::KV_HISTORY, is_included.to_string())));
+
+        // The saved versions of Terraform states are left out by default. Backup tools list whole records, so for that
+        // form the default is left to the node.
+        let default = if query.form == Some(Form::Records) { None } else { Some(false) };
+        if let Some(includes_history) = self.lists_history.or(default) {
+            call.headers.push((kvnode_api::headers::KV_HISTORY, includes_history.to_string()));
+        }
 
         // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
         Box::pin(async move { self.send(&call).await?.json() })
@@ -180,8 +181,12 @@ impl Client {
             .all(|operation| matches!(operation, kvnode_api::types::BatchOperation::Get { .. }));
         let path = with_query("/v1/batch".to_owned(), &option_parameters(options));
         let mut call = ApiCall { is_read, ..post_call(path, Some(request)) };
-        call.headers.extend(self.deleted_prefix.clone().map(|prefix| (kvnode_api::headers::KV_DELETE_PREFIX, prefix)));
-        // Boxed for the same reason as in `list`.
+        if let Some(prefix) = &self.deleted_prefix {
+            // The header marks the batch as part of a prefix delete, which the node writes to its audit log.
+            call.headers.push((kvnode_api::headers::KV_DELETE_PREFIX, prefix.clone()));
+        }
+
+        // Boxing makes the JSON parsing compile in this optimised crate, and not in the caller's.
         Box::pin(async move { self.send(&call).await?.json() })
     }
 

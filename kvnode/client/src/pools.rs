@@ -53,6 +53,8 @@ impl Pools {
         if let Some(pool) = open.get(&key) {
             return Ok(pool.http.clone());
         }
+
+        // The pools of replaced nodes pile up over time. Those that are still needed are created again on demand.
         if open.len() >= MAX_POOLS {
             open.clear();
         }

@@ -20,10 +20,13 @@ const COUNTER_SUFFIX: &[u8] = b".~queue";
 const COUNTER_TTL: Duration = Duration::from_secs(86_400);
 /// A waiter that dies delays the others for at most this long.
 const TICKET_TTL: Duration = Duration::from_secs(6);
+const TICKET_RENEWALS_PER_TTL: u32 = 4;
 /// Ticket keys are reused, which bounds the tombstones of a busy lock.
 const TICKET_KEYS: u64 = 4096;
 /// A waiter counts as the first if this many tickets before its own are gone.
 const LOOK_BACK: usize = 8;
+/// The number of a waiter that is not in the queue. The counter hands out numbers from 1.
+const NOT_QUEUED: u64 = 0;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A place in the queue of a lock. Dropping it leaves the queue.
@@ -31,7 +34,7 @@ pub(super) struct Ticket {
     client: Client,
     name: Vec<u8>,
     counter: Vec<u8>,
-    /// 0 while this waiter is not in the queue.
+    /// [`NOT_QUEUED`] while this waiter is not in the queue.
     number: u64,
     /// The ETag that the counter has while this waiter is the last one.
     counter_etag: Option<String>,
@@ -49,7 +52,7 @@ impl Ticket {
             client,
             name: name.to_vec(),
             counter,
-            number: 0,
+            number: NOT_QUEUED,
             counter_etag: None,
             renew_at,
             ahead: None,
@@ -62,8 +65,9 @@ impl Ticket {
     }
 
     /// Joins the queue or stays in it. Returns the ticket or lock to wait for, or `None` to try the lock.
-    pub(super) async fn find_ahead(&mut self, has_moved: bool) -> Option<Vec<u8>> {
-        if self.number == 0 {
+    /// A failed request also gives `None`, because trying the lock out of turn is safe.
+    pub(super) async fn find_ahead(&mut self, queue_has_moved: bool) -> Option<Vec<u8>> {
+        if self.number == NOT_QUEUED {
             let drawn =
                 self.client.send_increment(&self.counter, 1, Some(COUNTER_TTL), Options::default()).await.ok()?;
             self.counter_etag = drawn.required_header(&http::header::ETAG).ok();
@@ -72,15 +76,16 @@ impl Ticket {
 
         if clock::monotonic_now() >= self.renew_at {
             let put = PutOptions { ttl: Some(TICKET_TTL), ..PutOptions::default() };
-            write_ticket(&self.client, put_call(&self.key(self.number), self.number.to_string().into(), &put)).await?;
-            self.renew_at = clock::monotonic_now() + TICKET_TTL / 4;
+            let call = put_call(&self.key(self.number), self.number.to_string().into(), &put);
+            write_ticket(&self.client, call).await?;
+            self.renew_at = clock::monotonic_now() + TICKET_TTL / TICKET_RENEWALS_PER_TTL;
         }
 
         if self.is_first {
             return None;
         }
         // Unless the watch saw the queue move, it is enough to check that the known ticket is still there.
-        if !has_moved
+        if !queue_has_moved
             && let Some(ahead) = self.ahead
             && self.read(&[self.key(ahead)]).await?.iter().any(|result| has_number(result, ahead))
         {
@@ -89,8 +94,8 @@ impl Ticket {
         self.look_back().await
     }
 
-    /// Finds the nearest earlier ticket. Also reads the lock and the counter, which saves two conditional writes that
-    /// would fail.
+    /// Returns the key to wait for: the nearest earlier ticket, or else the lock if it is held. Returns `None` if there
+    /// is neither, or the read fails.
     async fn look_back(&mut self) -> Option<Vec<u8>> {
         let earlier = (1..self.number).rev().take(LOOK_BACK);
         let mut keys = vec![self.name.clone(), self.counter.clone()];
@@ -98,12 +103,14 @@ impl Ticket {
         let results = self.read(&keys).await?;
         let [lock, counter, tickets @ ..] = &results[..] else { return None };
 
+        // Only the last waiter keeps the counter's ETag, with which it deletes the counter when it leaves.
         let is_last = has_number(counter, self.number);
         if !is_last {
             self.counter_etag = None;
         }
-        self.ahead =
-            earlier.zip(tickets).find(|(number, result)| has_number(result, *number)).map(|(number, _)| number);
+
+        let nearest_ticket = earlier.zip(tickets).find(|(number, result)| has_number(result, *number));
+        self.ahead = nearest_ticket.map(|(number, _)| number);
         self.is_first = self.ahead.is_none();
 
         let is_locked = lock.status == 200;
@@ -116,22 +123,23 @@ impl Ticket {
 
     /// Leaves the queue in the background.
     pub(super) fn leave(&mut self) -> Option<JoinHandle<()>> {
-        let number = std::mem::take(&mut self.number);
-        if number == 0 {
+        let number = std::mem::replace(&mut self.number, NOT_QUEUED);
+        if number == NOT_QUEUED {
             return None;
         }
 
         let client = self.client.clone();
         let key = self.key(number);
         let counter = self.counter.clone();
-        // The ETag matches only if no waiter has joined since, and the queue is then empty.
+        // The first waiter also deletes the counter, provided that its ETag shows that no other waiter has joined.
         let counter_etag = self.counter_etag.take();
-        let if_last = if self.is_first { counter_etag.map(Precondition::Is) } else { None };
+        let if_nobody_joined = if self.is_first { counter_etag.map(Precondition::Is) } else { None };
 
         self.client.spawn_cleanup(async move {
             write_ticket(&client, delete_call(&key, Options::default())).await;
-            if let Some(if_last) = if_last {
-                let _expires_anyway = client.compare_and_set(&counter, &if_last, None, &PutOptions::default()).await;
+            if let Some(if_nobody_joined) = if_nobody_joined {
+                let _expires_anyway =
+                    client.compare_and_set(&counter, &if_nobody_joined, None, &PutOptions::default()).await;
             }
         })
     }

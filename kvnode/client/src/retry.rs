@@ -31,6 +31,10 @@ impl Client {
     }
 }
 
+pub(super) async fn sleep_until(end: Instant) {
+    clock::until(end, std::future::pending::<()>()).await;
+}
+
 /// Exponential backoff between the rounds of one call.
 pub(super) struct Backoff {
     deadline: Instant,
@@ -48,7 +52,7 @@ impl Backoff {
         if resume >= self.deadline {
             return false;
         }
-        clock::until(resume, std::future::pending::<()>()).await;
+        sleep_until(resume).await;
         self.pause = (self.pause * 2).min(MAX_BACKOFF);
         true
     }

@@ -17,7 +17,7 @@ use kvnode_api::headers::{KV_EPOCH, KV_ISSUED, KV_LOCATE, KV_REPLICA, KV_SESSION
 
 use super::Client;
 use super::call::{ApiCall, AttemptError};
-use super::endpoints::{Endpoint, EndpointOrder, MAX_HEDGE_DELAY, MIN_HEDGE_DELAY};
+use super::endpoints::{Endpoint, EndpointOrder, MAX_HEDGE_DELAY, MIN_HEDGE_DELAY, UNKNOWN_EPOCH};
 use super::error::root_cause;
 use super::pools::{CONNECT_TIMEOUT, PoolKind};
 use crate::clock;
@@ -28,6 +28,7 @@ const BULK_HEDGE_DELAY: Duration = Duration::from_millis(1500);
 const MIN_SILENCE: Duration = Duration::from_millis(20);
 /// A small call makes this many further attempts at a silent URL, because a new connection may reach the same node.
 const SPARE_ATTEMPTS: usize = 2;
+const BULK_SPARE_ATTEMPTS: usize = 1;
 
 type ResponseHead = Result<reqwest::Response, AttemptError>;
 
@@ -52,12 +53,15 @@ impl<'a> Round<'a> {
     pub(super) fn new(client: &'a Client, target: &'a str, call: &'a ApiCall, deadline: Instant) -> Self {
         let key = client.key_to_locate(call);
         let untried = VecDeque::from(client.table().ordered_for(client.order, key));
-        let may_reconnect = client.may_be_balanced && untried.iter().all(|endpoint| endpoint.url == untried[0].url);
+        let has_single_url = untried.iter().all(|endpoint| endpoint.url == untried[0].url);
+        let may_reconnect = client.may_be_balanced && has_single_url;
 
         let delay = if call.is_bulk() { BULK_HEDGE_DELAY } else { client.table().hedge_delay() };
         let hedge_delay = if may_reconnect && untried.len() == 1 {
+            // A hedge could only reconnect to the same endpoint, so it waits at least the longest usual delay.
             delay.max(MAX_HEDGE_DELAY)
         } else {
+            // Most of the timeout must be left for the other endpoints.
             delay.min(client.timeout / 4)
         };
 
@@ -68,7 +72,7 @@ impl<'a> Round<'a> {
             deadline,
             untried,
             may_reconnect,
-            spare_attempts: if call.is_bulk() { 1 } else { SPARE_ATTEMPTS },
+            spare_attempts: if call.is_bulk() { BULK_SPARE_ATTEMPTS } else { SPARE_ATTEMPTS },
             hedge_delay,
             hedge_at: None,
             attempts: FuturesUnordered::new(),
@@ -99,10 +103,12 @@ impl<'a> Round<'a> {
     /// Updates the endpoint table with the result of an attempt, and may queue a new connection after a timeout.
     fn record_result(&mut self, endpoint: &Endpoint, started: Instant, head: &ResponseHead) {
         let now = clock::monotonic_now();
+        let is_unavailable = |response: &reqwest::Response| matches!(response.status().as_u16(), 502..=504);
         match head {
-            Ok(response) if !matches!(response.status().as_u16(), 502..=504) => {
+            Ok(response) if !is_unavailable(response) => {
                 let epoch = response.headers().get(KV_EPOCH).and_then(|value| value.to_str().ok()?.parse().ok());
-                self.client.table().record_response(endpoint, now - started, epoch.unwrap_or(0));
+                self.client.table().record_response(endpoint, now - started, epoch.unwrap_or(UNKNOWN_EPOCH));
+
                 let replica = response.headers().get(KV_REPLICA).and_then(|value| value.to_str().ok());
                 if let Some((key, address)) = self.client.key_to_locate(self.call).zip(replica) {
                     self.client.table().record_replica(key, address);
@@ -113,17 +119,15 @@ impl<'a> Round<'a> {
             Err(AttemptError::NotSent(_)) if now >= started + CONNECT_TIMEOUT => {
                 self.client.table().record_failure(endpoint, now);
                 // An attempt that the deadline cuts short would make the outcome of a write unknown.
-                if self.may_reconnect
-                    && self.untried.is_empty()
-                    && now + CONNECT_TIMEOUT + MIN_HEDGE_DELAY < self.deadline
-                {
+                let has_time_to_reconnect = now + CONNECT_TIMEOUT + MIN_HEDGE_DELAY < self.deadline;
+                if self.may_reconnect && self.untried.is_empty() && has_time_to_reconnect {
                     self.untried.push_back(self.replacement_for(endpoint));
                 }
             }
             Err(AttemptError::Lost(_)) if now >= self.deadline => self.record_silence(endpoint, started),
             // An attempt that began after the deadline was never sent, so its endpoint is not blamed.
-            _ if started < self.deadline => self.client.table().record_failure(endpoint, now),
-            _ => {}
+            _ if started >= self.deadline => {}
+            _ => self.client.table().record_failure(endpoint, now),
         }
     }
 
@@ -132,6 +136,7 @@ impl<'a> Round<'a> {
         self.may_reconnect = false;
     }
 
+    /// Records that the latest attempt is silent, and starts another beside it if the call is safe to repeat.
     fn hedge(&mut self) {
         self.hedge_at = None;
         let Some((silent, started)) = self.pending.values().next_back().cloned() else { return };
@@ -141,7 +146,7 @@ impl<'a> Round<'a> {
         }
 
         if let Some(endpoint) = self.untried.pop_front() {
-            // Two silent nodes suggest an overload, which a third attempt would make worse.
+            // The next hedge waits longer: a second silent node suggests an overload, which more attempts make worse.
             self.hedge_delay *= 3;
             self.launch(endpoint);
         } else if self.may_reconnect && self.spare_attempts > 0 {
@@ -179,7 +184,8 @@ impl<'a> Round<'a> {
 }
 
 impl Drop for Round<'_> {
-    /// A caller with a short deadline of its own would otherwise meet the same silent endpoint every time.
+    /// Marks the endpoints of abandoned attempts as failed. Otherwise a caller that always gives up early would meet
+    /// the same silent endpoint every time.
     fn drop(&mut self) {
         if self.has_response {
             return;
@@ -188,6 +194,7 @@ impl Drop for Round<'_> {
         let now = clock::monotonic_now();
         for (endpoint, started) in self.pending.values() {
             let silence = now - *started;
+            // Both branches move the endpoint last, but only a long silence may also close its idle connections.
             if silence >= MIN_HEDGE_DELAY {
                 self.record_silence(endpoint, *started);
             } else if silence >= MIN_SILENCE {
@@ -227,6 +234,7 @@ impl Client {
             return Err(AttemptError::NotSent("the deadline had already passed".to_owned()));
         }
 
+        // The attempt counts as sent from here on, because this future may be dropped at any time.
         let issued = self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
         let asks_for_replica = self.key_to_locate(call).is_some();
         let sending = self.credentials.send(self.pool, &call.method, endpoint, target, |request| {
@@ -236,6 +244,7 @@ impl Client {
         match clock::until(deadline, sending).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) if error.is_connect() || error.is_builder() => {
+                // The request never left this machine, so it does not count after all.
                 if let Some(issue_time) = &self.issue_time {
                     issue_time.retract_attempt();
                 }

@@ -37,13 +37,14 @@ impl Client {
     /// Returns the cluster id, even without a quorum or through a load balancer that forwards only key requests.
     /// Returns `None` if the node has no ring yet, or is behind such a load balancer and older than release 0.4.0.
     pub async fn cluster_id(&self) -> Result<Option<String>, Error> {
-        // An empty range is within the prefix of every token, and reads no replica.
+        // A listing has the id in a header. This range is empty, so it fits any token's prefix and reads no replica.
         let response = self.send(&ApiCall::read("/v1/kv?prefix=b&end=a")).await?;
         if !response.status.is_success() {
             return Err(response.into_error());
         }
         Ok(match response.header(&KV_CLUSTER) {
             Some(id) => Some(id.to_owned()),
+            // Older nodes report the id only in their cluster view, which a load balancer may refuse to forward.
             None => self.cluster().await.ok().and_then(|view| view.cluster),
         })
     }

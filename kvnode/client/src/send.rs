@@ -9,7 +9,7 @@ use tokio::sync::SemaphorePermit;
 
 use super::call::{ApiCall, AttemptError, BufferedResponse};
 use super::issue_time::{ClusterTime, is_stale};
-use super::retry::{Backoff, FailureSource};
+use super::retry::{Backoff, FailureSource, sleep_until};
 use super::round::Round;
 use super::{Attempt, Client, Error, key_in_query};
 use crate::clock;
@@ -44,13 +44,17 @@ impl Client {
         self.resolve_if_due().await;
         if call.is_on_keys() {
             self.refresh_if_due();
-            // A call that is not hedged soon must not be the one that finds out whether an endpoint hangs.
-            let needs_check = (call.is_bulk() || !self.may_hedge(call)) && self.table().is_first_in_doubt(self.order);
-            if needs_check || (self.issue_time.is_some() && *self.cluster_time() == ClusterTime::Unknown) {
+
+            // A call that is hedged late or never would wait long for a hung endpoint, so a cheap request goes first.
+            let fails_over_slowly = call.is_bulk() || !self.may_hedge(call);
+            let needs_endpoint_check = fails_over_slowly && self.table().is_first_in_doubt(self.order);
+            let needs_cluster_time = self.issue_time.is_some() && *self.cluster_time() == ClusterTime::Unknown;
+            if needs_endpoint_check || needs_cluster_time {
                 Box::pin(self.find_node(deadline)).await?;
             }
         }
 
+        // A key with a `.` or `..` segment moves into the query, because load balancers normalise paths.
         // A node of release 0.2.0 or older refuses a key in the query, and then gets the original path below.
         if let Some(target) = key_in_query::rewrite_target(&call.path_and_query) {
             let response = self.send_to(&target, call, deadline).await?;
@@ -68,13 +72,18 @@ impl Client {
 
     /// Waits until the limit on concurrent calls admits this one. Returns `None` for a call that is exempt.
     async fn wait_for_slot(&self, call: &ApiCall, deadline: Instant) -> Result<Option<SemaphorePermit<'_>>, Error> {
-        if !self.may_be_balanced || !call.is_on_keys() || call.is_for_lease() {
+        // A lock's renewal must not wait behind the application's calls, or its lease could expire.
+        let is_limited = self.may_be_balanced && call.is_on_keys() && !call.is_for_lease();
+        if !is_limited {
             return Ok(None);
         }
-        clock::until(deadline, self.call_slots.acquire()).await.map(Result::ok).ok_or_else(|| {
+
+        let Some(permit) = clock::until(deadline, self.call_slots.acquire()).await else {
             let reason = "this client's earlier calls used up the time".to_owned();
-            Error::Unreachable { attempts: vec![Attempt { endpoint: self.endpoints.join(","), reason }] }
-        })
+            return Err(Error::Unreachable { attempts: vec![Attempt { endpoint: self.endpoints.join(","), reason }] });
+        };
+        // Acquiring fails only on a closed semaphore, and this one is never closed.
+        Ok(permit.ok())
     }
 
     async fn send_to(&self, target: &str, call: &ApiCall, deadline: Instant) -> Result<BufferedResponse, Error> {
@@ -82,12 +91,10 @@ impl Client {
         let mut backoff = Backoff::until(deadline);
         loop {
             if let Some(result) = self.try_each_endpoint(target, call, deadline, &mut failures).await {
-                // Rate limits are per node. Wait for this node, since failing over would multiply the token's rate.
-                let Some(resume) = result.as_ref().ok().and_then(|response| self.rate_limit_end(response, deadline))
-                else {
-                    return result;
-                };
-                clock::until(resume, std::future::pending::<()>()).await;
+                let response = result?;
+                let Some(resume) = self.rate_limit_end(&response, deadline) else { return Ok(response) };
+                // Each node has its own rate limit, so failing over instead of waiting would multiply the token's rate.
+                sleep_until(resume).await;
                 continue;
             }
 
@@ -100,6 +107,7 @@ impl Client {
 
     /// Returns when to repeat a call that was rate limited; `None` if the response is final.
     fn rate_limit_end(&self, response: &BufferedResponse, deadline: Instant) -> Option<Instant> {
+        // A client that queries one particular node makes only one attempt per call.
         if !self.may_be_balanced {
             return None;
         }
@@ -125,19 +133,20 @@ impl Client {
         while let Some((endpoint, head)) = round.next_result().await {
             let (error, cause) = match BufferedResponse::read(&endpoint.url, head, call, deadline).await {
                 Ok(response) => {
-                    let is_result = self.record_response(&response);
+                    let is_conclusive = self.record_response(&response);
                     // A failed probe responds with 503 and plain text, which is its result and not a gateway's error.
                     let is_probe_result = call.is_probe() && response.problem().is_none();
                     let unavailability = if is_probe_result { None } else { response.unavailability_source() };
                     match unavailability {
                         Some(cause) => (response.into_error(), cause),
-                        None if is_result || call.is_read => return Some(Ok(response)),
+                        None if is_conclusive || call.is_read => return Some(Ok(response)),
                         None => {
-                            // Only a lease is worth using the rate limits of several nodes.
-                            if !call.is_for_lease() || response.retry_after().is_none() {
+                            // The write was refused. Only a rate-limited renewal or release of a lock tries more nodes.
+                            let tries_other_nodes = call.is_for_lease() && response.retry_after().is_some();
+                            if !tries_other_nodes {
                                 round.stop_launching();
                             }
-                            // An attempt that is still running may yet be applied.
+                            // The refusal is held back, because an attempt that is still running may yet be applied.
                             refusal = Some(response);
                             continue;
                         }
@@ -155,10 +164,8 @@ impl Client {
                 }
                 Err(AttemptError::Lost(reason)) => {
                     self.table().record_failure(&endpoint, clock::monotonic_now());
-                    (
-                        Error::NoAnswer { endpoint: endpoint.url, reason, outcome: call.outcome_if_lost() },
-                        FailureSource::Node,
-                    )
+                    let error = Error::NoAnswer { endpoint: endpoint.url, reason, outcome: call.outcome_if_lost() };
+                    (error, FailureSource::Node)
                 }
                 Err(error @ AttemptError::TooLong) => {
                     let reason = error.to_string();
@@ -185,15 +192,21 @@ impl Client {
         call.is_idempotent() || self.repeat_unknown_writes || error.outcome() == Outcome::NotApplied
     }
 
-    /// Notes the time in a response. Returns whether it is the operation's result whatever became of other attempts.
+    /// Records the cluster's time from a response. Returns whether the response is conclusive, which means that no
+    /// other attempt of the same call can change the outcome.
     fn record_response(&self, response: &BufferedResponse) -> bool {
         self.cluster_time().observe(response, clock::monotonic_now());
         let Some(issue_time) = &self.issue_time else { return response.status.is_success() };
-        if response.status == StatusCode::CONFLICT && response.problem().as_ref().is_some_and(is_stale) {
+
+        let is_refused_as_too_old =
+            response.status == StatusCode::CONFLICT && response.problem().as_ref().is_some_and(is_stale);
+        if is_refused_as_too_old {
             issue_time.retract_attempt();
             return false;
         }
-        // Nodes look up the idempotency key first.
+
+        // This write has an idempotency key, which nodes look up first. Had another attempt been applied, the node
+        // would have returned that result instead of a conflict or a failed condition.
         response.status.is_success()
             || matches!(response.status, StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED)
     }

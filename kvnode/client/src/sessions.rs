@@ -35,10 +35,13 @@ impl SessionPool {
 
     pub(super) fn reserve(self: &Arc<Self>, key: &[u8]) -> SessionGuard {
         let mut state = self.state();
-        let mut slot = (Bytes::copy_from_slice(key), 0);
-        while state.busy.contains(&slot) {
-            slot.1 += 1;
+        let key = Bytes::copy_from_slice(key);
+        let mut session_index = 0;
+        while state.busy.contains(&(key.clone(), session_index)) {
+            session_index += 1;
         }
+
+        let slot = (key, session_index);
         state.busy.insert(slot.clone());
         state.last_number += 1;
         SessionGuard { sessions: Arc::clone(self), slot, number: state.last_number }

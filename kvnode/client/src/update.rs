@@ -97,9 +97,8 @@ impl Client {
     ) -> Result<Changed, WriteError> {
         let write = self.named_write(key, precondition, value, put)?;
         let deadline = clock::monotonic_now() + self.timeout;
-        Ok(parse_conditional_result(
-            self.retry_until_decided(&write, attempt_timeout_for(put.options), deadline).await?,
-        )?)
+        let response = self.retry_until_decided(&write, attempt_timeout_for(put.options), deadline).await?;
+        Ok(parse_conditional_result(response)?)
     }
 
     /// Replaces the value of a key by `change(value)` atomically, and returns the new value. None stands for a missing
@@ -151,10 +150,23 @@ impl Client {
             Some(value) => put_call(key, value, put)?,
             None => delete_call(key, put.options)?,
         };
-        let mut call = with_condition(call, precondition, Some(&format!("{:032x}", rand::random::<u128>())));
+        let idempotency_key = format!("{:032x}", rand::random::<u128>());
+        let mut call = with_condition(call, precondition, Some(&idempotency_key));
+
         let session = self.sessions.reserve(key);
         call.headers.push((KV_SESSION, format!("{}:{}", session.id(), session.number)));
         Ok(NamedWrite::new(call, session))
+    }
+
+    /// Adjusts the `requested` timeout of a write's next attempt for hedging and for the deadline.
+    fn next_attempt_timeout(&self, requested: Duration, deadline: Instant) -> Duration {
+        let has_several_nodes = self.endpoints.len() > 1 || self.table().has_several_addresses();
+        // Hedging a write needs an issue time, which comes from the cluster's time.
+        let is_hedged = has_several_nodes && self.cluster_time().seconds_at(deadline).is_some();
+
+        // A hedged attempt tries other nodes by itself, so ending it early would only add load to a slow cluster.
+        let timeout = if is_hedged { requested.max(DEFAULT_ATTEMPT_TIMEOUT) } else { requested };
+        timeout.min(deadline.saturating_duration_since(clock::monotonic_now()))
     }
 
     /// Repeats a write until it succeeds or its condition fails.
@@ -165,13 +177,10 @@ impl Client {
         deadline: Instant,
     ) -> Result<BufferedResponse, Error> {
         let mut backoff = Backoff::until(deadline);
+        // An error of unknown outcome is reported in place of later ones, because that attempt may have been applied.
         let mut first_unknown: Option<Error> = None;
         loop {
-            // Where hedging tries the other nodes, ending an attempt early would only add to the load of a slow cluster.
-            let has_choice = self.endpoints.len() > 1 || self.table().has_several_addresses();
-            let is_hedged = has_choice && self.cluster_time().seconds_at(deadline).is_some();
-            let timeout = if is_hedged { attempt_timeout.max(DEFAULT_ATTEMPT_TIMEOUT) } else { attempt_timeout };
-            let timeout = timeout.min(deadline.saturating_duration_since(clock::monotonic_now()));
+            let timeout = self.next_attempt_timeout(attempt_timeout, deadline);
 
             let client = Self { timeout, issue_time: Some(write.issued.clone()), ..self.clone() };
             let mut error = match client.send(&write.call).await {
@@ -182,22 +191,22 @@ impl Client {
                 Err(error) => error,
             };
 
-            // A stale write needs a new issue time, with which nodes may treat it as a new write. Unless the caller
-            // allows that, it gets one only if no earlier attempt may have arrived.
+            // Nodes refuse a write as stale if its issue time is too old. With a new time it could be applied twice, so
+            // it is retried only if the caller accepts that, or if no earlier attempt can have arrived.
             if let Error::Refused { problem, .. } = &mut error
                 && is_stale(problem)
             {
                 if write.may_reissue {
                     write.issued.reset();
-                } else if write.issued.is_fixed() {
+                } else if write.may_have_arrived() {
                     return Err(first_unknown.unwrap_or(error));
                 } else {
                     problem.outcome = Outcome::NotApplied;
                 }
             }
 
-            // A later refusal does not undo an attempt that may have been applied.
-            if !is_temporary(&error) || error.is_untrusted() || !backoff.wait().await {
+            let is_retryable = is_temporary(&error) && !error.is_untrusted();
+            if !is_retryable || !backoff.wait().await {
                 return Err(first_unknown.unwrap_or(error));
             }
             if first_unknown.is_none() && error.outcome() == Outcome::Unknown {

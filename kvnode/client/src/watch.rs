@@ -102,8 +102,7 @@ impl Watching {
                     self.cursor = id.or(self.cursor.take());
                     match event {
                         // A node of release 0.2.0 watches the key as a prefix, so it also reports other keys.
-                        Some(Ok(Event::Put(item) | Event::Delete(item)))
-                            if self.exact_key.as_ref().is_some_and(|only| *only != item.key) => {}
+                        Some(Ok(Event::Put(item) | Event::Delete(item))) if self.is_unwatched_key(&item.key) => {}
                         Some(Ok(event)) => return Ok(event),
                         Some(Err(reason)) => return Err(self.close_with_error(reason)),
                         None => {}
@@ -117,6 +116,10 @@ impl Watching {
     fn close_with_error(&mut self, reason: String) -> Error {
         let endpoint = self.stream.take().map(|(endpoint, _)| endpoint.url).unwrap_or_default();
         Error::BadAnswer { endpoint, reason, outcome: Outcome::NotApplied }
+    }
+
+    fn is_unwatched_key(&self, key: &str) -> bool {
+        self.exact_key.as_deref().is_some_and(|watched| watched != key)
     }
 
     /// Reads the next chunk into the buffer, or opens a new stream if there is none.
@@ -133,18 +136,22 @@ impl Watching {
         let read = clock::until(clock::monotonic_now() + CHECK_INTERVAL, stream.chunk()).await;
         let now = clock::monotonic_now();
         let mut table = self.client.table();
-        // A failure that another call recorded ends the stream early, if no data has arrived since and another
-        // endpoint is now preferred.
-        let has_failed = table.failed_at(endpoint).is_some_and(|at| self.last_data < at && at + CHECK_INTERVAL < now)
-            && table.ordered(self.client.order)[0] != *endpoint;
+
+        // Another call may find the node down long before the read timeout. The watch then moves to a better endpoint,
+        // unless data has arrived since that failure.
+        let is_silent_since_failure = table
+            .failed_at(endpoint)
+            .is_some_and(|failed_at| self.last_data < failed_at && failed_at + CHECK_INTERVAL < now);
+        let should_move = is_silent_since_failure && table.ordered(self.client.order)[0] != *endpoint;
+        let keeps_waiting = !should_move && now < self.last_data + READ_TIMEOUT;
 
         match read {
             Some(Ok(Some(chunk))) if self.buffer.len() + chunk.len() <= MAX_EVENT_BYTES => {
                 self.buffer.extend_from_slice(&chunk);
                 self.last_data = now;
             }
-            None if !has_failed && now < self.last_data + READ_TIMEOUT => {}
-            // The stream ended, broke or is silent, so resume on another node.
+            None if keeps_waiting => {}
+            // The stream ended, broke, is silent or sent an oversized event, so the watch resumes on another node.
             _ => {
                 table.record_failure(endpoint, now);
                 self.stream = None;
@@ -155,10 +162,11 @@ impl Watching {
 
     async fn open(&self) -> Result<(Endpoint, reqwest::Response), Error> {
         if self.exact_key.is_some() {
+            let rejects_key_parameter =
+                |error: &Error| error.problem().is_some_and(|problem| problem.detail.contains("no parameter \"key\""));
             match self.open_by("key").await {
                 // A node of release 0.2.0 watches only prefixes. `next_event` drops the events of other keys.
-                Err(error)
-                    if error.problem().is_some_and(|problem| problem.detail.contains("no parameter \"key\"")) => {}
+                Err(error) if rejects_key_parameter(&error) => {}
                 opened => return opened,
             }
         }

@@ -54,6 +54,7 @@ fn read_setting(name: &str, item: &Item) -> Result<(&'static str, Vec<String>), 
     };
     let value = item.as_value().ok_or_else(|| "expected a value, found a table".to_owned())?;
 
+    // A list may also be written as one string, such as "a,b", which `parse` splits later.
     if *is_list && !value.is_str() {
         let array = value.as_array().ok_or_else(|| "expected a list of strings, [\"…\"]".to_owned())?;
         let texts: Option<Vec<String>> = array.iter().map(|entry| entry.as_str().map(str::to_owned)).collect();

@@ -20,6 +20,9 @@ use super::{
     Addresses, ApiCertificate, Authentication, Config, Credentials, Limits, LogSettings, StorageEngine, StorageSettings,
 };
 
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+const TIB: u64 = 1 << 40;
 /// Maximum number of seed addresses. They are tried in turn, and a longer list is probably a mistake.
 const MAX_JOIN_ADDRESSES: usize = 32;
 /// Maximum number of trusted proxy networks. Every proxied request is matched against the list.
@@ -50,6 +53,14 @@ struct SettingsParser<'a> {
     errors: Vec<ConfigError>,
 }
 
+/// The default and the inclusive bounds of a numeric setting.
+#[derive(Clone, Copy)]
+struct NumberRule {
+    default: u64,
+    min: u64,
+    max: u64,
+}
+
 impl SettingsParser<'_> {
     fn config(&mut self) -> Option<Config> {
         let data_dir = self.text("data-dir");
@@ -61,8 +72,10 @@ impl SettingsParser<'_> {
         let credentials = self.credentials();
         let authentication = self.authentication(addresses.as_ref());
         let join = self.join();
+        let lacks_credentials_to_join = !join.is_empty() && credentials.is_none();
         // With a ca-file, `credentials` has already reported the files that are missing.
-        if !join.is_empty() && credentials.is_none() && self.settings.get("ca-file").is_none() {
+        let is_already_reported = self.settings.get("ca-file").is_some();
+        if lacks_credentials_to_join && !is_already_reported {
             let message =
                 "needs the cluster's ca-file, cert-file, key-file and gossip-key-file (kvnode make-credentials)";
             self.error("join", message.to_owned());
@@ -84,7 +97,7 @@ impl SettingsParser<'_> {
             bootstrap: self.bootstrap(),
             replicas: self.replicas(),
             partitions: self.partitions(),
-            worker_threads: usize::try_from(self.number("worker-threads", 0, 0, 256)).unwrap_or(0),
+            worker_threads: self.worker_threads(),
             storage: self.storage(),
             limits: self.limits(),
             drain_timeout: self.duration("drain-timeout", Duration::from_secs(10)),
@@ -141,14 +154,14 @@ impl SettingsParser<'_> {
         self.value(name, default, |text| text.parse().map(Some).map_err(|error: T::Err| error.to_string()))
     }
 
-    fn number(&mut self, name: &str, default: u64, min: u64, max: u64) -> u64 {
+    fn number(&mut self, name: &str, NumberRule { default, min, max }: NumberRule) -> u64 {
         self.value(name, default, |text| match text.parse::<u64>() {
             Ok(number) if (min..=max).contains(&number) => Ok(number),
             _ => Err(format!("expected a whole number from {min} to {max}, found {text:?}")),
         })
     }
 
-    fn bytes(&mut self, name: &str, default: u64, min: u64, max: u64) -> u64 {
+    fn bytes(&mut self, name: &str, NumberRule { default, min, max }: NumberRule) -> u64 {
         self.value(name, default, |text| match parse_bytes(text)? {
             size if (min..=max).contains(&size) => Ok(size),
             _ => Err(format!("expected {min} to {max} bytes, found {text}")),
@@ -181,33 +194,37 @@ impl SettingsParser<'_> {
         self.address("listen-api", SocketAddr::from(([127, 0, 0, 1], 8080)))
     }
 
+    /// Parses the setting `name`. It defaults to the listener's address, with `advertised_ip` in place of its IP.
+    fn advertised_address(&mut self, name: &str, listen: SocketAddr, advertised_ip: Option<IpAddr>) -> SocketAddr {
+        let default = advertised_ip.map_or(listen, |ip| SocketAddr::new(ip, listen.port()));
+        let address = self.address(name, default);
+
+        // Only an explicit wildcard is an error. If the default is a wildcard, the node detects its own address.
+        let explicit = self.settings.get(name).and_then(|value| value.texts.first()?.parse::<SocketAddr>().ok());
+        if explicit.is_some_and(|explicit| explicit.ip().is_unspecified()) {
+            self.error(name, format!("{address} cannot be reached by others; name an address of this host"));
+        }
+        address
+    }
+
     fn addresses(&mut self) -> Option<Addresses> {
         let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let listen_api = self.listen_api();
         let listen_peer = self.address("listen-peer", loopback(7946));
         let listen_gossip = self.address("listen-gossip", loopback(7947));
 
-        let shared_ip = self.value("advertise-address", None, |text| match parse_ip(text) {
+        let advertised_ip = self.value("advertise-address", None, |text| match parse_ip(text) {
             Some(ip) if !ip.is_unspecified() => Ok(Some(ip)),
             _ => Err(format!("expected an IP address of this host without a port, found {text:?}")),
         });
-        let mut advertised = |name, listen: SocketAddr| {
-            let address = self.address(name, shared_ip.map_or(listen, |ip| SocketAddr::new(ip, listen.port())));
-            // A wildcard inherited from the listener means that the address is detected, so only a given one is wrong.
-            let given = self.settings.get(name).and_then(|value| value.texts.first()?.parse::<SocketAddr>().ok());
-            if given.is_some_and(|given| given.ip().is_unspecified()) {
-                self.error(name, format!("{address} cannot be reached by others; name an address of this host"));
-            }
-            address
-        };
 
         let addresses = Addresses {
             listen_api,
             listen_peer,
             listen_gossip,
-            advertise_api: advertised("advertise-api", listen_api),
-            advertise_peer: advertised("advertise-peer", listen_peer),
-            advertise_gossip: advertised("advertise-gossip", listen_gossip),
+            advertise_api: self.advertised_address("advertise-api", listen_api, advertised_ip),
+            advertise_peer: self.advertised_address("advertise-peer", listen_peer, advertised_ip),
+            advertise_gossip: self.advertised_address("advertise-gossip", listen_gossip, advertised_ip),
         };
 
         if listen_api == listen_peer {
@@ -325,7 +342,7 @@ impl SettingsParser<'_> {
 
     fn replicas(&mut self) -> Option<u8> {
         self.settings.get("replicas")?;
-        u8::try_from(self.number("replicas", 3, 1, MAX_REPLICAS as u64)).ok()
+        u8::try_from(self.number("replicas", NumberRule { default: 3, min: 1, max: MAX_REPLICAS as u64 })).ok()
     }
 
     fn partitions(&mut self) -> u32 {
@@ -335,29 +352,42 @@ impl SettingsParser<'_> {
         })
     }
 
+    fn worker_threads(&mut self) -> usize {
+        let count = self.number("worker-threads", NumberRule { default: 0, min: 0, max: 256 });
+        usize::try_from(count).unwrap_or(0)
+    }
+
+    fn disk_floor_percent(&mut self) -> u8 {
+        const DEFAULT: u8 = 5;
+        let percent = self.number("disk-floor", NumberRule { default: u64::from(DEFAULT), min: 0, max: 50 });
+        u8::try_from(percent).unwrap_or(DEFAULT)
+    }
+
     fn storage(&mut self) -> StorageSettings {
         let engines =
             [("sled", StorageEngine::Sled), ("fjall", StorageEngine::Fjall), ("memory", StorageEngine::Memory)];
         StorageSettings {
             engine: self.choice("storage-engine", &engines),
             cache_bytes: self.cache_bytes(),
-            disk_floor_percent: u8::try_from(self.number("disk-floor", 5, 0, 50)).unwrap_or(5),
-            hint_bytes: self.bytes("hint-size", 1 << 30, 0, 1 << 40),
+            disk_floor_percent: self.disk_floor_percent(),
+            hint_bytes: self.bytes("hint-size", NumberRule { default: GIB, min: 0, max: TIB }),
             hint_age: self.duration("hint-age", Duration::from_secs(3 * 3600)),
         }
     }
 
     fn cache_bytes(&mut self) -> Option<u64> {
         self.settings.get("cache-size")?;
-        Some(self.bytes("cache-size", 64 << 20, 1 << 20, 1 << 40))
+        Some(self.bytes("cache-size", NumberRule { default: 64 * MIB, min: MIB, max: TIB }))
     }
 
     fn limits(&mut self) -> Limits {
         let to_usize = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         Limits {
-            max_value_bytes: to_usize(self.bytes("max-value-size", 1 << 20, 1, 1 << 20)),
-            max_connections: to_usize(self.number("max-connections", 4096, 1, 65_536)),
-            max_in_flight: to_usize(self.number("max-in-flight", 1024, 1, 65_536)),
+            max_value_bytes: to_usize(self.bytes("max-value-size", NumberRule { default: MIB, min: 1, max: MIB })),
+            max_connections: to_usize(
+                self.number("max-connections", NumberRule { default: 4096, min: 1, max: 65_536 }),
+            ),
+            max_in_flight: to_usize(self.number("max-in-flight", NumberRule { default: 1024, min: 1, max: 65_536 })),
         }
     }
 }

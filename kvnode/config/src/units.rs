@@ -33,19 +33,31 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 /// Parses CIDR notation into an address and a prefix length. A bare address means a single host.
 pub fn parse_network(text: &str) -> Result<(IpAddr, u8), String> {
     let syntax_error = || format!("expected an address or a network such as 10.0.9.0/24, found {text:?}");
-    let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+    let (address, length_text) = match text.split_once('/') {
+        Some((address, length_text)) => (address, Some(length_text)),
+        None => (text, None),
+    };
     let address: IpAddr = address.parse().map_err(|_| syntax_error())?;
-    let (value, width) = match address {
+    let (address_bits, address_length) = match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
         IpAddr::V6(address) => (address.to_bits(), 128),
     };
-    let bits = bits.map_or(Ok(width), str::parse).ok().filter(|bits: &u8| *bits <= width).ok_or_else(syntax_error)?;
-
-    let host_mask = u128::MAX.checked_shr(u128::BITS - u32::from(width - bits)).unwrap_or(0);
-    if value & host_mask != 0 {
-        return Err(format!("{address} is an address within a network of {bits} bits; name the network's own"));
+    let prefix_length: u8 = match length_text {
+        Some(length_text) => length_text.parse().map_err(|_| syntax_error())?,
+        None => address_length,
+    };
+    if prefix_length > address_length {
+        return Err(syntax_error());
     }
-    Ok((address, bits))
+
+    // In a network's own address, all bits after the prefix are zero.
+    let host_length = u32::from(address_length - prefix_length);
+    if address_bits.trailing_zeros() < host_length {
+        return Err(format!(
+            "{address} is an address within a network of {prefix_length} bits; name the network's own"
+        ));
+    }
+    Ok((address, prefix_length))
 }
 
 /// Splits `a,b`, `a b`, `["a", "b"]` or `[a b]`, which is how a Go template prints a list.
@@ -104,7 +116,8 @@ pub(crate) fn parse_certificate_host(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('.').unwrap_or(text);
     let labels = name.strip_prefix("*.").unwrap_or(name);
     // A name that ends in a number is a mistyped address.
-    let ends_in_number = labels.rsplit('.').take(1).all(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
+    let last_label = labels.rsplit('.').next().unwrap_or(labels);
+    let ends_in_number = last_label.bytes().all(|byte| byte.is_ascii_digit());
     if name.len() >= MAX_HOST_BYTES || ends_in_number || !labels.split('.').all(is_label) {
         return Err(format!("expected a DNS name or an IP address without a port, found {text:?}"));
     }

@@ -147,9 +147,10 @@ fn parse_label(text: &str, what: &'static str, max: usize) -> Result<Arc<str>, I
         return Err(IdError::Length { what, max, length });
     }
     for (position, found) in text.chars().enumerate() {
-        let edge = position == 0 || position + 1 == length;
-        let plain = found.is_ascii_lowercase() || found.is_ascii_digit();
-        if !(plain || (found == '-' && !edge)) {
+        let is_first_or_last = position == 0 || position + 1 == length;
+        let is_inner_hyphen = found == '-' && !is_first_or_last;
+        let is_allowed = found.is_ascii_lowercase() || found.is_ascii_digit() || is_inner_hyphen;
+        if !is_allowed {
             return Err(IdError::Character { what, found, position });
         }
     }

@@ -94,23 +94,28 @@ impl IssuedCertificates<'_> {
     /// Returns a warning for each kind of certificate that has expired or soon will.
     #[must_use]
     pub fn conditions(&self, now: i64) -> Vec<Condition> {
-        let ca = self.ca.filter(|ca| is_expiring(*ca, CA_WARNING, now));
+        let expiring_ca = self.ca.filter(|ca| is_expiring(*ca, CA_WARNING, now));
         // No certificate outlives its CA, so a renewal does not help once that expires.
-        let remedy = match ca {
+        let remedy = match expiring_ca {
             Some(_) if self.has_newer_ca => finish_rotation_advice(),
             Some(_) => advice("replace the CA", &["kvctl certs rotate-ca"]),
             None => advice("renew the certificates", &["kvctl certs renew"]),
         };
 
-        let balancer = self.balancer.filter(|it| is_expiring(*it, CERTIFICATE_WARNING, now));
-        let predicates = [
-            (CredentialTopic::CA_EXPIRY, ca.map(|it| describe_expiry(it.not_after, now))),
-            (CredentialTopic::NODE_EXPIRY, describe_first_expiry(&self.nodes, now)),
-            (CredentialTopic::BALANCER_EXPIRY, balancer.map(|it| describe_expiry(it.not_after, now))),
-        ];
-        let warning =
-            |(topic, predicate): (_, Option<String>)| Some(expiry_warning(topic, &predicate?, remedy.clone(), now));
-        predicates.into_iter().filter_map(warning).collect()
+        let mut warnings = Vec::new();
+        let mut warn = |topic, expiry: &str| warnings.push(expiry_warning(topic, expiry, remedy.clone(), now));
+        if let Some(ca) = expiring_ca {
+            warn(CredentialTopic::CA_EXPIRY, &describe_expiry(ca.not_after, now));
+        }
+        if let Some(expiry) = describe_first_expiry(&self.nodes, now) {
+            warn(CredentialTopic::NODE_EXPIRY, &expiry);
+        }
+        if let Some(balancer) = self.balancer
+            && is_expiring(balancer, CERTIFICATE_WARNING, now)
+        {
+            warn(CredentialTopic::BALANCER_EXPIRY, &describe_expiry(balancer.not_after, now));
+        }
+        warnings
     }
 }
 
@@ -120,8 +125,8 @@ pub fn finish_rotation_advice() -> Advice {
     advice("give every client the new CA bundle, then finish the rotation", &["kvctl certs rotate-ca --finish"])
 }
 
-fn expiry_warning(topic: CredentialTopic, predicate: &str, advice: Advice, now: i64) -> Condition {
-    topic.condition(Severity::Warning, predicate, "new connections fail after the expiry", advice, now)
+fn expiry_warning(topic: CredentialTopic, summary_end: &str, advice: Advice, now: i64) -> Condition {
+    topic.condition(Severity::Warning, summary_end, "new connections fail after the expiry", advice, now)
 }
 
 /// A short-lived certificate is reported only in its last quarter, because ACME clients renew it in the last third.
@@ -169,14 +174,15 @@ impl<'a> RingCredentials<'a> {
     }
 
     pub(super) fn conditions(&self) -> Vec<Condition> {
-        let mut conditions = self.issued().conditions(self.now);
-        let api = describe_first_expiry(&self.validities(API_CERTIFICATE), self.now).map(|predicate| {
+        let mut conditions = self.issued_certificates().conditions(self.now);
+        let api_expiry = describe_first_expiry(&self.validities(API_CERTIFICATE), self.now).map(|summary_end| {
             let action = "get a new one from its issuer and replace the files; kvctl cluster up copies them to hosts";
-            expiry_warning(CredentialTopic::API_EXPIRY, &predicate, advice(action, &[]), self.now)
+            expiry_warning(CredentialTopic::API_EXPIRY, &summary_end, advice(action, &[]), self.now)
         });
         let keyrings = self.disjoint_keyrings().or_else(|| self.difference(CredentialTopic::KEYRINGS, KEYRING));
-        let lists = self.difference(CredentialTopic::TOKEN_LISTS, TOKENS);
-        let others = [api, self.refused_file(), keyrings, lists, self.token_expiry(), self.commented_token()];
+        let token_lists = self.difference(CredentialTopic::TOKEN_LISTS, TOKENS);
+        let others =
+            [api_expiry, self.refused_file(), keyrings, token_lists, self.token_expiry(), self.commented_token()];
         conditions.extend(others.into_iter().flatten());
         conditions
     }
@@ -186,7 +192,7 @@ impl<'a> RingCredentials<'a> {
         reports.filter_map(|(member, report)| Some((member.name.as_str(), *report.validities.get(name)?))).collect()
     }
 
-    fn issued(&self) -> IssuedCertificates<'a> {
+    fn issued_certificates(&self) -> IssuedCertificates<'a> {
         let mut nodes = self.validities(CERTIFICATE);
         // Release 0.3.0 reports only the expiry of the node's certificate.
         for member in self.facts.members.iter().filter(|member| member.in_ring()) {
@@ -205,9 +211,9 @@ impl<'a> RingCredentials<'a> {
         let refusing = self.reports.iter().filter(|(_, report)| !report.refused.is_empty());
         let cause = refusing.clone().find_map(|(_, report)| report.refused.values().next())?;
         let names = format_names(refusing.map(|(member, _)| *member));
-        let predicate = format!("was refused by {names}, and the previous one stays in force");
+        let summary_end = format!("was refused by {names}, and the previous one stays in force");
         let advice = advice("correct the file before the node restarts; it is then loaded within seconds", &[]);
-        Some(CredentialTopic::REFUSED.condition(Severity::Warning, &predicate, cause, advice, self.now))
+        Some(CredentialTopic::REFUSED.condition(Severity::Warning, &summary_end, cause, advice, self.now))
     }
 
     /// A node without a common key cannot send a report, so only the refusal of its connections shows the cause.
@@ -236,6 +242,7 @@ impl<'a> RingCredentials<'a> {
         groups.sort_unstable();
         let [first, second, ..] = groups.as_slice() else { return None };
 
+        // A file that changed recently may still be on its way to the other nodes.
         let is_recent = self.reports.iter().any(|(_, report)| report.unchanged_seconds < DELIVERY_SECONDS);
         let severity = if is_recent { Severity::Notice } else { Severity::Warning };
         Some(self.difference_condition(topic, severity, &format!("one version is on {first}, another on {second}")))
@@ -246,30 +253,37 @@ impl<'a> RingCredentials<'a> {
         topic.condition(severity, "differ between nodes", cause, advice, self.now)
     }
 
-    /// Only a notice, because a token may be meant to expire.
+    /// Reports tokens that have expired or soon will. This is only a notice, because a token may be meant to expire.
     fn token_expiry(&self) -> Option<Condition> {
         let tokens = self.reports.iter().map(|(_, report)| &report.token_expiries).find(|it| !it.is_empty())?;
-        let limit = self.now.unsigned_abs() + EXPIRY_NOTICE;
-        let mut expiring: Vec<(u64, &String)> =
-            tokens.iter().filter_map(|(name, at)| Some((at.filter(|at| *at <= limit)?, name))).collect();
+        let notice_end = self.now.unsigned_abs() + EXPIRY_NOTICE;
+        let mut expiring: Vec<(u64, &String)> = Vec::new();
+        for (name, expiry) in tokens {
+            if let Some(at) = *expiry
+                && at <= notice_end
+            {
+                expiring.push((at, name));
+            }
+        }
+
         // Tokens that still work come first, so that long-expired ones do not hide them.
         expiring.sort_unstable_by_key(|(at, name)| (at.cast_signed() < self.now, *at, *name));
         let (at, name) = expiring.first()?;
 
         let commands = token_rotation_commands(expiring.iter().map(|(_, name)| name.as_str()), tokens);
-        let predicate =
+        let summary_end =
             format!("{name} {}{}", describe_expiry(at.cast_signed(), self.now), describe_others(expiring.len()));
         let advice = Advice { action: "give its clients a new token, and revoke the old one".to_owned(), commands };
         let cause = "its requests get 401 after the expiry";
-        Some(CredentialTopic::TOKEN_EXPIRY.condition(Severity::Notice, &predicate, cause, advice, self.now))
+        Some(CredentialTopic::TOKEN_EXPIRY.condition(Severity::Notice, &summary_end, cause, advice, self.now))
     }
 
     fn commented_token(&self) -> Option<Condition> {
         let (member, report) = self.reports.iter().find(|(_, report)| !report.commented_tokens.is_empty())?;
-        let predicate = format!("is still valid on {}: {}", member.name, report.commented_tokens.join(", "));
+        let summary_end = format!("is still valid on {}: {}", member.name, report.commented_tokens.join(", "));
         let cause = "'# ' before a token with a key prefix only hides it from release 0.1.0";
         let advice = advice("delete the line to revoke the token, or remove the '# ' to keep it", &[]);
-        Some(CredentialTopic::COMMENTED.condition(Severity::Notice, &predicate, cause, advice, self.now))
+        Some(CredentialTopic::COMMENTED.condition(Severity::Notice, &summary_end, cause, advice, self.now))
     }
 }
 
@@ -280,6 +294,7 @@ fn token_rotation_commands<'a>(
 ) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
     for name in expiring.take(MAX_ADVISED_TOKENS) {
+        // A rotation keeps the old token as `NAME.previous`, so one that an earlier rotation left is revoked first.
         let is_previous = name.ends_with(PREVIOUS_SUFFIX);
         let previous = if is_previous { name.to_owned() } else { format!("{name}{PREVIOUS_SUFFIX}") };
         let revoke = format!("kvctl token revoke {previous}");

@@ -140,7 +140,7 @@ impl Member {
 
 impl Facts {
     /// Finds the running node with the name of an unreachable ring member: the same node, restarted without its data.
-    pub(super) fn successor(&self, ring_member: &Member) -> Option<&Member> {
+    pub(super) fn restarted_without_data(&self, ring_member: &Member) -> Option<&Member> {
         if !ring_member.in_ring() || ring_member.is_reachable() {
             return None;
         }
@@ -164,6 +164,15 @@ impl Facts {
 
     pub(super) fn timestamp_seconds_ago(&self, seconds: u64) -> String {
         times::moment(self.now_micros.saturating_sub(seconds.saturating_mul(1_000_000))).unwrap_or_default()
+    }
+
+    /// Formats a past time, rounded to a whole number of seconds before now. An unknown time counts as now.
+    pub(super) fn timestamp_at(&self, micros: u64) -> String {
+        self.timestamp_seconds_ago(self.seconds_since(micros))
+    }
+
+    pub(super) fn has_ring(&self) -> bool {
+        self.epoch > 0
     }
 
     /// Whole seconds since a time; 0 if it is unknown or in the future.

@@ -43,7 +43,7 @@ fn reporting<'a>(facts: &'a Facts, failures: &'a FailuresById) -> impl Iterator<
     members.filter_map(|member| Some((member, failures.get(&member.id)?)))
 }
 
-/// Returns the facts from which availability follows. There a store that refuses writes counts like a hung disk.
+/// Marks each store that refuses writes as a hung disk, so that availability counts it as readable but not writable.
 pub(super) fn facts_for_availability<'a>(facts: &'a Facts, failures: &FailuresById) -> Cow<'a, Facts> {
     let mut adjusted = Cow::Borrowed(facts);
     for (index, member) in facts.members.iter().enumerate() {
@@ -68,7 +68,8 @@ pub(super) fn store_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Co
             );
             ((summary, cause.to_owned()), action)
         } else {
-            let texts = (format!("the store of {name} cannot write"), failures.commits.clone()?);
+            let last_commit_error = failures.commits.clone()?;
+            let texts = (format!("the store of {name} cannot write"), last_commit_error);
             (texts, format!("check the disk and the file system of {name}; it recovers by itself"))
         };
         Some(facts.warning(ConditionKind::StoreFailing, Some(member), texts, advice(action, &[])))
@@ -79,7 +80,8 @@ pub(super) fn store_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Co
 pub(super) fn request_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Condition> {
     let condition = |(member, failures): (&Member, &WorkFailures)| {
         let name = &member.name;
-        let texts = (format!("requests through {name} fail"), failures.requests.clone()?);
+        let last_error = failures.requests.clone()?;
+        let texts = (format!("requests through {name} fail"), last_error);
         let action =
             format!("check the log, the load and the limits of {name}, and that large packets reach its peers");
         Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), texts, advice(action, &[])))

@@ -35,17 +35,28 @@ impl Journal {
             self.condition_starts.insert(key, condition.since.clone());
         }
 
-        // The loop removed the conditions that continue, so the rest have cleared.
-        let cleared =
-            previous_starts.keys().filter_map(|(kind, node, _)| cleared_event_text(*kind, node.as_deref()?, health));
-        let notices: Vec<String> = self.detect_restarts(health).into_iter().chain(cleared).collect();
-        for (severity, text) in notices.into_iter().map(|text| (Severity::Notice, text)).chain(begun) {
-            if self.events.len() == MAX_EVENTS {
-                self.events.pop_front();
+        for text in self.detect_restarts(health) {
+            self.push_event(&health.at, Severity::Notice, text);
+        }
+        // The conditions that continue were removed from `previous_starts`, so the rest have cleared.
+        for (kind, node, _) in previous_starts.keys() {
+            if let Some(name) = node
+                && let Some(text) = cleared_event_text(*kind, name, health)
+            {
+                self.push_event(&health.at, Severity::Notice, text);
             }
-            self.events.push_back(HealthEvent { at: health.at.clone(), severity, text });
+        }
+        for (severity, text) in begun {
+            self.push_event(&health.at, severity, text);
         }
         health.events = self.events();
+    }
+
+    fn push_event(&mut self, at: &str, severity: Severity, text: String) {
+        if self.events.len() == MAX_EVENTS {
+            self.events.pop_front();
+        }
+        self.events.push_back(HealthEvent { at: at.to_owned(), severity, text });
     }
 
     /// The events so far, oldest first.

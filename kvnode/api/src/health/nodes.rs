@@ -11,7 +11,7 @@ use crate::types::{Advice, Condition, ConditionKind, NodeState, Severity};
 const MIB: u64 = 1024 * 1024;
 
 pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
-    if facts.epoch == 0 {
+    if !facts.has_ring() {
         return vec![no_ring_condition(facts)];
     }
 
@@ -21,9 +21,9 @@ pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
             if facts.is_spare(member) {
                 conditions.push(not_in_ring(facts, member));
             }
-        } else if let Some(successor) = facts.successor(member) {
-            conditions.push(data_lost_condition(facts, index, successor));
-            conditions.extend(wrong_zone_condition(facts, member, successor));
+        } else if let Some(restarted) = facts.restarted_without_data(member) {
+            conditions.push(data_lost_condition(facts, index, restarted));
+            conditions.extend(wrong_zone_condition(facts, restarted, member.ring_zone.as_ref()));
         } else if member.is_down() {
             conditions.push(node_down_condition(facts, member));
         } else {
@@ -35,7 +35,7 @@ pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
                 draining_condition,
             ];
             conditions.extend(checks.into_iter().filter_map(|check| check(facts, member)));
-            conditions.extend(wrong_zone_condition(facts, member, member));
+            conditions.extend(wrong_zone_condition(facts, member, member.ring_zone.as_ref()));
         }
     }
     conditions
@@ -83,7 +83,7 @@ fn node_down_condition(facts: &Facts, member: &Member) -> Condition {
         NodeState::Left => (format!("{name} is stopped"), "it shut down cleanly".to_owned()),
         _ => (format!("{name} is down"), "it stopped responding to gossip probes".to_owned()),
     };
-    let since = facts.timestamp_seconds_ago(facts.seconds_since(member.since_micros));
+    let since = facts.timestamp_at(member.since_micros);
     Condition { since, ..facts.warning(ConditionKind::NodeDown, Some(member), texts, restart_advice(member)) }
 }
 
@@ -93,8 +93,9 @@ fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
     let is_cut_off = |other: &&Member| other.report().is_some_and(|report| report.disconnected.contains(&member.id));
     let cut_off = format_names(facts.members.iter().filter(|other| other.in_ring()).filter(is_cut_off));
 
-    let mut remedy = restart_advice(member);
+    let remedy;
     let texts = if !member.is_reachable() {
+        remedy = restart_advice(member);
         (format!("{name} does not respond"), format!("{observer} gets no report from it"))
     } else if !member.serves() && member.has_full_disk() {
         remedy = free_space_advice(member);
@@ -115,20 +116,20 @@ fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
 }
 
 /// Whether some partition of a lost node has too few complete replicas for the ring to rebuild it by itself.
-fn needs_forced_recovery(facts: &Facts, lost: usize) -> bool {
-    facts.partitions_of(lost).any(|partition| {
+fn needs_forced_recovery(facts: &Facts, lost_index: usize) -> bool {
+    facts.partitions_of(lost_index).any(|partition| {
         let holders = facts.assignment[partition].iter().filter_map(|holder| facts.members.get(*holder));
-        let intact =
-            holders.filter(|holder| facts.successor(holder).is_none() && holder.has_complete_replica(partition));
-        intact.count() < min_voting_replicas(facts.replicas)
+        let is_intact =
+            |holder: &&Member| facts.restarted_without_data(holder).is_none() && holder.has_complete_replica(partition);
+        holders.filter(is_intact).count() < min_voting_replicas(facts.replicas)
     })
 }
 
-fn data_lost_condition(facts: &Facts, lost: usize, successor: &Member) -> Condition {
-    let name = &successor.name;
-    let quarantine = successor.report().and_then(|report| report.quarantine.clone());
+fn data_lost_condition(facts: &Facts, lost_index: usize, restarted: &Member) -> Condition {
+    let name = &restarted.name;
+    let quarantine = restarted.report().and_then(|report| report.quarantine.clone());
     let cause = quarantine.unwrap_or_else(|| "it started with an empty data directory".to_owned());
-    let advice = if needs_forced_recovery(facts, lost) {
+    let advice = if needs_forced_recovery(facts, lost_index) {
         let action = "too few replicas are left for a rebuild: restore the lost disks, or accept the loss of writes";
         advice(action, &["kvctl ring force-recover"])
     } else {
@@ -136,7 +137,7 @@ fn data_lost_condition(facts: &Facts, lost: usize, successor: &Member) -> Condit
     };
     facts.warning(
         ConditionKind::DataLost,
-        Some(successor),
+        Some(restarted),
         (format!("{name} came back without its data"), cause),
         advice,
     )
@@ -158,18 +159,21 @@ fn store_failing_condition(facts: &Facts, member: &Member) -> Option<Condition> 
 }
 
 fn disk_full_condition(facts: &Facts, member: &Member) -> Option<Condition> {
-    let cause = member.report().filter(|report| report.disk_full)?.disk.map_or_else(
-        || "its free space is below the floor".to_owned(),
-        |disk| format!("{} MiB are free and writes need {} MiB", disk.free_bytes / MIB, disk.floor_bytes.div_ceil(MIB)),
-    );
+    let report = member.report().filter(|report| report.disk_full)?;
+    let cause = match report.disk {
+        Some(disk) => {
+            format!("{} MiB are free and writes need {} MiB", disk.free_bytes / MIB, disk.floor_bytes.div_ceil(MIB))
+        }
+        None => "its free space is below the floor".to_owned(),
+    };
     let texts = (format!("the disk of {} is full", member.name), cause);
     Some(facts.warning(ConditionKind::DiskFull, Some(member), texts, free_space_advice(member)))
 }
 
-fn wrong_zone_condition(facts: &Facts, ring_member: &Member, running: &Member) -> Option<Condition> {
+fn wrong_zone_condition(facts: &Facts, running: &Member, ring_zone: Option<&String>) -> Option<Condition> {
     let name = &running.name;
     let zone = &running.zone;
-    let expected = ring_member.ring_zone.as_ref().filter(|expected| *expected != zone)?;
+    let expected = ring_zone.filter(|expected| *expected != zone)?;
     let summary = format!("{name} runs in zone {zone} instead of {expected}");
     let cause = format!("its replicas were placed for zone {expected}, and may now share a zone with others");
     let advice = advice(format!("restart {name} with --zone {expected}"), &["kvctl cluster up"]);

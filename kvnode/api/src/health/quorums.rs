@@ -29,13 +29,13 @@ pub(super) fn assess_availability(facts: &Facts) -> (Availability, NextFailure) 
     let unreadable = below_quorum(&readable);
     let unwritable = below_quorum(&writable);
 
-    // Read repair writes the newest value to a quorum, which here must include a replica with a full disk.
-    let needs_full_replica = readable.iter().zip(&writable).any(|(readable, writable)| {
-        writable.len() < quorum
-            && readable.len() < facts.replicas
-            && readable.iter().flatten().any(|it| it.has_full_disk())
+    // Read repair writes the newest value to a quorum. It can fail if that quorum must include a full disk.
+    let read_repair_may_fail = readable.iter().zip(&writable).any(|(readable, writable)| {
+        let lacks_write_quorum = writable.len() < quorum;
+        let lacks_replica = readable.len() < facts.replicas;
+        lacks_write_quorum && lacks_replica && readable.iter().flatten().any(|member| member.has_full_disk())
     });
-    let reads = if needs_full_replica { "reads can fail for keys that a full node lacks" } else { "reads work" };
+    let reads = if read_repair_may_fail { "reads can fail for keys that a full node lacks" } else { "reads work" };
     // Every unreadable partition is also unwritable, so the difference is those that refuse only writes.
     let summary = match (unreadable, unwritable - unreadable) {
         (0, 0) => "reads and writes continue".to_owned(),
@@ -79,9 +79,9 @@ pub fn without(facts: &Facts, stopped: &[usize]) -> Vec<Remainder> {
     let holders = |replicas: Vec<Placement>| replicas.into_iter().map(|[holder, _]| holder).collect();
 
     let mut remainders = Vec::new();
-    for (partition, row) in placements(facts).into_iter().enumerate() {
+    for (partition, replicas) in placements(facts).into_iter().enumerate() {
         let (affected, unaffected): (Vec<Placement>, Vec<Placement>) =
-            row.into_iter().partition(|replica| replica.iter().any(|member| stopped.contains(member)));
+            replicas.into_iter().partition(|replica| replica.iter().any(|member| stopped.contains(member)));
         if affected.is_empty() {
             continue;
         }
@@ -89,11 +89,13 @@ pub fn without(facts: &Facts, stopped: &[usize]) -> Vec<Remainder> {
         let (usable, missing): (Vec<Placement>, Vec<Placement>) = unaffected
             .into_iter()
             .partition(|replica| usable_replica(facts, partition, *replica, Member::accepts_values).is_some());
+        // Stopping a member makes the partition weaker only if its replica serves now.
+        let is_weakened = affected.iter().any(|replica| replica.iter().all(serves));
         remainders.push(Remainder {
             partition,
             left: holders(usable),
             missing: holders(missing),
-            is_weakened: affected.iter().any(|replica| replica.iter().all(serves)),
+            is_weakened,
             quorum: Consistency::Quorum.required(facts.replicas),
         });
     }

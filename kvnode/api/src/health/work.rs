@@ -67,11 +67,12 @@ impl IncomingTransfer<'_> {
         let member = self.member;
         let name = &self.member.name;
         if !member.serves() {
-            let back_out =
+            let undo_advice =
                 if self.rebuild { None } else { undo_addition_advice(facts, self.index, &["kvctl ring abort"]) };
-            return (format!("{name}, which is down"), back_out.unwrap_or_else(|| restart_advice(member)));
+            return (format!("{name}, which is down"), undo_advice.unwrap_or_else(|| restart_advice(member)));
         }
-        if self.report().is_some_and(|transfer| transfer.pending.is_empty()) {
+        let has_copied_everything = self.report().is_some_and(|transfer| transfer.pending.is_empty());
+        if has_copied_everything {
             let advice = advice("start the nodes that are down", &["kvctl cluster up"]);
             return ("a majority of the voters to record its end".to_owned(), advice);
         }
@@ -83,7 +84,7 @@ impl IncomingTransfer<'_> {
         let missing: Vec<&Member> =
             holders.filter_map(|holder| facts.members.get(*holder)).filter(|holder| !holder.serves()).collect();
         match missing.first() {
-            Some(first) if facts.successor(first).is_some() => {
+            Some(first) if facts.restarted_without_data(first).is_some() => {
                 let advice =
                     advice("restore the lost disks, or accept the loss of writes", &["kvctl ring force-recover"]);
                 (format!("the lost data of {}", format_names(missing)), advice)
@@ -113,30 +114,33 @@ impl IncomingTransfer<'_> {
 
         let name = &self.member.name;
         let quarantine = self.member.report().and_then(|report| report.quarantine.clone());
-        let texts = (format!("{name} is being rebuilt"), quarantine.unwrap_or_else(|| "it lost its data".to_owned()));
+        let cause = quarantine.unwrap_or_else(|| "it lost its data".to_owned());
+        let texts = (format!("{name} is being rebuilt"), cause);
         let advice = advice(format!("keep the other nodes up until {name} has its data again"), &[]);
-        let since = facts.timestamp_seconds_ago(facts.seconds_since(facts.changed_micros));
+        let since = facts.timestamp_at(facts.changed_micros);
         Some(Condition { since, ..facts.warning(ConditionKind::Rebuilding, Some(self.member), texts, advice) })
     }
 }
 
 pub(super) fn transfers(facts: &Facts) -> Vec<Transfer> {
-    incoming_transfers(facts).map(|task| task.progress(facts)).collect()
+    incoming_transfers(facts).map(|transfer| transfer.progress(facts)).collect()
 }
 
 pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
     let mut conditions: Vec<Condition> = rebalance_condition(facts).into_iter().collect();
-    for task in incoming_transfers(facts) {
-        conditions.extend(task.rebuilding_condition(facts));
-        conditions.extend(task.stall_condition(facts));
+    for transfer in incoming_transfers(facts) {
+        conditions.extend(transfer.rebuilding_condition(facts));
+        conditions.extend(transfer.stall_condition(facts));
     }
 
     for member in facts.members.iter().filter(|member| member.in_ring() && member.serves()) {
-        // One stall for each node keeps conditions unique by kind and node.
-        let is_own = |it: &Condition| it.kind == ConditionKind::Stalled && it.node.as_ref() == Some(&member.name);
-        if !conditions.iter().any(is_own) {
-            conditions
-                .extend(stalled_epoch_condition(facts, member).or_else(|| stalled_handoff_condition(facts, member)));
+        // Conditions must be unique by kind and node, so only a node's first stall is reported.
+        let has_stall = conditions
+            .iter()
+            .any(|condition| condition.kind == ConditionKind::Stalled && condition.node.as_ref() == Some(&member.name));
+        if !has_stall {
+            let stall = stalled_epoch_condition(facts, member).or_else(|| stalled_handoff_condition(facts, member));
+            conditions.extend(stall);
         }
     }
     conditions
@@ -187,16 +191,17 @@ fn stalled_handoff_condition(facts: &Facts, member: &Member) -> Option<Condition
 /// Returns advice on undoing the addition of a node that went down before it held any data. The commands in `first` are
 /// listed before the undo command.
 fn undo_addition_advice(facts: &Facts, receiver: usize, first: &[&str]) -> Option<Advice> {
-    let member =
-        facts.members.get(receiver).filter(|member| member.in_ring() && member.is_down() && !member.leaving)?;
-    if facts.partitions_of(receiver).next().is_some() {
+    let member = facts.members.get(receiver)?;
+    let holds_no_data = facts.partitions_of(receiver).next().is_none();
+    let is_failed_addition = member.in_ring() && !member.leaving && member.is_down() && holds_no_data;
+    if !is_failed_addition {
         return None;
     }
 
     let name = &member.name;
     let leaving: Vec<&Member> = facts.members.iter().filter(|member| member.leaving).collect();
     let undo_command = match leaving[..] {
-        // Neither half of a replacement can be undone alone while the new node is down.
+        // The new node was replacing `old`. While it is down, its addition and that removal must be undone together.
         [old] => format!("kvctl node replace {name} --by {}", old.name),
         [] => format!("kvctl node decommission {name}"),
         _ => return None,
@@ -207,8 +212,8 @@ fn undo_addition_advice(facts: &Facts, receiver: usize, first: &[&str]) -> Optio
 fn rebalance_condition(facts: &Facts) -> Option<Condition> {
     let (kind, texts, advice) = if facts.aborted {
         let texts = ("the rebalance was aborted".to_owned(), "replicas stay where they are now".to_owned());
-        let back_out = (0..facts.members.len()).find_map(|member| undo_addition_advice(facts, member, &[]));
-        (ConditionKind::MoveAborted, texts, back_out.unwrap_or_else(|| advice("finish it", &["kvctl ring resume"])))
+        let undo_advice = (0..facts.members.len()).find_map(|member| undo_addition_advice(facts, member, &[]));
+        (ConditionKind::MoveAborted, texts, undo_advice.unwrap_or_else(|| advice("finish it", &["kvctl ring resume"])))
     } else if facts.moves.is_empty() {
         return None;
     } else {
@@ -216,6 +221,6 @@ fn rebalance_condition(facts: &Facts) -> Option<Condition> {
         let texts = (format!("replicas are moving to {receivers}"), "nodes were added or removed".to_owned());
         (ConditionKind::Moving, texts, advice("wait for the rebalance", &[]))
     };
-    let since = facts.timestamp_seconds_ago(facts.seconds_since(facts.changed_micros));
+    let since = facts.timestamp_at(facts.changed_micros);
     Some(Condition { severity: Severity::Notice, since, ..facts.warning(kind, None, texts, advice) })
 }

@@ -9,39 +9,39 @@ use super::facts::{Facts, Member, advice};
 use crate::types::{Condition, ConditionKind, Severity};
 
 pub(super) fn shared_zone_condition(facts: &Facts) -> Option<Condition> {
-    let zones_of = |row: &[usize]| -> BTreeSet<&String> {
-        row.iter().filter_map(|member| facts.members.get(*member)?.ring_zone.as_ref()).collect()
+    let zones_of = |holders: &[usize]| -> BTreeSet<&String> {
+        holders.iter().filter_map(|member| facts.members.get(*member)?.ring_zone.as_ref()).collect()
     };
     // The number of zones of each partition that has fewer zones than replicas.
-    let mut spreads = Vec::new();
-    for row in &facts.assignment {
-        let spread = zones_of(row).len();
-        if spread < row.len() {
-            spreads.push(spread);
+    let mut zone_counts = Vec::new();
+    for holders in &facts.assignment {
+        let zone_count = zones_of(holders).len();
+        if zone_count < holders.len() {
+            zone_counts.push(zone_count);
         }
     }
-    let narrowest = *spreads.iter().min()?;
+    let fewest_zones = *zone_counts.iter().min()?;
     let summary =
-        format!("{} of {} partitions have several replicas in one zone", spreads.len(), facts.assignment.len());
+        format!("{} of {} partitions have several replicas in one zone", zone_counts.len(), facts.assignment.len());
 
-    let can_hold = |member: &&Member| if member.in_ring() { !member.leaving } else { facts.is_spare(member) };
-    let candidates: Vec<&Member> = facts.members.iter().filter(can_hold).collect();
-    let zones = candidates.iter().map(|member| placement_zone(member)).collect::<BTreeSet<_>>().len();
-    let used = zones_of(&facts.assignment.concat());
-    let idle = candidates.iter().find(|member| !used.contains(placement_zone(member)));
+    let can_hold_replicas = |member: &&Member| if member.in_ring() { !member.leaving } else { facts.is_spare(member) };
+    let candidates: Vec<&Member> = facts.members.iter().filter(can_hold_replicas).collect();
+    let available_zones = candidates.iter().map(|member| placement_zone(member)).collect::<BTreeSet<_>>().len();
+    let used_zones = zones_of(&facts.assignment.concat());
+    let node_in_unused_zone = candidates.iter().find(|member| !used_zones.contains(placement_zone(member)));
 
     let (severity, cause, advice) = if !facts.moves.is_empty() {
         (Severity::Notice, "the rebalance has not finished".to_owned(), advice("wait for the rebalance", &[]))
-    } else if zones <= narrowest {
+    } else if available_zones <= fewest_zones {
         let command = format!("kvctl cluster up --zones {}", facts.replicas);
-        let cause = format!("there are fewer zones ({zones}) than replicas ({})", facts.replicas);
+        let cause = format!("there are fewer zones ({available_zones}) than replicas ({})", facts.replicas);
         (Severity::Notice, cause, advice("add zones", &[&command]))
     } else if !facts.aborted
-        && let Some(idle) = idle
+        && let Some(node) = node_in_unused_zone
     {
         let cause =
-            format!("{} holds no replicas, and neither does the rest of zone {}", idle.name, placement_zone(idle));
-        (Severity::Warning, cause, advice("use that zone", &[&format!("kvctl node add {}", idle.name)]))
+            format!("{} holds no replicas, and neither does the rest of zone {}", node.name, placement_zone(node));
+        (Severity::Warning, cause, advice("use that zone", &[&format!("kvctl node add {}", node.name)]))
     } else {
         let cause = "the rebalance that spreads them was interrupted".to_owned();
         (Severity::Warning, cause, advice("finish the rebalance", &["kvctl ring resume"]))

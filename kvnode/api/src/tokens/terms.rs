@@ -119,9 +119,10 @@ pub fn parse_expiry(text: &str, now: u64) -> Result<Option<u64>, String> {
             .or_else(|| times::parse_moment(&format!("{text}T00:00:00Z")))
             .map(|micros| micros / 1_000_000),
     };
+    let fits_in_timestamp = |at: u64| format_unix_seconds(at).is_some();
     match expires_at {
         Some(at) if at <= now => Err("the expiry must be in the future".to_owned()),
-        Some(at) if format_unix_seconds(at).is_some() => Ok(Some(at)),
+        Some(at) if fits_in_timestamp(at) => Ok(Some(at)),
         _ => {
             Err("expected a duration such as 90d, a date such as 2030-01-31, an RFC 3339 timestamp, or never"
                 .to_owned())

@@ -151,25 +151,22 @@ fn check_key(key: &str, operations: &[&Operation]) -> Result<(), CheckFailure> {
 fn check_timed_key(key: &str, operations: &[&Operation], steps: Vec<RegisterStep>) -> Result<(), CheckFailure> {
     let expiry_windows = timed::expiry_windows_of(operations);
 
-    // The search treats a failed condition as a read, so it would not notice that the condition held.
-    let was_met = |operation: &&Operation| match (operation.kind, operation.completion) {
-        // While a value expires, it may fail a condition although the response reports the key as absent.
+    // The search treats a refused swap as a read, so it would miss one that was refused although its condition held.
+    let is_wrongly_refused = |operation: &&Operation| match (operation.kind, operation.completion) {
         (RecordedKind::Swap { expected, .. }, Completion::NotMet { found, .. }) => {
-            found == expected && (found.is_some() || expiry_windows.is_empty())
+            // While a value expires, it may fail a condition although the response reports the key as absent.
+            let may_be_expiring = found.is_none() && !expiry_windows.is_empty();
+            found == expected && !may_be_expiring
         }
         _ => false,
     };
-    if let Some(index) = operations.iter().position(was_met) {
-        return Err(CheckFailure::Violation(Box::new(build_violation(
-            key,
-            operations,
-            &[index],
-            ViolationKind::RefusedThoughMet,
-        ))));
+    if let Some(index) = operations.iter().position(is_wrongly_refused) {
+        let violation = build_violation(key, operations, &[index], ViolationKind::RefusedThoughMet);
+        return Err(CheckFailure::Violation(Box::new(violation)));
     }
 
     let steps = timed::clamp_to_expiry(steps, &expiry_windows);
-    match timed::decide(&steps, &expiry_windows, &[None]) {
+    match timed::decide(&steps, &expiry_windows, INITIALLY_ABSENT) {
         KeyVerdict::Linearizable => Ok(()),
         KeyVerdict::Undecided => {
             Err(CheckFailure::Undecided { key: key.to_owned(), limit: timed::search_budget(steps.len()) })
@@ -237,6 +234,17 @@ struct RegisterStep {
     index: usize,
 }
 
+impl RegisterStep {
+    /// Whether the step began after its observed value had expired. [`timed::clamp_to_expiry`] makes such a step end
+    /// before it begins.
+    fn observes_expired_value(&self) -> bool {
+        self.to < self.from
+    }
+}
+
+/// The initial values of a key whose history is checked from its beginning.
+const INITIALLY_ABSENT: &[Option<ValueId>] = &[None];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum KeyVerdict {
     Linearizable,
@@ -281,17 +289,17 @@ fn to_register_steps(operations: &[&Operation]) -> Vec<RegisterStep> {
 /// So the order stays valid without `w`. Conversely, an order without `w` is one in which it was never applied.
 fn without_unobserved_writes(steps: &[RegisterStep]) -> Vec<RegisterStep> {
     let reads = || steps.iter().filter(|step| matches!(step.effect, RegisterEffect::Read(_)));
-    let seen: HashSet<ValueId> = reads().filter_map(|step| step.effect.value()).collect();
-    let last_absent = reads().filter(|step| step.effect.value().is_none()).map(|step| step.to).max();
-    let kept = |step: &&RegisterStep| {
+    let observed_values: HashSet<ValueId> = reads().filter_map(|step| step.effect.value()).collect();
+    let last_absence_end = reads().filter(|step| step.effect.value().is_none()).map(|step| step.to).max();
+    let is_kept = |step: &&RegisterStep| {
         step.certain
             || match step.effect {
-                RegisterEffect::Write(Some(value)) => seen.contains(&value),
-                RegisterEffect::Write(None) => last_absent.is_some_and(|last| last >= step.from),
+                RegisterEffect::Write(Some(value)) => observed_values.contains(&value),
+                RegisterEffect::Write(None) => last_absence_end.is_some_and(|last| last >= step.from),
                 RegisterEffect::Read(_) | RegisterEffect::Swap { .. } => true,
             }
     };
-    steps.iter().filter(kept).copied().collect()
+    steps.iter().filter(is_kept).copied().collect()
 }
 
 fn decide(steps: &[RegisterStep]) -> KeyVerdict {
@@ -337,7 +345,8 @@ fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reaso
     Violation { key: key.to_owned(), reason, operations: deciding, context, window: (start, end) }
 }
 
-/// Classifies the violation. If a single read fails, adds the put of its value to `chosen`.
+/// Classifies a violation by its `core`, the steps that remain after shrinking. If that is a single read, the put of
+/// its value is added to `chosen`, the indexes of the operations to report.
 fn classify_violation(core: &[RegisterStep], operations: &[&Operation], chosen: &mut Vec<usize>) -> ViolationKind {
     let read = core.iter().find(|step| step.effect.observed_value().is_some());
     match (core, read) {
@@ -348,13 +357,13 @@ fn classify_violation(core: &[RegisterStep], operations: &[&Operation], chosen: 
             };
             chosen.push(put_index);
             match operations[put_index].completion {
-                // `clamp_to_expiry` makes a read of an expired value end before it begins.
-                _ if read.to < read.from => ViolationKind::ReadAfterItsEnd,
+                _ if read.observes_expired_value() => ViolationKind::ReadAfterItsEnd,
                 Completion::NotApplied { .. } | Completion::NotMet { .. } => ViolationKind::RefusedButObserved,
-                // The failing prefix of the history ends before the put begins.
+                // Shrinking dropped the put, because it began only after the read had ended.
                 _ => ViolationKind::ReadBeforeWritten,
             }
         }
+        // Two steps on one value remain, such as a read and its put.
         ([first, second], Some(read)) if first.effect.value() == second.effect.value() => {
             let is_written_later =
                 core.iter().any(|step| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to);

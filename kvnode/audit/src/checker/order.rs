@@ -120,15 +120,16 @@ struct SearchState<V> {
 struct Frontier<V>(BTreeMap<(V, SlotSet), Vec<SlotSet>>);
 
 impl<V: Copy + Ord> Frontier<V> {
-    /// Adds a state unless it is dominated, and returns whether it did.
+    /// Adds a state unless it is redundant, and returns whether it did. Of two otherwise equal states, the one that has
+    /// used only a subset of the other's writes of unknown outcome can do all that the other can, and is kept.
     fn insert(&mut self, state: &SearchState<V>, budget: &mut usize) -> bool {
-        let alike = self.0.entry((state.value, state.with_response.clone())).or_default();
-        *budget = budget.saturating_sub(alike.len() / COMPARISONS_PER_VISIT);
-        if alike.iter().any(|unknown| unknown.is_subset(&state.unknown)) {
+        let used_write_sets = self.0.entry((state.value, state.with_response.clone())).or_default();
+        *budget = budget.saturating_sub(used_write_sets.len() / COMPARISONS_PER_VISIT);
+        if used_write_sets.iter().any(|used_writes| used_writes.is_subset(&state.unknown)) {
             return false;
         }
-        alike.retain(|unknown| !state.unknown.is_subset(unknown));
-        alike.push(state.unknown.clone());
+        used_write_sets.retain(|used_writes| !state.unknown.is_subset(used_writes));
+        used_write_sets.push(state.unknown.clone());
         true
     }
 
@@ -198,8 +199,10 @@ impl<F> OrderSearch<'_, F> {
     where
         F: Fn(usize, V) -> Option<V>,
     {
-        // A call that ends before it begins has no time at which to take effect.
-        let Some(forced) = self.slots.iter().position(|slot| *slot == Some(index)) else { return Some(Vec::new()) };
+        // Each open call has a slot. A call without one ends before it begins, so it can never take effect.
+        let Some(forced_slot) = self.slots.iter().position(|slot| *slot == Some(index)) else {
+            return Some(Vec::new());
+        };
 
         let mut seen = Frontier(BTreeMap::new());
         let mut reached = Frontier(BTreeMap::new());
@@ -207,9 +210,9 @@ impl<F> OrderSearch<'_, F> {
         while let Some(mut state) = queue.pop_front() {
             self.budget = self.budget.checked_sub(1)?;
             let writes = self.apply_reads(&mut state);
-            if state.with_response.contains(forced) {
+            if state.with_response.contains(forced_slot) {
                 // The slot is freed below, and the next call in it must not appear to have taken effect.
-                state.with_response.toggle(forced);
+                state.with_response.toggle(forced_slot);
                 reached.insert(&state, &mut self.budget);
                 continue;
             }
@@ -224,8 +227,11 @@ impl<F> OrderSearch<'_, F> {
             }
         }
 
-        self.slots[forced] = None;
-        self.is_exhaustive &= !reached.narrow(self.width);
+        self.slots[forced_slot] = None;
+        let has_dropped_states = reached.narrow(self.width);
+        if has_dropped_states {
+            self.is_exhaustive = false;
+        }
         Some(reached.into_states())
     }
 
@@ -236,13 +242,16 @@ impl<F> OrderSearch<'_, F> {
         F: Fn(usize, V) -> Option<V>,
     {
         let mut writes = Vec::new();
-        for (slot, index) in self.slots.iter().enumerate().filter_map(|(slot, index)| Some((slot, (*index)?))) {
-            if state.with_response.contains(slot) || state.unknown.contains(slot) {
+        for (slot, open_call) in self.slots.iter().enumerate() {
+            let Some(index) = *open_call else { continue };
+            let has_taken_effect = state.with_response.contains(slot) || state.unknown.contains(slot);
+            if has_taken_effect {
                 continue;
             }
             let Some(value) = (self.apply)(index, state.value) else { continue };
             match self.calls[index] {
                 CallSpan { is_read: true, to: Some(_), .. } => state.with_response.toggle(slot),
+                // A read without a response constrains nothing.
                 CallSpan { is_read: true, to: None, .. } => {}
                 CallSpan { to, .. } => writes.push((slot, to.is_some(), value)),
             }

@@ -9,18 +9,19 @@ use super::{KeyVerdict, RegisterStep};
 pub(super) const MAX_CONFIGURATIONS: usize = 100_000;
 
 pub(super) fn decide(steps: &[RegisterStep]) -> KeyVerdict {
-    let call = |step: &RegisterStep| CallSpan {
+    let to_span = |step: &RegisterStep| CallSpan {
         from: step.from,
         to: step.certain.then_some(step.to),
         is_read: !step.effect.writes(),
     };
-    let calls: Vec<CallSpan> = steps.iter().map(call).collect();
+    let calls: Vec<CallSpan> = steps.iter().map(to_span).collect();
     let apply = |index: usize, register| {
         let effect = steps[index].effect;
         effect.is_possible_on(register).then_some(effect.value())
     };
 
-    match order::find(&calls, None, MAX_CONFIGURATIONS, apply) {
+    let initial_value = None;
+    match order::find(&calls, initial_value, MAX_CONFIGURATIONS, apply) {
         OrderVerdict::Linearizable => KeyVerdict::Linearizable,
         OrderVerdict::Violated(_) => KeyVerdict::Violated,
         OrderVerdict::Undecided => KeyVerdict::Undecided,

@@ -91,6 +91,7 @@ fn without_unseen_deletes(steps: &[RegisterStep]) -> Vec<RegisterStep> {
             && absent_reads.iter().all(|read| read.to < step.from || has_put_between(read))
     };
 
+    // The violation may depend on some of these deletes, so they are dropped only while the history still fails.
     let (deletes, rest): (Vec<RegisterStep>, Vec<RegisterStep>) = steps.iter().partition(|step| is_unseen_delete(step));
     let with_rest = |deletes: &[RegisterStep]| [deletes, &rest].concat();
     with_rest(&minimize(deletes, |deletes| is_violation(&with_rest(deletes))))

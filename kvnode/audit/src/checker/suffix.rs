@@ -7,18 +7,18 @@ use std::collections::HashSet;
 
 use super::shrink::{minimize, shortest_prefix};
 use super::timed::{self, ExpiryWindows, UNOBSERVED_VALUE};
-use super::{KeyVerdict, RegisterEffect, RegisterStep};
+use super::{INITIALLY_ABSENT, KeyVerdict, RegisterEffect, RegisterStep};
 use crate::history::ValueId;
 
 /// Returns a failing part of a failing history that starts late, ends early and has few reads.
 pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &ExpiryWindows) -> Vec<RegisterStep> {
-    // A step that saw a value after its expiry ends before it begins, and is a violation by itself.
-    let late = |step: &&RegisterStep| step.certain && step.to < step.from;
-    if let Some(step) = steps.iter().find(late) {
+    // A step that saw an expired value is a violation by itself.
+    if let Some(step) = steps.iter().find(|step| step.certain && step.observes_expired_value()) {
         return vec![*step];
     }
 
-    let steps = shortest_prefix(steps, &|steps| timed::decide(steps, expiry_windows, &[None]) == KeyVerdict::Violated);
+    let steps =
+        shortest_prefix(steps, &|steps| timed::decide(steps, expiry_windows, INITIALLY_ABSENT) == KeyVerdict::Violated);
 
     let mut starts: Vec<u64> = steps.iter().map(|step| step.from).collect();
     starts.sort_unstable();
@@ -28,17 +28,15 @@ pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &Expiry
     };
     // Binary search works, because a later start only removes constraints.
     let first_passing = starts.partition_point(|&start| fails_from(start));
-    let (rest, earlier_values) = match first_passing.checked_sub(1) {
-        Some(last_failing) => {
-            let start = starts[last_failing];
-            (steps_from_time(&steps, start), values_written_before(&steps, start))
-        }
+    let Some(last_failing) = first_passing.checked_sub(1) else {
         // The violation depends on the key being absent at first, so the start cannot be cut.
-        None => return timed::relevant_steps(&steps, expiry_windows),
+        return timed::relevant_steps(&steps, expiry_windows);
     };
+    let suffix = steps_from_time(&steps, starts[last_failing]);
+    let earlier_values = values_written_before(&steps, starts[last_failing]);
 
     let (reads, writes): (Vec<RegisterStep>, Vec<RegisterStep>) =
-        rest.into_iter().partition(|step| !step.effect.writes());
+        suffix.into_iter().partition(|step| !step.effect.writes());
     let with_writes = |reads: &[RegisterStep]| [reads, &writes].concat();
     let reads = minimize(reads, |reads| is_violation(&with_writes(reads), &earlier_values, expiry_windows));
     timed::relevant_steps(&with_writes(&reads), expiry_windows)
@@ -51,11 +49,12 @@ fn values_written_before(steps: &[RegisterStep], start: u64) -> HashSet<ValueId>
 
 /// Returns the history from `start` on. Writes in flight become uncertain, since they may have been applied earlier.
 fn steps_from_time(steps: &[RegisterStep], start: u64) -> Vec<RegisterStep> {
-    let cut = |step: &RegisterStep| match step.effect {
-        _ if step.from >= start => Some(*step),
-        RegisterEffect::Read(_) => None,
-        _ if step.to < start => None,
-        _ => Some(RegisterStep { to: u64::MAX, certain: false, ..*step }),
+    let cut = |step: &RegisterStep| {
+        if step.from >= start {
+            return Some(*step);
+        }
+        let is_write_in_flight = !matches!(step.effect, RegisterEffect::Read(_)) && step.to >= start;
+        is_write_in_flight.then_some(RegisterStep { to: u64::MAX, certain: false, ..*step })
     };
     steps.iter().filter_map(cut).collect()
 }

@@ -89,6 +89,7 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
     Some(if fits { KeyVerdict::Linearizable } else { KeyVerdict::Violated })
 }
 
+/// Starts a cluster for each put. Returns `None` if two puts write the same value.
 fn build_value_clusters(steps: &[RegisterStep]) -> Option<HashMap<ValueId, ValueCluster>> {
     let mut clusters = HashMap::new();
     for step in steps {
@@ -147,7 +148,8 @@ impl Sweep {
         let mut events = Vec::with_capacity(2 * (self.items.len() + zones.len()));
         for (index, item) in self.items.iter().enumerate() {
             events.push((item.from, SweepEvent::Released(index)));
-            if item.to != u64::MAX {
+            let has_response = item.to != u64::MAX;
+            if has_response {
                 events.push((item.to, SweepEvent::Due(index)));
             }
         }

@@ -43,17 +43,18 @@ pub(super) fn expiry_windows_of(operations: &[&Operation]) -> ExpiryWindows {
 /// Clamps the end of each read to the latest expiry time of the value that it saw. A conditional write may take effect
 /// later, because its condition was checked earlier. A step that began after the expiry gets `to < from`.
 pub(super) fn clamp_to_expiry(steps: Vec<RegisterStep>, expiry_windows: &ExpiryWindows) -> Vec<RegisterStep> {
-    let bound = |mut step: RegisterStep| {
-        let seen = step.effect.observed_value();
-        if let Some((_, ends)) = seen.and_then(|value| expiry_windows.get(&value))
-            && step.certain
-            && (matches!(step.effect, RegisterEffect::Read(_)) || step.from > *ends)
-        {
-            step.to = step.to.min(*ends);
+    let clamp = |mut step: RegisterStep| {
+        let window = step.effect.observed_value().and_then(|value| expiry_windows.get(&value));
+        let Some(&(_, latest_expiry)) = window else { return step };
+
+        let is_read = matches!(step.effect, RegisterEffect::Read(_));
+        let began_after_expiry = step.from > latest_expiry;
+        if step.certain && (is_read || began_after_expiry) {
+            step.to = step.to.min(latest_expiry);
         }
         step
     };
-    steps.into_iter().map(bound).collect()
+    steps.into_iter().map(clamp).collect()
 }
 
 /// Drops steps of unknown outcome that no completed step can have observed, even through other steps of unknown
@@ -64,15 +65,16 @@ pub(super) fn relevant_steps(steps: &[RegisterStep], expiry_windows: &ExpiryWind
     // A kept swap observes a value too, which can make another step relevant, so this repeats until nothing changes.
     loop {
         let seen: HashSet<ValueId> = kept.iter().filter_map(|step| step.effect.observed_value()).collect();
-        let last_absent = kept.iter().filter(|step| step.effect.observes_absence()).map(|step| step.to).max();
+        let last_absence_end = kept.iter().filter(|step| step.effect.observes_absence()).map(|step| step.to).max();
 
         let mut relevant = Vec::new();
         for &step in steps {
             if step.certain || step.effect.value().is_some_and(|value| seen.contains(&value)) {
                 relevant.push(step);
             } else if let Some(delete) = reduce_to_delete(step, expiry_windows)
-                && last_absent.is_some_and(|last| last >= delete.from)
+                && last_absence_end.is_some_and(|last| last >= delete.from)
             {
+                // The delete began early enough to explain why some step found the key absent.
                 relevant.push(delete);
             }
         }
@@ -88,6 +90,7 @@ pub(super) fn relevant_steps(steps: &[RegisterStep], expiry_windows: &ExpiryWind
 fn reduce_to_delete(step: RegisterStep, expiry_windows: &ExpiryWindows) -> Option<RegisterStep> {
     let mut from = step.from;
     if let Some(value) = step.effect.value() {
+        // Writing a value leaves the key absent only if the value has a TTL, and only once it can have expired.
         let (earliest_expiry, _) = expiry_windows.get(&value)?;
         from = from.max(*earliest_expiry);
     }
@@ -114,7 +117,8 @@ pub(super) fn decide(
     if !are_distinct {
         return KeyVerdict::Undecided;
     }
-    if steps.iter().any(|step| step.to < step.from) {
+
+    if steps.iter().any(RegisterStep::observes_expired_value) {
         return KeyVerdict::Violated;
     }
     TimedSearch::new(&steps, expiry_windows, initial).run()
@@ -124,7 +128,7 @@ pub(super) fn decide(
 struct TimedState {
     register: Option<ValueId>,
     /// The in-flight steps that have been applied, sorted.
-    happened: Vec<usize>,
+    applied_steps: Vec<usize>,
 }
 
 /// Maps each search state to the fewest deletes of unknown outcome that lead to it.
@@ -138,7 +142,10 @@ fn insert_if_better(states: &mut TimedStates, state: &TimedState, used_deletes: 
             *fewest = used_deletes;
             true
         }
-        None => states.insert(state.clone(), used_deletes).is_none(),
+        None => {
+            states.insert(state.clone(), used_deletes);
+            true
+        }
     }
 }
 
@@ -150,18 +157,24 @@ enum TimedEvent {
     UnknownDelete,
     Completed(usize),
     /// All operations that observed this write of unknown outcome have completed.
-    Settled(usize),
+    ObserversCompleted(usize),
 }
 
 /// A summary of all operations in the history that observe one value.
 #[derive(Clone, Copy, Default)]
 struct Observers {
     /// The latest invocation time among the completed operations that observe the value.
-    last_call: u64,
+    last_invocation: u64,
     /// The latest response time among the completed operations that observe the value.
     last_response: u64,
     /// Whether any operation that observes the value has an unknown outcome.
     has_unknown_outcome: bool,
+}
+
+impl Observers {
+    fn has_completed_operation(&self) -> bool {
+        self.last_response > 0
+    }
 }
 
 struct TimedSearch<'a> {
@@ -173,7 +186,7 @@ struct TimedSearch<'a> {
     in_flight: Vec<usize>,
     /// The number of deletes of unknown outcome that have been invoked so far.
     available_deletes: usize,
-    configurations: TimedStates,
+    states: TimedStates,
     budget: usize,
     now: u64,
 }
@@ -185,20 +198,28 @@ impl<'a> TimedSearch<'a> {
             if let Some(value) = step.effect.observed_value() {
                 let summary = observers.entry(value).or_default();
                 if step.certain {
-                    summary.last_call = summary.last_call.max(step.from);
+                    summary.last_invocation = summary.last_invocation.max(step.from);
                     summary.last_response = summary.last_response.max(step.to);
+                } else {
+                    summary.has_unknown_outcome = true;
                 }
-                summary.has_unknown_outcome |= !step.certain;
             }
         }
 
-        let is_unseen = |value| !observers.contains_key(&value) && !expiry_windows.contains_key(&value);
-        let is_unobserved_put = |step: &RegisterStep| {
-            step.certain && matches!(step.effect, RegisterEffect::Write(Some(value)) if is_unseen(value))
-        };
-        let is_unobserved_put = steps.iter().map(is_unobserved_put).collect();
+        // Marks each completed put whose value is never observed and never expires.
+        let is_unobserved_put = steps
+            .iter()
+            .map(|step| match step.effect {
+                RegisterEffect::Write(Some(value)) if step.certain => {
+                    !observers.contains_key(&value) && !expiry_windows.contains_key(&value)
+                }
+                _ => false,
+            })
+            .collect();
 
-        let initial_state = |register: &Option<ValueId>| (TimedState { register: *register, happened: Vec::new() }, 0);
+        let used_deletes = 0;
+        let initial_state =
+            |register: &Option<ValueId>| (TimedState { register: *register, applied_steps: Vec::new() }, used_deletes);
         Self {
             steps,
             expiry_windows,
@@ -206,7 +227,7 @@ impl<'a> TimedSearch<'a> {
             is_unobserved_put,
             in_flight: Vec::new(),
             available_deletes: 0,
-            configurations: initial.iter().map(initial_state).collect(),
+            states: initial.iter().map(initial_state).collect(),
             budget: search_budget(steps.len()),
             now: 0,
         }
@@ -216,6 +237,7 @@ impl<'a> TimedSearch<'a> {
         let mut events = Vec::with_capacity(2 * self.steps.len());
         for (index, step) in self.steps.iter().enumerate() {
             if !step.certain && step.effect == RegisterEffect::Write(None) {
+                // Deletes of unknown outcome are interchangeable, so the search only counts them.
                 events.push((step.from, TimedEvent::UnknownDelete));
                 continue;
             }
@@ -223,9 +245,10 @@ impl<'a> TimedSearch<'a> {
             if step.certain {
                 events.push((step.to, TimedEvent::Completed(index)));
             } else if let Some(summary) = step.effect.value().and_then(|value| self.observers.get(&value))
-                && summary.last_response > 0
+                && summary.has_completed_operation()
             {
-                events.push((step.from.max(summary.last_response), TimedEvent::Settled(index)));
+                // A write of unknown outcome never completes, so it is tracked until its last observer has.
+                events.push((step.from.max(summary.last_response), TimedEvent::ObserversCompleted(index)));
             }
         }
         events.sort_unstable();
@@ -238,12 +261,13 @@ impl<'a> TimedSearch<'a> {
             match event {
                 TimedEvent::Called(index) => self.in_flight.push(index),
                 TimedEvent::UnknownDelete => self.available_deletes += 1,
-                TimedEvent::Settled(index) => self.drop_step(index),
+                TimedEvent::ObserversCompleted(index) => self.drop_step(index),
                 TimedEvent::Completed(index) => {
-                    if !self.force_step(index) {
+                    let is_within_budget = self.force_step(index);
+                    if !is_within_budget {
                         return KeyVerdict::Undecided;
                     }
-                    if self.configurations.is_empty() {
+                    if self.states.is_empty() {
                         return KeyVerdict::Violated;
                     }
                     self.in_flight.retain(|&other| other != index);
@@ -254,14 +278,15 @@ impl<'a> TimedSearch<'a> {
         KeyVerdict::Linearizable
     }
 
+    /// Stops tracking step `index`. States that differed only in whether they had applied it are merged.
     fn drop_step(&mut self, index: usize) {
         self.in_flight.retain(|&other| other != index);
-        let mut rest = TimedStates::new();
-        for (mut configuration, used_deletes) in std::mem::take(&mut self.configurations) {
-            configuration.happened.retain(|&other| other != index);
-            insert_if_better(&mut rest, &configuration, used_deletes);
+        let mut merged = TimedStates::new();
+        for (mut state, used_deletes) in std::mem::take(&mut self.states) {
+            state.applied_steps.retain(|&other| other != index);
+            insert_if_better(&mut merged, &state, used_deletes);
         }
-        self.configurations = rest;
+        self.states = merged;
     }
 
     /// Drops conditional deletes of unknown outcome whose expected value is gone, since they can no longer apply.
@@ -271,108 +296,117 @@ impl<'a> TimedSearch<'a> {
             let RegisterEffect::Swap { expected: Some(expected), new: None } = step.effect else { return false };
             let writes_expected =
                 |other: &RegisterStep| other.effect.value() == Some(expected) && other.effect.writes();
-            !step.certain
-                && self.configurations.keys().all(|state| state.register != Some(expected))
-                && !self.in_flight.iter().any(|&other| writes_expected(&self.steps[other]))
-                && !self.steps.iter().any(|other| other.from > self.now && writes_expected(other))
+            let is_held = || self.states.keys().any(|state| state.register == Some(expected));
+            let is_being_written = || self.in_flight.iter().any(|&other| writes_expected(&self.steps[other]));
+            let is_written_later = || self.steps.iter().any(|other| other.from > self.now && writes_expected(other));
+            let is_needed = step.certain || is_held() || is_being_written() || is_written_later();
+            !is_needed
         };
         let obsolete: Vec<usize> = self.in_flight.iter().copied().filter(is_obsolete).collect();
         obsolete.into_iter().for_each(|index| self.drop_step(index));
     }
 
-    /// Advances each state by the fewest steps that apply step `index`. Returns false if the budget runs out.
+    /// Replaces the states by those in which step `index` has been applied, possibly after other steps in flight.
+    /// Returns false if the budget runs out.
     fn force_step(&mut self, index: usize) -> bool {
         let mut reached = TimedStates::new();
         let mut seen = TimedStates::new();
-        let mut open = Vec::new();
-        for (mut configuration, used_deletes) in std::mem::take(&mut self.configurations) {
-            configuration.register = self.canonical_value(configuration.register);
-            let configuration = self.with_reads(configuration);
-            if insert_if_better(&mut seen, &configuration, used_deletes) {
-                open.push((configuration, used_deletes));
+        let mut to_visit = Vec::new();
+        for (mut state, used_deletes) in std::mem::take(&mut self.states) {
+            state.register = self.canonical_value(state.register);
+            let state = self.with_reads_applied(state);
+            if insert_if_better(&mut seen, &state, used_deletes) {
+                to_visit.push((state, used_deletes));
             }
         }
 
-        while let Some((mut configuration, used_deletes)) = open.pop() {
+        while let Some((mut state, used_deletes)) = to_visit.pop() {
             let Some(remaining) = self.budget.checked_sub(1) else { return false };
             self.budget = remaining;
-            if let Ok(position) = configuration.happened.binary_search(&index) {
-                configuration.happened.remove(position);
-                insert_if_better(&mut reached, &configuration, used_deletes);
+            if let Ok(position) = state.applied_steps.binary_search(&index) {
+                // The step is complete, and a state lists only steps that are still in flight.
+                state.applied_steps.remove(position);
+                insert_if_better(&mut reached, &state, used_deletes);
                 continue;
             }
 
-            // Other unobserved puts need no branch of their own, because `after_write` orders them.
-            let useful = self.in_flight.iter().filter(|&&other| other == index || !self.is_unobserved_put[other]);
-            let steps = useful.filter_map(|&other| Some((self.after_step(&configuration, other)?, used_deletes)));
-            let deleted = self.after_unknown_delete(&configuration, used_deletes);
+            // Other puts whose value nobody reads are skipped, because they are applied along with the next overwrite.
+            let candidates = self.in_flight.iter().filter(|&&other| other == index || !self.is_unobserved_put[other]);
+            let after_steps = candidates.filter_map(|&other| Some((self.after_step(&state, other)?, used_deletes)));
+            let after_delete = self.after_unknown_delete(&state, used_deletes);
 
-            for (next, used_deletes) in steps.chain(deleted) {
-                let next = self.with_reads(next);
+            for (next, used_deletes) in after_steps.chain(after_delete) {
+                let next = self.with_reads_applied(next);
                 if insert_if_better(&mut seen, &next, used_deletes) {
-                    open.push((next, used_deletes));
+                    to_visit.push((next, used_deletes));
                 }
             }
         }
 
-        self.configurations = reached;
+        self.states = reached;
         true
     }
 
     /// Uses one more delete of unknown outcome, if one is left and it changes the state. Returns the new count too.
-    fn after_unknown_delete(&self, configuration: &TimedState, used_deletes: usize) -> Option<(TimedState, usize)> {
+    fn after_unknown_delete(&self, state: &TimedState, used_deletes: usize) -> Option<(TimedState, usize)> {
         if used_deletes >= self.available_deletes {
             return None;
         }
-        let next = self.after_write(configuration, RegisterEffect::Write(None))?;
-        if next == *configuration { None } else { Some((next, used_deletes + 1)) }
+        let next = self.after_write(state, RegisterEffect::Write(None))?;
+        if next == *state { None } else { Some((next, used_deletes + 1)) }
     }
 
     /// Returns the state after step `index`, or `None` if the step is impossible there or was already applied.
-    fn after_step(&self, configuration: &TimedState, index: usize) -> Option<TimedState> {
-        if configuration.happened.binary_search(&index).is_ok() {
+    fn after_step(&self, state: &TimedState, index: usize) -> Option<TimedState> {
+        if state.applied_steps.binary_search(&index).is_ok() {
             return None;
         }
         let effect = self.steps[index].effect;
         if let RegisterEffect::Read(expected) | RegisterEffect::Swap { expected, .. } = effect
-            && !self.may_read_as(configuration.register, expected)
+            && !self.may_read_as(state.register, expected)
         {
             return None;
         }
 
-        let mut next = if effect.writes() { self.after_write(configuration, effect)? } else { configuration.clone() };
-        if let Err(position) = next.happened.binary_search(&index) {
-            next.happened.insert(position, index);
+        let mut next = if effect.writes() { self.after_write(state, effect)? } else { state.clone() };
+        if let Err(position) = next.applied_steps.binary_search(&index) {
+            next.applied_steps.insert(position, index);
         }
         Some(next)
     }
 
-    /// Returns the state after a write, or `None` if a later operation still observes the current value. All
-    /// unobserved puts in flight are ordered just before an unconditional write.
-    fn after_write(&self, configuration: &TimedState, effect: RegisterEffect) -> Option<TimedState> {
-        let observers = configuration.register.and_then(|value| self.observers.get(&value));
-        if observers.is_some_and(|summary| summary.last_call > self.now) {
+    /// Returns the state after a write, or `None` if a later operation still observes the current value.
+    fn after_write(&self, state: &TimedState, effect: RegisterEffect) -> Option<TimedState> {
+        let observers = state.register.and_then(|value| self.observers.get(&value));
+        let is_observed_later = observers.is_some_and(|summary| summary.last_invocation > self.now);
+        if is_observed_later {
             return None;
         }
 
-        let mut happened = configuration.happened.clone();
+        let mut applied_steps = state.applied_steps.clone();
+        // A put whose value nobody reads does no harm just before an unconditional write, so all such puts go here.
         if matches!(effect, RegisterEffect::Write(_)) {
             for &put in self.in_flight.iter().filter(|&&other| self.is_unobserved_put[other]) {
-                if let Err(position) = happened.binary_search(&put) {
-                    happened.insert(position, put);
+                if let Err(position) = applied_steps.binary_search(&put) {
+                    applied_steps.insert(position, put);
                 }
             }
         }
-        Some(TimedState { register: self.canonical_value(effect.value()), happened })
+        Some(TimedState { register: self.canonical_value(effect.value()), applied_steps })
     }
 
     /// Replaces a value that will not be observed again by a canonical one, so that equivalent states merge.
     fn canonical_value(&self, register: Option<ValueId>) -> Option<ValueId> {
         let value = register?;
-        let is_seen = |summary: &Observers| summary.has_unknown_outcome || summary.last_response >= self.now;
+        let may_still_observe = |summary: &Observers| summary.has_unknown_outcome || summary.last_response >= self.now;
+        if self.observers.get(&value).is_some_and(may_still_observe) {
+            return register;
+        }
+
         match self.expiry_windows.get(&value) {
-            _ if self.observers.get(&value).is_some_and(is_seen) => register,
+            // The value may have expired, so it is equivalent to an absent key.
             Some((earliest_expiry, _)) if *earliest_expiry <= self.now => None,
+            // The value keeps its identity, which determines when it may expire.
             Some(_) => register,
             None => Some(UNOBSERVED_VALUE),
         }
@@ -385,10 +419,10 @@ impl<'a> TimedSearch<'a> {
     }
 
     /// Applies every possible read. A read changes nothing, so delaying it gains nothing.
-    fn with_reads(&self, mut configuration: TimedState) -> TimedState {
+    fn with_reads_applied(&self, mut state: TimedState) -> TimedState {
         for &index in self.in_flight.iter().filter(|&&index| !self.steps[index].effect.writes()) {
-            configuration = self.after_step(&configuration, index).unwrap_or(configuration);
+            state = self.after_step(&state, index).unwrap_or(state);
         }
-        configuration
+        state
     }
 }

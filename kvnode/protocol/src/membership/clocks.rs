@@ -71,7 +71,8 @@ pub fn ahead_of_expiry(clock: ClockReading, others: &[ClockReading]) -> Option<i
     let earliest = rest.first()?.ahead.min(clock.ahead);
     // After this swap, `rest` holds every clock but the median.
     let median = std::mem::replace(&mut rest[others.len() / 2], clock);
-    Some(clock.ahead.saturating_sub(if is_confirmed(median, &rest) { median.ahead } else { earliest }))
+    let expiry_clock_ahead = if is_confirmed(median, &rest) { median.ahead } else { earliest };
+    Some(clock.ahead.saturating_sub(expiry_clock_ahead))
 }
 
 // Names of release 0.3.0.

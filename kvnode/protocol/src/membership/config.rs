@@ -103,6 +103,7 @@ impl MembershipConfig {
     /// Reports the first setting that is out of range.
     pub fn checked(self) -> Result<Self, SettingOutOfRange> {
         let ms = Duration::from_millis;
+        let day = Duration::from_secs(24 * 3600);
         let interval = self.probe_interval;
         let min = self.suspicion_min;
         let checks = [
@@ -121,7 +122,7 @@ impl MembershipConfig {
             (is_in_range(self.seed_interval, ms(1_000), ms(600_000)), "seed_interval", "1 s to 10 min"),
             (is_in_range(self.evidence_window, interval, interval * 4), "evidence_window", "1 to 4 probe intervals"),
             (is_in_range(self.stall_limit, ms(100), ms(10_000)), "stall_limit", "100 ms to 10 s"),
-            (is_in_range(self.forget_after, ms(60_000), ms(2_592_000_000)), "forget_after", "1 min to 30 days"),
+            (is_in_range(self.forget_after, ms(60_000), day * 30), "forget_after", "1 min to 30 days"),
             ((2..=4096).contains(&self.max_members), "max_members", "2 to 4096"),
         ];
 

@@ -95,6 +95,7 @@ impl Contacts {
 }
 
 impl Membership {
+    /// Abandons the exchanges that have timed out, and starts those that are due.
     pub(super) fn wake_contacts(&mut self, step: &mut MembershipStep<'_>) {
         let now = step.now;
         self.contacts.in_flight.retain(|_, (_, until)| *until > now);
@@ -106,7 +107,9 @@ impl Membership {
         }
 
         if now >= self.contacts.next_push_pull {
-            let scale = 1.0 + (self.roster.len() as f64 / PUSH_PULL_SCALE_THRESHOLD as f64).log2().max(0.0);
+            // An exchange grows with the cluster, so each doubling beyond the threshold adds one interval to the wait.
+            let doublings = (self.roster.len() as f64 / PUSH_PULL_SCALE_THRESHOLD as f64).log2().max(0.0);
+            let scale = 1.0 + doublings;
             let jitter = step.rng.random_range(0.9..1.1);
             self.contacts.next_push_pull = now + self.config.push_pull_interval.mul_f64(scale * jitter);
             self.remove_expired_members(step);
@@ -114,24 +117,27 @@ impl Membership {
         }
     }
 
+    /// Contacts seeds and absent peers in rotation: several at startup, and then one at a time. While another member is
+    /// alive, it does so only once per seed interval.
     fn contact_missing_peers(&mut self, step: &mut MembershipStep<'_>) {
-        let alone = !self.roster.values().any(|entry| entry.known.state == State::Alive);
-        let tries = if !self.contacts.started {
-            self.announce_to_saved_peers(MAX_ANNOUNCE_FANOUT, step);
-            STARTUP_CONTACT_COUNT
-        } else if alone {
-            self.announce_to_saved_peers(1, step);
-            1
-        } else if step.now >= self.contacts.next_seed {
-            1
-        } else {
+        let is_startup = !self.contacts.started;
+        let is_alone = !self.roster.values().any(|entry| entry.known.state == State::Alive);
+        let is_due = is_startup || is_alone || step.now >= self.contacts.next_seed;
+        if !is_due {
             return;
-        };
+        }
+
+        if is_startup {
+            self.announce_to_saved_peers(MAX_ANNOUNCE_FANOUT, step);
+        } else if is_alone {
+            self.announce_to_saved_peers(1, step);
+        }
         self.contacts.started = true;
         self.contacts.next_seed = step.now + self.config.seed_interval;
 
         let candidates = self.contact_candidates();
-        for _ in 0..tries.min(candidates.len()) {
+        let exchange_count = if is_startup { STARTUP_CONTACT_COUNT } else { 1 };
+        for _ in 0..exchange_count.min(candidates.len()) {
             let contact = candidates[self.contacts.cursor % candidates.len()].clone();
             self.contacts.cursor = self.contacts.cursor.wrapping_add(1);
             self.exchange_with(contact, step);
@@ -152,16 +158,19 @@ impl Membership {
     /// Returns the seeds, saved peers and dead members, excluding this node and members that are alive or suspect.
     fn contact_candidates(&self) -> Vec<ContactAddress> {
         let present = self.roster.values().filter(|entry| entry.known.state.is_present());
-        let mut seen: BTreeSet<ContactAddress> =
+        let mut excluded: BTreeSet<ContactAddress> =
             present.map(|entry| entry.known.member.addresses.peer.into()).collect();
-        seen.insert(self.local.addresses.peer.into());
+        excluded.insert(self.local.addresses.peer.into());
+
         let dead = self.roster.values().filter(|entry| entry.known.state == State::Dead);
-        let remembered = self.contacts.peers.iter().map(|peer| peer.peer);
-        let addresses = remembered.chain(dead.map(|entry| entry.known.member.addresses.peer)).map(ContactAddress::from);
+        let saved = self.contacts.peers.iter().map(|peer| peer.peer);
+        let addresses = saved.chain(dead.map(|entry| entry.known.member.addresses.peer)).map(ContactAddress::from);
         let all = self.contacts.seeds.iter().cloned().chain(addresses);
-        all.filter(|contact| seen.insert(contact.clone())).collect()
+        // Each returned contact joins the excluded ones, which removes duplicates.
+        all.filter(|contact| excluded.insert(contact.clone())).collect()
     }
 
+    /// Exchanges the full state with a random live member, unless this node is leaving.
     fn push_pull(&mut self, step: &mut MembershipStep<'_>) {
         let alive = self.roster.values().filter(|entry| entry.known.state == State::Alive);
         let partner = alive.map(|entry| entry.known.member.addresses.peer).choose(step.rng);

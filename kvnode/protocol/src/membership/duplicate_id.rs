@@ -89,20 +89,25 @@ impl StoreLineage {
         if rival.writer == self.own.writer {
             return IdClaimVerdict::Clear;
         }
-        let past = self.past.iter().find(|past| past.writer == rival.writer);
-        match other.sign {
+
+        // An ancestor is an earlier process that wrote this store.
+        let ancestor = self.past.iter().find(|past| past.writer == rival.writer);
+        let rival_started_first = (rival.began_micros, rival.writer) < (self.own.began_micros, self.own.writer);
+        let liveness = other.sign;
+        match liveness {
             // A live ancestor means that this store is a copy, so the ancestor has priority.
-            ProcessLiveness::Alive if past.is_some() || other.served => IdClaimVerdict::Taken,
+            ProcessLiveness::Alive if ancestor.is_some() => IdClaimVerdict::Taken,
+            // Otherwise a process that has served keeps the id. If neither has, the earlier one gets it.
+            ProcessLiveness::Alive if other.served => IdClaimVerdict::Taken,
             ProcessLiveness::Alive if serving => IdClaimVerdict::Clear,
-            ProcessLiveness::Alive if (rival.began_micros, rival.writer) < (self.own.began_micros, self.own.writer) => {
-                IdClaimVerdict::Taken
-            }
+            ProcessLiveness::Alive if rival_started_first => IdClaimVerdict::Taken,
             // The other process started later, and will stop once it learns of this one.
             ProcessLiveness::Alive => IdClaimVerdict::Doubt,
-            ProcessLiveness::Connected if patient && !serving => IdClaimVerdict::Doubt,
+            // The other process is connected but silent, so it may have died without closing its connection.
             ProcessLiveness::Connected if serving => IdClaimVerdict::Clear,
+            ProcessLiveness::Connected if patient => IdClaimVerdict::Doubt,
             ProcessLiveness::Connected | ProcessLiveness::Gone => {
-                self.check_contains_writes_of(rival, past, other.served)
+                self.check_contains_writes_of(rival, ancestor, other.served)
             }
         }
     }
@@ -111,13 +116,19 @@ impl StoreLineage {
     fn check_contains_writes_of(
         &self,
         rival: &ProcessIdentity,
-        past: Option<&PastProcess>,
+        ancestor: Option<&PastProcess>,
         served: bool,
     ) -> IdClaimVerdict {
-        // A process that is older than the recorded history counts as an ancestor.
-        let predates_history = rival.start.saturating_add(self.past.len() as u64) < self.own.start;
-        let has_all_batches = past.map_or(predates_history, |past| past.last_batch >= rival.batch);
-        if has_all_batches || !served { IdClaimVerdict::Clear } else { IdClaimVerdict::Behind }
+        let has_all_batches = match ancestor {
+            Some(ancestor) => ancestor.last_batch >= rival.batch,
+            None => {
+                // `start` counts the starts on the data directory. The store remembers only the latest processes, and
+                // is assumed to contain the batches of older ones.
+                let oldest_remembered_start = self.own.start.saturating_sub(self.past.len() as u64);
+                rival.start < oldest_remembered_start
+            }
+        };
+        if served && !has_all_batches { IdClaimVerdict::Behind } else { IdClaimVerdict::Clear }
     }
 }
 

@@ -112,12 +112,17 @@ pub struct MembershipInit {
 impl Membership {
     /// Creates a state machine with no known members. The first deadline is `now`.
     pub fn new(config: MembershipConfig, start: MembershipInit, now: MonotonicTime, rng: &mut dyn Rng) -> Self {
+        let MembershipInit { local, peers, seeds } = start;
+        let first_probe_at = now + config.probe_interval.mul_f64(rng.random());
+        // Probe numbers start at a random 63-bit value, so that acks for an earlier run of this node match no probe.
+        let probe_sequence = rng.next_u64() >> 1;
+
         Self {
             health: LocalHealth::new(config.health_max),
-            prober: Prober::new(now + config.probe_interval.mul_f64(rng.random()), rng.next_u64() >> 1),
-            contacts: Contacts::new(&config, start.seeds, start.peers, now),
+            prober: Prober::new(first_probe_at, probe_sequence),
+            contacts: Contacts::new(&config, seeds, peers, now),
             config,
-            local: Arc::new(start.local),
+            local: Arc::new(local),
             leaving: false,
             roster: BTreeMap::new(),
             update_queue: UpdateQueue::default(),
@@ -214,6 +219,7 @@ impl Membership {
         self.next_gossip = step.now;
 
         step.event(MembershipEvent::Stalled { lateness });
+        // Every packet carries this node's record, so the announcement needs no update of its own.
         self.announce(None, step);
     }
 
@@ -305,10 +311,12 @@ impl Membership {
         first: Option<MemberUpdate>,
         step: &mut MembershipStep<'_>,
     ) {
-        let used = self.local.bytes_at_most() + first.as_ref().map_or(0, MemberUpdate::bytes_at_most);
-        let limit = retransmit_limit(self.config.retransmit_factor, self.roster.len() + 1);
+        let used_bytes = self.local.bytes_at_most() + first.as_ref().map_or(0, MemberUpdate::bytes_at_most);
+        let members_with_self = self.roster.len() + 1;
+        let max_transmissions = retransmit_limit(self.config.retransmit_factor, members_with_self);
+
         let mut updates: Vec<MemberUpdate> = first.into_iter().collect();
-        updates.extend(self.update_queue.take(PACKET_BUDGET.saturating_sub(used), limit));
+        updates.extend(self.update_queue.take(PACKET_BUDGET.saturating_sub(used_bytes), max_transmissions));
         let packet = Packet { sender: Arc::clone(&self.local), body, updates };
         step.out.push(MembershipOutput::Send { to, packet });
     }
@@ -335,6 +343,7 @@ impl Membership {
         all.map(|member| Witness { zone: member.zone.clone(), id: member.id }).collect()
     }
 
+    /// Returns the member `id` as one that can confirm a suspicion, or `None` if it is unknown or not alive.
     pub(super) fn witness(&self, id: NodeId) -> Option<Witness> {
         let member = if id == self.local.id {
             &self.local

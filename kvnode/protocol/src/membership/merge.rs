@@ -31,7 +31,8 @@ pub(super) struct LastReportTimes {
     own_id: Option<MonotonicTime>,
 }
 
-fn take_report_slot(last: &mut Option<MonotonicTime>, now: MonotonicTime) -> bool {
+/// Returns whether enough time has passed since `last` to emit an event again. If so, it sets `last` to `now`.
+fn passes_rate_limit(last: &mut Option<MonotonicTime>, now: MonotonicTime) -> bool {
     let due = last.is_none_or(|last| now.since(last) >= MIN_REPORT_INTERVAL);
     if due {
         *last = Some(now);
@@ -49,12 +50,13 @@ impl Membership {
         match (sender.facts.cluster, self.local.facts.cluster) {
             (Some(cluster), Some(own)) if cluster != own => {
                 self.counters.foreign += 1;
-                if take_report_slot(&mut self.reports.foreign, step.now) {
+                if passes_rate_limit(&mut self.reports.foreign, step.now) {
                     step.event(MembershipEvent::ForeignCluster { cluster, from: Arc::clone(sender) });
                 }
                 return false;
             }
-            (Some(cluster), None) if take_report_slot(&mut self.reports.heard, step.now) => {
+            // This node has no cluster id yet, so it accepts the sender and reports the cluster that it has found.
+            (Some(cluster), None) if passes_rate_limit(&mut self.reports.heard, step.now) => {
                 step.event(MembershipEvent::ClusterHeard { cluster, from: Arc::clone(sender) });
             }
             _ => {}
@@ -88,51 +90,68 @@ impl Membership {
 
         let Some(entry) = self.roster.get_mut(&member.id) else { return self.add_member(member, State::Alive, step) };
         let known = &mut entry.known;
-        let newer = (member.incarnation, State::Alive) > (known.incarnation, known.state);
-        let moved = member.addresses != known.member.addresses;
+        let is_newer = (member.incarnation, State::Alive) > (known.incarnation, known.state);
+        let has_moved = member.addresses != known.member.addresses;
+        let is_first_hand = from.is_some();
+
         // A new address may belong to a clone, so it is accepted only once the member is dead or has left.
-        if moved && known.state.is_present() && (newer || from.is_some()) {
+        let claims_new_address = has_moved && (is_newer || is_first_hand);
+        if claims_new_address && known.state.is_present() {
             return self.report_id_conflict(member, step);
         }
 
-        if newer {
+        if is_newer {
             return self.revive(member, step);
         }
         if known.state == State::Alive {
-            if from.is_some() && known.member.incarnation == member.incarnation {
+            // The record is not newer, so only its load is taken, and only from the member itself.
+            if is_first_hand && known.member.incarnation == member.incarnation {
                 Arc::make_mut(&mut known.member).load = member.load;
             }
             return;
         }
+
+        // The record ranks below an accusation, which the member must hear of before it can refute it.
         self.notify_accused(member.id, from, step);
     }
 
     /// Handles a record with this node's id. A newer one comes from an earlier run whose state was lost, or from a
     /// clone.
     fn on_own_record(&mut self, member: &Arc<Member>, step: &mut MembershipStep<'_>) {
-        let same_addresses = member.addresses == self.local.addresses;
-        let differs = member.facts != self.local.facts || member.release != self.local.release;
+        if member.incarnation < self.local.incarnation {
+            return;
+        }
+
+        let may_be_clone = member.addresses != self.local.addresses;
         let is_newer = member.incarnation > self.local.incarnation;
-        if !same_addresses && member.incarnation >= self.local.incarnation {
+        let has_other_content = member.facts != self.local.facts || member.release != self.local.release;
+        if may_be_clone {
             self.counters.conflicts += 1;
-            if take_report_slot(&mut self.reports.own_id, step.now) {
+            if passes_rate_limit(&mut self.reports.own_id, step.now) {
                 step.event(MembershipEvent::IdConflict { held: Arc::clone(&self.local), claimed: Arc::clone(member) });
             }
-        } else if same_addresses && (is_newer || (member.incarnation == self.local.incarnation && differs)) {
+        } else if is_newer || has_other_content {
+            // The record is from an earlier run at this address. A higher incarnation replaces it everywhere.
             self.refute(member.incarnation, step);
         }
     }
 
     /// Refutes an accusation against this node by gossiping a higher incarnation.
     fn refute(&mut self, accused: Incarnation, step: &mut MembershipStep<'_>) {
-        if accused < self.local.incarnation || self.leaving || !self.config.mechanisms.refutation {
+        let is_already_refuted = accused < self.local.incarnation;
+        // A leaving node must not declare itself alive again. Only tests turn refutation off.
+        let may_refute = !self.leaving && self.config.mechanisms.refutation;
+        if is_already_refuted || !may_refute {
             return;
         }
+
         let incarnation = accused.next();
         Arc::make_mut(&mut self.local).incarnation = incarnation;
         self.needs_save = true;
         self.counters.refuted_self += 1;
+        // Being accused suggests that this node is slow, so it gives its own probes more time (Lifeguard).
         self.worsen_health(1);
+
         self.queue_update(MemberUpdate::Alive(Arc::clone(&self.local)), step.now);
         self.next_gossip = step.now;
         step.event(MembershipEvent::Refuted { incarnation });
@@ -168,6 +187,7 @@ impl Membership {
         self.needs_save = true;
         step.event(MembershipEvent::Changed { known, previous: None });
 
+        // A member can be probed only once it is in the roster.
         if state.is_present() {
             self.probe(id, step);
         }
@@ -294,16 +314,19 @@ impl Membership {
             return self.defer_accusation(MemberUpdate::Dead(accusation), step);
         };
 
-        let held = entry.known.incarnation;
-        let state = entry.known.state;
-        if (incarnation, State::Dead) <= (held, state) {
+        let known_incarnation = entry.known.incarnation;
+        let known_state = entry.known.state;
+        if (incarnation, State::Dead) <= (known_incarnation, known_state) {
             return;
         }
 
         // Another node's verdict alone does not kill a member that looks alive here. It only starts a suspicion.
-        let is_suspected_here =
-            state == State::Suspect && incarnation == held && !self.replied_recently(entry, step.now);
-        if accuser == self.local.id || is_suspected_here || !state.is_present() {
+        let is_suspected_here = known_state == State::Suspect
+            && incarnation == known_incarnation
+            && !self.replied_recently(entry, step.now);
+        let is_own_verdict = accuser == self.local.id;
+        let is_already_gone = !known_state.is_present();
+        if is_own_verdict || is_suspected_here || is_already_gone {
             self.counters.died += 1;
             self.set_member_state(accusation, State::Dead, None, step);
             self.queue_update(MemberUpdate::Dead(accusation), step.now);
@@ -363,9 +386,10 @@ impl Membership {
     /// Stores an accusation against an unknown member until its record arrives, and forwards it. Otherwise a restarting
     /// cluster could lose the accusation (hashicorp/memberlist#345).
     fn defer_accusation(&mut self, update: MemberUpdate, step: &mut MembershipStep<'_>) {
-        let held = self.pending_accusations.get(&update.subject());
-        let newer = held.is_none_or(|held| update.precedence() > held.precedence());
-        if newer && (held.is_some() || self.pending_accusations.len() < MAX_PENDING_ACCUSATIONS) {
+        let stored = self.pending_accusations.get(&update.subject());
+        let is_newer = stored.is_none_or(|stored| update.precedence() > stored.precedence());
+        let has_room = stored.is_some() || self.pending_accusations.len() < MAX_PENDING_ACCUSATIONS;
+        if is_newer && has_room {
             self.pending_accusations.insert(update.subject(), update.clone());
             self.queue_update(update, step.now);
         }
@@ -373,6 +397,8 @@ impl Membership {
 
     /// Merges another node's full state. Records of dead or departed members are not applied as alive, or such a member
     /// would keep being resurrected across the cluster (hashicorp/memberlist#312).
+    ///
+    /// Returns false, and merges nothing, if the sender has this node's id or belongs to another cluster.
     pub(super) fn merge(&mut self, exchange: &StateExchange, step: &mut MembershipStep<'_>) -> bool {
         if !self.accept_sender(&exchange.sender, step) {
             return false;
@@ -381,11 +407,11 @@ impl Membership {
         self.apply_record(Arc::clone(&exchange.sender), None, step);
         for (member, status) in &exchange.members {
             let subject = member.id;
-            let known = self.roster.contains_key(&member.id) || member.id == self.local.id;
-            let gone = matches!(status, MemberStatus::Dead { .. } | MemberStatus::Left { .. });
-            if !gone {
+            let is_new = subject != self.local.id && !self.roster.contains_key(&subject);
+            let is_present = matches!(status, MemberStatus::Alive | MemberStatus::Suspect { .. });
+            if is_present {
                 self.apply_record(Arc::clone(member), None, step);
-            } else if !known && !self.is_foreign(member) {
+            } else if is_new && !self.is_foreign(member) {
                 let state = if matches!(status, MemberStatus::Left { .. }) { State::Left } else { State::Dead };
                 self.add_member(Arc::clone(member), state, step);
             }
@@ -419,10 +445,13 @@ impl Membership {
         let Some(entry) = self.roster.get_mut(&id) else { return };
         self.counters.conflicts += 1;
         entry.claimed_at = Some(step.now);
-        if entry.conflict.replace(claimed.incarnation) != Some(claimed.incarnation) {
+
+        let is_new_conflict = entry.conflict != Some(claimed.incarnation);
+        if is_new_conflict {
+            entry.conflict = Some(claimed.incarnation);
             step.event(MembershipEvent::IdConflict { held: Arc::clone(&entry.known.member), claimed });
-            // If the node only moved, probing its old address gets that declared dead, and the new one accepted,
-            // sooner.
+            // The node may only have moved. Its new address is accepted once the old one is declared dead, and a probe
+            // speeds that up.
             self.probe(id, step);
         }
     }
