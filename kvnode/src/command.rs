@@ -142,12 +142,15 @@ fn report_config_errors(errors: &[ConfigError]) -> ExitCode {
 fn check_config(config: &Config) -> ExitCode {
     print_typo_warnings();
     let verify = |config| credentials::verify(config, &credentials::load(config)?);
+    // Without configured files, loading would generate credentials, which a check must not do.
     let verified = if config.credentials.is_some() { verify(config) } else { Ok(()) };
     if let Err(error) = verified.and_then(|()| credentials::api_certificate::verify(config)) {
         print_stderr(&format!("error: {}\n", format_error_chain(&error)));
         return ExitCode::from(USAGE_EXIT_CODE);
     }
+
     let addresses = &config.addresses;
+    let cache_mib = config.storage.cache_bytes.unwrap_or_else(memory::cache_alone) / (1024 * 1024);
     let text = format!(
         "ok: node {} in zone {}, data in {}, api {}, peers {}, gossip {}, page cache {} MiB\n",
         config.name,
@@ -156,7 +159,7 @@ fn check_config(config: &Config) -> ExitCode {
         addresses.listen_api,
         addresses.listen_peer,
         addresses.listen_gossip,
-        config.storage.cache_bytes.unwrap_or_else(memory::cache_alone) >> 20
+        cache_mib
     );
     print_stdout(&text);
     ExitCode::SUCCESS
@@ -234,20 +237,24 @@ fn make_token(make: &MakeToken) -> ExitCode {
 }
 
 /// Builds a token from the flags. An error holds the invalid flag's name and the reason.
-fn new_token(make: &MakeToken) -> Result<(Token, Entry), (&'static str, String)> {
-    if !tokens::is_name(&make.name) {
+fn new_token(flags: &MakeToken) -> Result<(Token, Entry), (&'static str, String)> {
+    if !tokens::is_name(&flags.name) {
         return Err(("name", tokens::LineError::Name.to_string()));
     }
-    if make.prefix.as_deref() == Some("") {
+    if flags.prefix.as_deref() == Some("") {
         return Err(("prefix", "must not be empty; omit it to allow all keys".to_owned()));
     }
-    let role = Role::from_name(&make.role).ok_or_else(|| ("role", tokens::LineError::Role.to_string()))?;
-    let expiry = tokens::parse_expiry(make.expires.as_deref().unwrap_or("never"), clock::wall_micros() / 1_000_000);
-    let rate = make.rate.as_deref().map(tokens::parse_rate).transpose().map_err(|problem| ("rate", problem))?;
-    let pacing = tokens::parse_pacing(make.pacing.as_deref().unwrap_or("on")).map_err(|problem| ("pacing", problem))?;
-    let terms = Terms::new(expiry.map_err(|problem| ("expires", problem))?, rate).with_pacing(pacing);
+    let role = Role::from_name(&flags.role).ok_or_else(|| ("role", tokens::LineError::Role.to_string()))?;
+    let rate = flags.rate.as_deref().map(tokens::parse_rate).transpose().map_err(|problem| ("rate", problem))?;
+    let pacing =
+        tokens::parse_pacing(flags.pacing.as_deref().unwrap_or("on")).map_err(|problem| ("pacing", problem))?;
+    let now_seconds = clock::wall_micros() / 1_000_000;
+    let expiry = tokens::parse_expiry(flags.expires.as_deref().unwrap_or("never"), now_seconds)
+        .map_err(|problem| ("expires", problem))?;
+
+    let terms = Terms::new(expiry, rate).with_pacing(pacing);
     let token = Token::from_random(role, rand::random());
-    let entry = Entry::limited(role, &make.name, make.prefix.as_deref().unwrap_or_default().as_bytes(), token.hash());
+    let entry = Entry::limited(role, &flags.name, flags.prefix.as_deref().unwrap_or_default().as_bytes(), token.hash());
     Ok((token, entry.with_terms(terms)))
 }
 
@@ -285,11 +292,12 @@ fn serve(mut config: Config) -> ExitCode {
 }
 
 async fn run_node(config: Config) -> Result<(), String> {
-    let follower = advertise::follower(&config);
+    let follow_address = advertise::follower(&config);
     tokio::select! {
-        outcome = server::run_when_configured(advertise::complete(config), print_in_background, follower) => {
+        outcome = server::run_when_configured(advertise::complete(config), print_in_background, follow_address) => {
             outcome.map_err(|error| format_error_chain(&error) + &unwritable::advice(&error).unwrap_or_default())
         }
+        // This future never completes. It only logs warnings for as long as the node runs.
         () = credentials::warn_before_expiry() => Ok(()),
     }
 }
@@ -317,7 +325,8 @@ fn disable_huge_pages() {
     let _kernel_refused = nix::sys::prctl::set_thp_disable(true);
 }
 
-/// Builds the tokio runtime. With one thread it uses the current-thread scheduler, which avoids cross-thread handoffs.
+/// Builds the tokio runtime, with a thread per core if `worker_threads` is 0. With one thread it uses the
+/// current-thread scheduler, which avoids cross-thread handoffs.
 fn build_runtime(worker_threads: usize) -> std::io::Result<tokio::runtime::Runtime> {
     let threads = match worker_threads {
         0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
@@ -373,9 +382,11 @@ fn log_filter(text: &str) -> Result<Targets, ParseError> {
         return Ok(Targets::new().with_default(LevelFilter::ERROR));
     }
     let filter: Targets = directives.parse()?;
+
+    // A directive that names a module by its path in an earlier release also applies to the module's current path.
     let moved = filter.iter().filter_map(|(target, level)| {
-        let (_, current) = MOVED_LOG_TARGETS.iter().find(|(released, _)| *released == target)?;
-        Some((*current, level))
+        let (_, current_path) = MOVED_LOG_TARGETS.iter().find(|(old_path, _)| *old_path == target)?;
+        Some((*current_path, level))
     });
     Ok(filter.clone().with_targets(moved))
 }

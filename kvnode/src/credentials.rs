@@ -212,6 +212,7 @@ fn read_public(what: &'static str, path: &Path) -> Result<String, Error> {
     text_file::read(path, MAX_FILE_BYTES).map_err(failed)
 }
 
+/// Reads a secret like any other file, after checking that its permissions keep other users out.
 fn read_private(what: &'static str, path: &Path) -> Result<String, Error> {
     let metadata = fs::metadata(path).map_err(|source| Error::Read { what, path: path.to_owned(), source })?;
     let mode = metadata.mode() & 0o777;
@@ -250,9 +251,10 @@ pub fn make_for_cluster(
     let ca_key = read_private("the CA key", &authority.join("ca.key"))?;
     let issuer = CertificateAuthority::from_pem(&ca, &ca_key)?;
 
-    // The zone is not known here. Consecutive names, such as a1 and b1 or kv-0 and kv-1, get different expiry dates.
-    let slot = name.as_str().bytes().map(usize::from).sum();
-    let validity = staggered_validity(DEFAULT_NODE_VALIDITY, slot, issuer.facts().not_after, now_seconds());
+    // Expiry dates are staggered, so that a missed renewal does not stop all nodes at once. The sum of the name's bytes
+    // gives consecutive names, such as a1 and b1 or kv-0 and kv-1, different dates.
+    let stagger_index = name.as_str().bytes().map(usize::from).sum();
+    let validity = staggered_validity(DEFAULT_NODE_VALIDITY, stagger_index, issuer.facts().not_after, now_seconds());
     let node = issuer.issue(&NodeCertificateRequest { name: name.clone(), hosts: hosts.to_vec(), validity })?;
 
     let files = CredentialPaths { admin_token: None, ..CredentialPaths::own(out) };
@@ -295,8 +297,9 @@ fn generate_missing_credentials(
 ) -> Result<(), Error> {
     create_private_dir(dir)?;
     let credentials = &files.credentials;
-    if !(credentials.cert_file.exists() && credentials.key_file.exists() && credentials.ca_file.exists()) {
-        // Deleting the node's certificate asks for a new one, but not for a CA that no client trusts.
+    let has_tls_files = credentials.cert_file.exists() && credentials.key_file.exists() && credentials.ca_file.exists();
+    if !has_tls_files {
+        // An operator may delete the node's certificate to get a new one. The CA is kept, because clients trust it.
         let authority = match read_generated_ca(dir, files) {
             Some(existing) => existing,
             None => CertificateAuthority::create(&format!("kvstore {name}"), DEFAULT_CA_VALIDITY)?,

@@ -23,16 +23,18 @@ const SEED_NONCE: [u8; NONCE_BYTES] = [7; NONCE_BYTES];
 #[must_use]
 pub fn peer_wire(data: &[u8]) -> bool {
     let bytes = || Bytes::copy_from_slice(data);
-    let framed = decode_frames(data, usize::MAX);
-    assert_eq!(decode_frames(data, 7), framed, "frames depend on how the bytes arrive");
+    let frames = decode_frames(data, usize::MAX);
+    let short_read_bytes = 7;
+    assert_eq!(decode_frames(data, short_read_bytes), frames, "frames depend on how the bytes arrive");
 
     let request = |request: &_| encode_to_bytes(|out| wire::encode_request(out, request).expect("it was on the wire"));
     let reply = |reply: &_| encode_to_bytes(|out| wire::encode_reply(out, reply).expect("it was on the wire"));
     let hello = |hello: &_| encode_to_bytes(|out| wire::encode_hello(out, hello));
     let welcome = |welcome: &_| encode_to_bytes(|out| wire::encode_welcome(out, welcome));
 
+    let has_frames = !frames.is_empty();
     // `|` does not short-circuit, so every parser sees the input.
-    !framed.is_empty()
+    has_frames
         | round_trip(bytes(), wire::decode_request, request)
         | round_trip(bytes(), wire::decode_reply, reply)
         | round_trip(bytes(), wire::decode_hello, hello)

@@ -122,9 +122,12 @@ impl Outbox {
             return response;
         }
         ticket.note_response(length);
+
+        // Each connection has a small allowance for unsent responses. A response beyond it is charged to the token.
         let payer = match self.allowance.enter(length.max(MIN_RESPONSE_CHARGE_BYTES)) {
             Some(permit) => MemoryCharge::Connection(permit),
             None => {
+                // The ticket stops counting as an operation in flight, and keeps only the memory of the response.
                 ticket.finish();
                 ticket.hold(length + MIN_RESPONSE_CHARGE_BYTES);
                 MemoryCharge::Token(ticket)
@@ -133,8 +136,8 @@ impl Outbox {
         response.map(|body| Full::new(self.track_bytes(into_body_bytes(body), payer)))
     }
 
-    /// Accounts for a response without a reservation. Returns false with it if earlier responses are still unread, and
-    /// neither the connection nor the account has room.
+    /// Accounts for a response for which no memory was reserved. Also returns whether it fits: into the connection's
+    /// allowance, as the only unsent response, or into the account's memory. If not, the caller evicts the connection.
     pub(super) fn track_unreserved(
         &self,
         response: Response<Full<Bytes>>,
@@ -153,14 +156,14 @@ impl Outbox {
         self.track_bytes(bytes, MemoryCharge::Itself)
     }
 
-    fn track_bytes(&self, bytes: Bytes, _payer: MemoryCharge) -> Bytes {
-        let _node_permit = self.node_bytes.enter_anyway(bytes.len());
-        let _connection_permit = self.connection_bytes.enter_anyway(bytes.len());
+    /// Wraps bytes so that they count as unsent, and stay charged to `payer`, until the transport drops them.
+    fn track_bytes(&self, bytes: Bytes, payer: MemoryCharge) -> Bytes {
+        let length = bytes.len();
         Bytes::from_owner(UnsentBody {
             bytes,
-            _node_permit,
-            _connection_permit,
-            _payer,
+            _node_permit: self.node_bytes.enter_anyway(length),
+            _connection_permit: self.connection_bytes.enter_anyway(length),
+            _payer: payer,
             _sent: NotifyOnDrop(Arc::clone(&self.sent)),
         })
     }
@@ -168,6 +171,7 @@ impl Outbox {
     /// Waits until this connection has room for `length` bytes. Returns false on a timeout.
     pub(super) async fn wait_for_room(&self, length: usize, deadline: Instant) -> bool {
         loop {
+            // Subscribing before the check ensures that a response sent in between is not missed.
             let sent = self.sent.notified();
             let unsent = self.unsent();
             if unsent.saturating_add(length) <= self.connection_bytes.limit() {
@@ -176,6 +180,7 @@ impl Outbox {
             if clock::until(self.extended_deadline(deadline), sent).await.is_none() {
                 return false;
             }
+            // The client is still reading, which extends the deadline of every request that waits here.
             if self.unsent() < unsent {
                 *self.read_at.lock() = Some(clock::monotonic_now());
             }

@@ -166,17 +166,18 @@ impl ApiError {
 
     /// Converts a failed operation. A failed read always has the outcome `not_applied`.
     pub(super) fn from_failed(failed: &FailedOperation, is_read: bool) -> Self {
-        let unknown = failed.failure.may_be_applied && !is_read;
+        let may_be_applied = failed.failure.may_be_applied && !is_read;
         let required = usize::from(failed.failure.required);
         let received = usize::from(failed.failure.received);
-        let kind = api_error_kind(failed.failure.kind, unknown);
+        let kind = api_error_kind(failed.failure.kind, may_be_applied);
         let mut refused = Self::new(kind, failure_detail(failed, required, received)).with_epoch(failed.epoch.0);
-        refused.0.outcome = if unknown { Outcome::Unknown } else { Outcome::NotApplied };
+        refused.0.outcome = if may_be_applied { Outcome::Unknown } else { Outcome::NotApplied };
+        // `required` is 0 if the failure did not come from counting the replicas' responses.
         if required > 0 {
             refused.0.required = Some(required);
             refused.0.received = Some(received);
         }
-        refused.with_hint(error_hint(kind, unknown))
+        refused.with_hint(error_hint(kind, may_be_applied))
     }
 
     /// Builds the problem document, for a response body or a batch result.
@@ -237,11 +238,12 @@ impl From<InvalidPut> for ApiError {
     }
 }
 
-fn api_error_kind(kind: FailureKind, unknown: bool) -> ApiErrorKind {
+fn api_error_kind(kind: FailureKind, may_be_applied: bool) -> ApiErrorKind {
     match kind {
         FailureKind::Deadline => DEADLINE,
         FailureKind::DiskFull => DISK_FULL,
-        _ if unknown => UNCONFIRMED,
+        // The kinds below tell the client that nothing was applied, so a write that may have been must not get them.
+        _ if may_be_applied => UNCONFIRMED,
         FailureKind::QuorumUnavailable => QUORUM_UNAVAILABLE,
         FailureKind::Overloaded => OVERLOADED,
         FailureKind::StoreFailed => STORE_FAILED,
@@ -262,6 +264,7 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
         FailureKind::WrongClock => {
             Cow::Borrowed("the other nodes do not confirm this node's clock, so it cannot set an expiry time")
         }
+        // No responses were required, so the coordinator refused the operation before it asked the replicas.
         FailureKind::Overloaded if required == 0 => {
             Cow::Borrowed("the replica that coordinates this key has more work than it can finish in time")
         }
@@ -275,7 +278,7 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
     }
 }
 
-fn error_hint(kind: ApiErrorKind, unknown: bool) -> &'static str {
+fn error_hint(kind: ApiErrorKind, may_be_applied: bool) -> &'static str {
     match kind {
         NO_RING => "form the ring once with 'kvctl cluster up', or start a single node with 'kvnode --bootstrap'",
         DISK_FULL => "free some space on the nodes' data volumes, or delete keys that you no longer need under /v1/kv",
@@ -283,7 +286,7 @@ fn error_hint(kind: ApiErrorKind, unknown: bool) -> &'static str {
         OLD_REPLICA => "finish the upgrade of all nodes: 'kvctl cluster status' shows who runs which release",
         WRONG_CLOCK => "use another node, and correct this node's clock; writes without a ttl are still accepted",
         RING_CHANGED | OVERLOADED => "try again in a second, or on another node",
-        _ if unknown => {
+        _ if may_be_applied => {
             "the write may or may not have been applied; read the key before you retry a write that is not idempotent"
         }
         _ => "try again later, or see 'kvctl cluster status'",

@@ -31,24 +31,26 @@ pub(super) fn json(status: StatusCode, document: &impl Serialize) -> HttpRespons
     encoded_json(status, serde_json::to_vec(document).expect("invariant: API bodies serialize"))
 }
 
-/// A JSON response with status 200, in which `items` fill the document's first array, which is empty. Each item comes
-/// with its value, and `item_bytes` estimates their size; see [`ItemWriter`].
+/// Builds a 200 response from `document`, with `items` spliced into its first JSON array, which must be empty.
+///
+/// Each item comes with the stored value that [`ItemWriter`] encodes into it. `item_bytes` estimates their total size.
 pub(super) async fn json_with_items<T: Serialize>(
     document: &impl Serialize,
     items: impl IntoIterator<Item = (T, Bytes)>,
     item_bytes: usize,
 ) -> HttpResponse {
-    let mut start = serde_json::to_vec(document).expect("invariant: API bodies serialize");
-    let array_end = start.iter().position(|byte| *byte == b']').expect("invariant: the document has an array");
-    let rest = start.split_off(array_end);
-    let mut body = ItemWriter::new(start, item_bytes + rest.len());
+    let mut before_items = serde_json::to_vec(document).expect("invariant: API bodies serialize");
+    let array_end = before_items.iter().position(|byte| *byte == b']').expect("invariant: the document has an array");
+    let after_items = before_items.split_off(array_end);
+    let mut body = ItemWriter::new(before_items, item_bytes + after_items.len());
     for (item, value) in items {
-        if body.text.len() > array_end {
+        let follows_an_item = body.text.len() > array_end;
+        if follows_an_item {
             body.text.push(b',');
         }
         body.append(item, &value).await;
     }
-    body.text.extend(rest);
+    body.text.extend(after_items);
     encoded_json(StatusCode::OK, body.text)
 }
 

@@ -121,13 +121,14 @@ async fn follow(
         }
 
         match detect(&seeds, configured.allows_ipv6()).await {
-            // Loopback is never lost, so a node that took it would stay there.
+            // Loopback is not accepted: the host never loses it, so the node would never move on to a real address.
             Some(ip) if !ip.is_loopback() && ip != current => {
                 tracing::warn!(old = %current, new = %ip, "this host's address has changed; advertising the new one");
                 advertised.set(configured.completed_with(ip));
                 current = ip;
                 failed_checks = 0;
             }
+            // There is no replacement yet. Only the first such check is logged.
             _ if failed_checks == CHECKS_BEFORE_REPLACING => {
                 tracing::warn!(address = %current, "this host has lost its address; waiting for another one");
             }
@@ -156,6 +157,7 @@ async fn detect(seeds: &[String], allows_ipv6: bool) -> Option<IpAddr> {
     }
 
     let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    // The resolver needs a port. Any will do, because nothing is sent.
     let host_addresses = resolve(&format!("{}:9", host_name.trim())).await;
     if let Some(ip) = first_source(&host_addresses) {
         return Some(ip);

@@ -34,6 +34,7 @@ pub(super) async fn probe(mut address: SocketAddr, flags: &HealthFlags) -> Resul
     match clock::until(deadline, get(address, &target)).await {
         Some(Ok((StatusCode::OK, _))) => Ok(()),
         Some(Ok((status, text))) => {
+            // The probe marks each check that passed with `[+]`.
             let failed: Vec<&str> = text.lines().filter(|line| !line.starts_with("[+]")).collect();
             Err(format!("the node at {address} responded with {status}\n{}", failed.join("\n")))
         }

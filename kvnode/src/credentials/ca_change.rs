@@ -18,13 +18,17 @@ pub(crate) fn is_unrelated(old: &str, new: &str, now: i64) -> bool {
 
 /// Refuses to replace a node's files in `out` if the directory `authority` does not have their CA.
 pub(crate) fn check_same_ca(authority: &Path, out: &Path) -> Result<(), Error> {
-    let read = |dir: &Path| match CredentialPaths::own(dir).credentials.ca_file {
-        file if file.exists() => read_public("the CA certificate", &file),
-        _ => Ok(String::new()),
+    let read_ca_or_empty = |dir: &Path| {
+        let file = CredentialPaths::own(dir).credentials.ca_file;
+        if file.exists() { read_public("the CA certificate", &file) } else { Ok(String::new()) }
     };
-    if !is_unrelated(&read(out)?, &read(authority)?, now_seconds()) {
+    let old_ca = read_ca_or_empty(out)?;
+    let new_ca = read_ca_or_empty(authority)?;
+    let locks_out_clients = is_unrelated(&old_ca, &new_ca, now_seconds());
+    if !locks_out_clients {
         return Ok(());
     }
+
     let authority = std::path::absolute(authority).unwrap_or_else(|_| authority.to_owned());
     Err(Error::Content {
         what: "the CA directory",

@@ -20,6 +20,7 @@ pub(crate) fn renew_generated(config: &Config) {
     }
 }
 
+/// Renews the certificate and the CA if that is needed. Files that are unparsable or an operator's are left alone.
 fn renew_if_due(config: &Config, dir: &Path, now: i64) -> Result<(), Error> {
     let files = CredentialPaths::own(dir).credentials;
     let Some(current) = CertificateFacts::first(&read_public("the certificate", &files.cert_file)?) else {
@@ -27,14 +28,17 @@ fn renew_if_due(config: &Config, dir: &Path, now: i64) -> Result<(), Error> {
     };
 
     // A renewal may have been interrupted between its two files, or made while the clock was ahead.
-    let is_torn = current.matches_key(&read_private("the private key", &files.key_file)?) == Some(false);
-    if !(current.is_due(now) || is_torn || now < current.not_before) {
+    let has_wrong_key = current.matches_key(&read_private("the private key", &files.key_file)?) == Some(false);
+    let is_not_yet_valid = now < current.not_before;
+    let needs_renewal = current.is_due(now) || has_wrong_key || is_not_yet_valid;
+    if !needs_renewal {
         return Ok(());
     }
 
     let Some(old_ca) = generated_issuer(dir, &current)? else { return Ok(()) };
     let ca = old_ca.extend(DEFAULT_CA_VALIDITY)?;
-    // Extending keeps only the common name, so it changes the subject of most CAs that other tools have created.
+    // Extending keeps only the common name of the CA's subject. If that changed the subject, another tool created the
+    // CA, and clients would not recognize the extended one.
     if !current.names_issuer(ca.facts()) {
         return Ok(());
     }
@@ -50,7 +54,8 @@ fn renew_if_due(config: &Config, dir: &Path, now: i64) -> Result<(), Error> {
     Ok(())
 }
 
-/// Issues the certificate again if it lacks one of the configured names. It keeps its other names, and the CA is unchanged.
+/// Issues the certificate again if it lacks one of the configured names. It keeps its other names, and the CA is
+/// unchanged. An unparsable certificate is left for the TLS setup to reject.
 pub(super) fn add_missing_hosts(config: &Config, dir: &Path) -> Result<(), Error> {
     let files = CredentialPaths::own(dir).credentials;
     let Some(current) = CertificateFacts::first(&read_public("the certificate", &files.cert_file)?) else {
@@ -65,7 +70,8 @@ pub(super) fn add_missing_hosts(config: &Config, dir: &Path) -> Result<(), Error
     };
 
     let hosts = [current.hosts, config.certificate_hosts.clone()].concat();
-    ca.issue(&NodeCertificateRequest::new(config.name.clone(), hosts))?.write(&files.cert_file, &files.key_file)?;
+    let issued = ca.issue(&NodeCertificateRequest::new(config.name.clone(), hosts))?;
+    issued.write(&files.cert_file, &files.key_file)?;
     tracing::info!(hosts = ?config.certificate_hosts, "added names to the generated certificate");
     Ok(())
 }
@@ -76,6 +82,7 @@ fn generated_issuer(dir: &Path, certificate: &CertificateFacts) -> Result<Option
     let ca_key = read_private("the CA key", &dir.join("ca.key"))?;
     let ca = CertificateAuthority::from_pem(&ca_pem, &ca_key)?;
 
+    // A generated CA file holds exactly one certificate, which belongs to the key beside it.
     let is_generated = ca.facts().matches_key(&ca_key) == Some(true) && CertificateFacts::all(&ca_pem).count() == 1;
     Ok((is_generated && certificate.names_issuer(ca.facts())).then_some(ca))
 }

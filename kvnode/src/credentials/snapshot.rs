@@ -60,8 +60,11 @@ impl CredentialSnapshot {
             Authentication::Off => None,
         };
 
-        let lists = [(CERTIFICATE, &files.ca_file), (KEYRING, &files.gossip_key_file), (TOKENS, &paths.tokens)];
-        let lists = lists.into_iter().filter_map(|(group, path)| Some((group, FileIdentity::read(path)?))).collect();
+        // These files are lists, which look valid even when half written. Their identity tells the reloader whether one
+        // was replaced whole, or is being rewritten in place.
+        let list_files = [(CERTIFICATE, &files.ca_file), (KEYRING, &files.gossip_key_file), (TOKENS, &paths.tokens)];
+        let lists =
+            list_files.into_iter().filter_map(|(group, path)| Some((group, FileIdentity::read(path)?))).collect();
         Self { node, api, keyring, tokens, lists }
     }
 }

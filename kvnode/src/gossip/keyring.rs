@@ -275,6 +275,7 @@ impl Keyring {
 
     /// Whether any of the proofs was made with any key of this ring.
     pub(crate) fn verifies(&self, proofs: &[KeyProof], nonce: [u8; NONCE_BYTES]) -> bool {
+        // A proof is the authentication tag of an empty message, so decrypting that message verifies it.
         let matches = |entry: &KeyringEntry, proof: &KeyProof| {
             entry
                 .cipher

@@ -109,27 +109,28 @@ fn check_size(bytes: Vec<u8>, max: usize) -> Result<Vec<u8>, TooLarge> {
     if bytes.len() <= max { Ok(bytes) } else { Err(TooLarge { length: bytes.len(), max }) }
 }
 
+/// Writes a tag byte for the kind of body, and then its fields. The tags must match those in [`get_body`].
 fn put_body(bytes: &mut Vec<u8>, body: &PacketBody) {
-    let mut put_header = |kind: u8, sequence: u64| {
-        bytes.push(kind);
+    let mut put_tag_and_sequence = |tag: u8, sequence: u64| {
+        bytes.push(tag);
         bytes.extend_from_slice(&sequence.to_be_bytes());
     };
     match *body {
         PacketBody::Gossip => bytes.push(0),
         PacketBody::Ping { sequence, target } => {
-            put_header(1, sequence);
+            put_tag_and_sequence(1, sequence);
             put_node(bytes, target);
         }
         PacketBody::Ack { sequence, about } => {
-            put_header(2, sequence);
+            put_tag_and_sequence(2, sequence);
             put_node(bytes, about);
         }
         PacketBody::PingRequest { sequence, target, address } => {
-            put_header(3, sequence);
+            put_tag_and_sequence(3, sequence);
             put_node(bytes, target);
             put_address(bytes, address);
         }
-        PacketBody::Nack { sequence } => put_header(4, sequence),
+        PacketBody::Nack { sequence } => put_tag_and_sequence(4, sequence),
     }
 }
 

@@ -18,6 +18,8 @@ use super::{Label, Labels, Operation};
 const STATUSES: std::ops::Range<u16> = 200..512;
 /// Number of latency buckets. They double from 100 µs (a local read) to about 13 s.
 pub const LATENCY_BUCKETS: usize = 18;
+/// The index of the bucket for latencies above every bound.
+const OVERFLOW_BUCKET: usize = LATENCY_BUCKETS;
 /// Number of latency buckets, including the overflow bucket.
 const BUCKETS_WITH_OVERFLOW: usize = LATENCY_BUCKETS + 1;
 
@@ -59,14 +61,15 @@ impl RequestCounters {
     }
 
     pub(super) fn count(&self, operation: Operation, status: u16, took: Duration) {
+        // `counts` is a flat table, with a row for each operation and a column for each status.
         let column = usize::from(status.saturating_sub(STATUSES.start));
         if let Some(count) = self.counts.get(operation as usize * STATUSES.len() + column) {
             count.fetch_add(1, Ordering::Relaxed);
         }
 
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        let bucket =
-            (0..LATENCY_BUCKETS).find(|bucket| nanos <= 1000 * bucket_bound_micros(*bucket)).unwrap_or(LATENCY_BUCKETS);
+        let bound_nanos = |bucket| 1000 * bucket_bound_micros(bucket);
+        let bucket = (0..LATENCY_BUCKETS).find(|bucket| nanos <= bound_nanos(*bucket)).unwrap_or(OVERFLOW_BUCKET);
         self.latency_buckets[operation as usize][bucket].fetch_add(1, Ordering::Relaxed);
         self.nanos[operation as usize].fetch_add(nanos, Ordering::Relaxed);
     }
@@ -111,7 +114,8 @@ impl RequestCounters {
             };
             for (status, count) in self.counts_of(operation) {
                 // The operations of a batch that ran are counted above.
-                if operation != Operation::Batch || status != 200 {
+                let is_counted = operation == Operation::Batch && status == 200;
+                if !is_counted {
                     *requests += count;
                 }
                 if status >= 500 {
@@ -157,15 +161,20 @@ impl Collector for RequestCounters {
         let help = "Time from the request headers to the response.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for operation in Operation::ALL {
-            let took = self.latency_buckets[operation as usize].each_ref().map(|count| count.load(Ordering::Relaxed));
-            let bound = |column: usize| {
-                if column == LATENCY_BUCKETS { f64::MAX } else { bucket_bound_micros(column) as f64 / 1e6 }
+            let counts = self.latency_buckets[operation as usize].each_ref().map(|count| count.load(Ordering::Relaxed));
+            let bound_seconds = |bucket: usize| {
+                if bucket == OVERFLOW_BUCKET { f64::MAX } else { bucket_bound_micros(bucket) as f64 / 1e6 }
             };
             let buckets: Vec<(f64, u64)> =
-                took.iter().enumerate().map(|(column, count)| (bound(column), *count)).collect();
-            let seconds = self.nanos[operation as usize].load(Ordering::Relaxed) as f64 / 1e9;
+                counts.iter().enumerate().map(|(bucket, count)| (bound_seconds(bucket), *count)).collect();
+            let total_seconds = self.nanos[operation as usize].load(Ordering::Relaxed) as f64 / 1e9;
             let labels: Label = [("op", operation.name().to_owned())];
-            family.encode_family(&labels)?.encode_histogram::<Label>(seconds, took.iter().sum(), &buckets, None)?;
+            family.encode_family(&labels)?.encode_histogram::<Label>(
+                total_seconds,
+                counts.iter().sum(),
+                &buckets,
+                None,
+            )?;
         }
 
         Ok(())

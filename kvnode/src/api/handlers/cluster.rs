@@ -185,16 +185,19 @@ fn cluster_document(view: &ClusterView, requests_in_flight: usize) -> ClusterDoc
         replicas: view.replicas,
         partitions: view.assignment.len(),
         partition_status: count_by_status(&partition_documents(view)),
-        this_node: ThisNode { requests_in_flight: requests_in_flight as u64, ..this_node(view) },
+        this_node: this_node(view, requests_in_flight),
         nodes: view.nodes.iter().map(node_document).collect(),
     }
 }
 
-fn this_node(view: &ClusterView) -> ThisNode {
+fn this_node(view: &ClusterView, requests_in_flight: usize) -> ThisNode {
     let local = &view.local;
     let names = nodes_by_id(view);
     let this = view.nodes.iter().find(|node| node.id == view.this);
-    let dirty = local.dirty.iter();
+    let dirty_partitions_by_node = local.dirty.iter().map(|(id, partitions)| {
+        let numbers = partitions.iter().map(|partition| partition.0).collect();
+        (node_name(&names, *id), numbers)
+    });
 
     ThisNode {
         id: view.this.to_string(),
@@ -210,11 +213,11 @@ fn this_node(view: &ClusterView) -> ThisNode {
         wrong_zones: local.wrong_zones.iter().map(|(id, zone)| (node_name(&names, *id), zone.clone())).collect(),
         hints: local.hints.iter().map(|(id, count)| (node_name(&names, *id), *count)).collect(),
         hint_bytes: local.hint_bytes,
-        dirty: dirty.map(|(id, parts)| (node_name(&names, *id), parts.iter().map(|part| part.0).collect())).collect(),
+        dirty: dirty_partitions_by_node.collect(),
         health_score: local.health_score,
         started: rfc3339_with_micros(local.started_micros),
         now_micros: local.now_micros,
-        requests_in_flight: 0,
+        requests_in_flight: requests_in_flight as u64,
         clocks: local.clocks.iter().map(|(id, clock)| (node_name(&names, *id), (*clock).into())).collect(),
         put_aside: local.put_aside.clone(),
         repair: Some(super::repair::repair_document(&local.repair)),
@@ -298,6 +301,7 @@ fn partition_documents(view: &ClusterView) -> Vec<PartitionDocument> {
     let serves = |id: &&NodeId| {
         nodes.get(id).is_some_and(|node| matches!(node.state, MemberState::Alive | MemberState::Draining))
     };
+    // A replica that is alive counts for the status only if it is also usable: reachable, and with a complete copy.
     let usable = kvnode_api::health::usable_replicas(&view.facts());
     let document = |(partition, replicas): (usize, &Vec<NodeId>)| {
         let alive = replicas.iter().filter(serves).count();
@@ -312,8 +316,11 @@ fn partition_documents(view: &ClusterView) -> Vec<PartitionDocument> {
 }
 
 fn classify_partition(alive: usize, replicas: usize) -> PartitionStatus {
-    match alive.cmp(&Consistency::Quorum.required(replicas)) {
-        _ if alive == replicas => PartitionStatus::Ok,
+    if alive == replicas {
+        return PartitionStatus::Ok;
+    }
+    let quorum = Consistency::Quorum.required(replicas);
+    match alive.cmp(&quorum) {
         std::cmp::Ordering::Less => PartitionStatus::Unavailable,
         std::cmp::Ordering::Equal => PartitionStatus::Quorum,
         std::cmp::Ordering::Greater => PartitionStatus::Degraded,

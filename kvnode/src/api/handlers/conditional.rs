@@ -90,9 +90,13 @@ fn issue_time_of(headers: &HeaderMap) -> Result<Option<Issued>, ApiError> {
     single_header(headers, &KV_ISSUED)?.map(Issued::parse).transpose()
 }
 
+/// Parses `Kv-Session`: the id of a client's session, and the number of this write in it.
 fn parse_session(text: &str) -> Result<UpdateId, ApiError> {
     let parsed = text.rsplit_once(':').and_then(|(id, number)| {
-        Some(UpdateId { slot: hash_idempotency_key(id).ok()?.0 ^ SESSION_SLOT, sequence: parse_sequence(number)? })
+        let id_hash = hash_idempotency_key(id).ok()?.0;
+        // The constant keeps a session apart from an idempotency key with the same text.
+        let slot = id_hash ^ SESSION_SLOT;
+        Some(UpdateId { slot, sequence: parse_sequence(number)? })
     });
     parsed.ok_or_else(|| {
         ApiError::new(INVALID_HEADER, "kv-session is not of the form ID:NUMBER").with_hint(format!(
@@ -118,6 +122,7 @@ pub(super) fn parse_update_headers(parts: &Parts, query: &DataQuery) -> Result<U
     let raw = raw_conditions_of(parts, query)?;
     let condition = parse_condition(raw, query.consistency)?;
     let sequence = match single_header(headers, &KV_SEQUENCE)? {
+        // The number 0 marks an update that belongs to no session.
         None => 0,
         Some(_) if raw.operation.is_none() => {
             return Err(invalid_condition("kv-sequence needs a session id in kv-operation"));
@@ -126,8 +131,9 @@ pub(super) fn parse_update_headers(parts: &Parts, query: &DataQuery) -> Result<U
             parse_sequence(text).ok_or_else(|| invalid_condition("kv-sequence is not a positive 64-bit integer"))?
         }
     };
-    let name = raw.operation.map(hash_idempotency_key).transpose()?.map(|id| UpdateId { slot: id.0, sequence });
-    Ok(UpdateHeaders { condition, name, issued: raw.issued, standard_key: raw.standard_key })
+    let operation_id = raw.operation.map(hash_idempotency_key).transpose()?;
+    let update_id = operation_id.map(|id| UpdateId { slot: id.0, sequence });
+    Ok(UpdateHeaders { condition, name: update_id, issued: raw.issued, standard_key: raw.standard_key })
 }
 
 fn single_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, ApiError> {
@@ -260,6 +266,7 @@ pub(super) async fn write<S: NodeService>(
     options: OperationOptions,
 ) -> Result<AppliedWrite, ApiError> {
     let ParsedCondition { condition, mut id, mut issued, standard_key, session, has_weak } = conditional;
+    // The id from a standard `Idempotency-Key` header also covers the value, so another value is a new write.
     if let Some(standard_key) = standard_key {
         let value_bytes = value.as_ref().map_or(&[][..], |value| &value.bytes);
         id = Some(standard_key.with_part(value_bytes).id);

@@ -93,8 +93,10 @@ fn read_range(name: &'static str, value: &str) -> Result<(Bytes, Bytes), QueryEr
     let first = Bytes::from(parse_bytes(name, value)?);
     let end = if name == "key" {
         Key::parse(first.clone()).map_err(|_| invalid_value(name, value, "a key of 1 to 1024 bytes"))?;
+        // Appending a zero byte gives the next possible key, so the range holds only this one.
         [&first[..], &[0]].concat()
     } else {
+        // If no key sorts after the prefix, the end is empty, which means unbounded.
         key_after_prefix(&first).unwrap_or_default()
     };
     Ok((first, end.into()))
@@ -119,9 +121,9 @@ pub(super) async fn watch<S: NodeService>(
     let query = parse_query(parts)?;
     let visibility = KeyVisibility::of(parts)?;
 
-    let has_types = parts.uri.path() == WATCH_PATH;
+    let is_generated_client = parts.uri.path() == WATCH_PATH;
     let has_plus_sign = parts.uri.query().is_some_and(|query| query.contains('+'));
-    if has_plus_sign && has_types {
+    if has_plus_sign && is_generated_client {
         return Err(ApiError::new(INVALID_QUERY, "a + in the query could be a space or a plus sign")
             .with_hint("add plus=space if it is a space, or write %2B for a plus sign"));
     }
@@ -134,16 +136,17 @@ pub(super) async fn watch<S: NodeService>(
         return Ok(response);
     }
 
-    // A new watcher has only partial state, so its first id makes a reconnect start over with a reset.
+    // A watcher without a cursor has nothing to resume from yet. It gets the id `NOWHERE`, with which an early
+    // reconnect starts over with a `reset` event.
     let id = match query.start {
         WatchStart::Cursor(_) => String::new(),
         _ => format!("id: {}\n", cursor::encode(&WatchCursor::NOWHERE)),
     };
     let hint = if has_plus_sign { format!(": {}\n", plus_sign::HINT) } else { String::new() };
-    let hello = Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"));
+    let preamble = Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"));
 
-    let mut permit = WatchAuthorization::new(&api.shared.access, &parts.headers, query.prefix.clone());
-    let Some(on_connection) = session.watches.enter(1) else {
+    let mut authorization = WatchAuthorization::new(&api.shared.access, &parts.headers, query.prefix.clone());
+    let Some(watch_slot) = session.watches.enter(1) else {
         api.shared.metrics.shed(AdmissionRefusal::Watchers.name());
         let detail = format!(
             "this connection already has {MAX_CONNECTION_WATCHES} watches; its other streams are reserved for \
@@ -156,8 +159,8 @@ pub(super) async fn watch<S: NodeService>(
         error => watch_error(&error),
     })?;
 
-    let notices = notices.take_while(move |_| future::ready(permit.is_still_valid()));
-    // A hidden change still moves the cursor, and stands in for the heartbeat that it has put off.
+    let notices = notices.take_while(move |_| future::ready(authorization.is_still_valid()));
+    // A change of a hidden key is sent as a heartbeat, so that the client's cursor moves and the stream is not silent.
     let notices = notices.map(move |notice| match notice {
         WatchNotice::Changed { change, cursor } if !visibility.shows(change.key.as_bytes()) => {
             WatchNotice::Quiet(cursor)
@@ -167,10 +170,10 @@ pub(super) async fn watch<S: NodeService>(
 
     let texts = notices.then(render_unshared_change).flat_map(move |notice| {
         // The stream owns this guard, so the watch counts against its connection until the stream is dropped.
-        let _on_connection = &on_connection;
-        stream::iter(render_notice(notice, has_types).into_iter().filter(|text| !text.is_empty()))
+        let _watch_slot = &watch_slot;
+        stream::iter(render_notice(notice, is_generated_client).into_iter().filter(|text| !text.is_empty()))
     });
-    response.extensions_mut().insert(ResponseEvents::new(stream::iter([hello]).chain(texts)));
+    response.extensions_mut().insert(ResponseEvents::new(stream::iter([preamble]).chain(texts)));
     Ok(response)
 }
 
@@ -202,11 +205,14 @@ struct WatchAuthorization {
 
 impl WatchAuthorization {
     fn new(access: &AccessPolicy, headers: &HeaderMap, prefix: Bytes) -> Self {
-        let token = headers.get(header::AUTHORIZATION).cloned();
-        let headers = token.into_iter().map(|token| (header::AUTHORIZATION, token)).collect();
+        // A watch lives long, so it keeps only the header that is needed to check its token again.
+        let mut token_headers = HeaderMap::new();
+        if let Some(token) = headers.get(header::AUTHORIZATION) {
+            token_headers.insert(header::AUTHORIZATION, token.clone());
+        }
         Self {
             access: access.clone(),
-            headers,
+            headers: token_headers,
             prefix,
             checked: None,
             terms: Terms::default(),
@@ -216,15 +222,18 @@ impl WatchAuthorization {
 
     /// Whether the client may still watch.
     fn is_still_valid(&mut self) -> bool {
+        // The generation changes when a CA is no longer trusted, which ends all open connections.
         if self.generation != self.access.generation() {
             return false;
         }
+
         let tokens = self.access.tokens();
-        let is_unchanged = self.checked.as_ref().map(Arc::as_ptr) == tokens.as_ref().map(Arc::as_ptr);
-        if is_unchanged {
+        let is_same_token_set = self.checked.as_ref().map(Arc::as_ptr) == tokens.as_ref().map(Arc::as_ptr);
+        if is_same_token_set {
             return !auth::is_expired(self.terms);
         }
 
+        // This token set has not been checked yet. The token may be gone from it, or have another prefix or expiry.
         self.checked = tokens;
         let authorized = self.access.authorize(Role::Read, &self.headers, |tokens, position| {
             self.terms = tokens.terms()[position];
@@ -264,16 +273,18 @@ async fn render_unshared_change(notice: WatchNotice) -> WatchNotice {
     notice
 }
 
-/// Renders a notice as two chunks. One may be empty.
+/// Renders a notice as two chunks, either of which may be empty: the text for this watcher alone, and then the text
+/// that all watchers of a change share. With `has_type`, the event's data repeats its name as `type`.
 fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
-    let marker = |name: &str| {
+    let empty_event = |name: &str| {
         let field = if has_type { type_field(name) } else { String::new() };
         format!("event: {name}\ndata: {{{field}}}\n\n")
     };
 
     let text = match notice {
-        WatchNotice::Reset => format!("id: {}\n{}", cursor::encode(&WatchCursor::NOWHERE), marker("reset")).into(),
-        WatchNotice::Complete => marker("complete").into(),
+        WatchNotice::Reset => format!("id: {}\n{}", cursor::encode(&WatchCursor::NOWHERE), empty_event("reset")).into(),
+        WatchNotice::Complete => empty_event("complete").into(),
+        // A line that starts with a colon is a comment, which serves as a heartbeat.
         WatchNotice::Quiet(None) => Bytes::from_static(b":\n\n"),
         WatchNotice::Quiet(Some(cursor)) => format!(":\nid: {}\n\n", cursor::encode(&cursor)).into(),
         WatchNotice::Changed { change, cursor } => {
@@ -288,6 +299,7 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
                 head = format!("{head}{start}{},", type_field(name));
             }
 
+            // Joining the chunks copies the shared text, which is only worthwhile for a small event with a head.
             if head.is_empty() || shared.len() > MAX_COPIED_EVENT_BYTES {
                 return [head.into(), shared];
             }
@@ -316,15 +328,15 @@ enum RenderMode {
 /// Renders a change as an event without an id.
 async fn render_change(change: &WatchedChange, mode: RenderMode) -> Bytes {
     let value = change.value.as_ref();
-    let kind = value.and_then(|value| value.content_type.as_deref()).map(media::split);
+    let media_type = value.and_then(|value| value.content_type.as_deref()).map(media::split);
     let item = ListItem {
         key: key_text::encode(change.key.as_bytes()),
         text: std::str::from_utf8(change.key.as_bytes()).ok().map(str::to_owned),
         etag: outcome::format_etag(change.seen.stamp),
         // `ItemWriter` fills the empty string with the value.
         value: value.map(|_| String::new()),
-        content_type: kind.map(|(content_type, _)| content_type.to_owned()),
-        content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
+        content_type: media_type.map(|(content_type, _)| content_type.to_owned()),
+        content_encoding: media_type.and_then(|(_, coding)| coding).map(str::to_owned),
         size: value.map(|value| value.bytes.len() as u64),
         expires_at: change.expires_at.and_then(times::moment),
     };
@@ -338,7 +350,7 @@ async fn render_change(change: &WatchedChange, mode: RenderMode) -> Bytes {
     };
     event.append(item, value).await;
     event.text.extend_from_slice(b"\n\n");
-    // The memory budget counts only the length.
+    // Boxing frees the buffer's spare capacity, which the memory budget would not count.
     event.text.into_boxed_slice().into()
 }
 

@@ -23,23 +23,25 @@ impl TrustedProxies {
         let mut client = peer.to_canonical();
         let lines = headers.get_all(&X_FORWARDED_FOR).iter().rev();
         for hop in lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(',')) {
-            match parse_address(hop.trim()) {
-                Some(caller) if self.contains(client) => client = caller,
-                _ => break,
+            // `client` appended this hop, so the hop is believed only if `client` is a trusted proxy.
+            if !self.contains(client) {
+                break;
             }
+            let Some(caller) = parse_address(hop.trim()) else { break };
+            client = caller;
         }
         client
     }
 
+    /// Whether the address is in the network of a trusted proxy.
     fn contains(&self, address: IpAddr) -> bool {
-        self.0.iter().any(|(network, bits)| match (network, address) {
-            (IpAddr::V4(network), IpAddr::V4(address)) => {
-                (network.to_bits() ^ address.to_bits()).leading_zeros() >= u32::from(*bits)
-            }
-            (IpAddr::V6(network), IpAddr::V6(address)) => {
-                (network.to_bits() ^ address.to_bits()).leading_zeros() >= u32::from(*bits)
-            }
-            _ => false,
+        self.0.iter().any(|(network, prefix_bits)| {
+            let equal_leading_bits = match (network, address) {
+                (IpAddr::V4(network), IpAddr::V4(address)) => (network.to_bits() ^ address.to_bits()).leading_zeros(),
+                (IpAddr::V6(network), IpAddr::V6(address)) => (network.to_bits() ^ address.to_bits()).leading_zeros(),
+                _ => return false,
+            };
+            equal_leading_bits >= u32::from(*prefix_bits)
         })
     }
 }

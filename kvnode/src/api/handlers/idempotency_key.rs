@@ -40,15 +40,18 @@ impl IdempotencyKey {
         Ok(Some(Self { id: derive_id(OperationId(0), text), issued }))
     }
 
-    /// Reads the header of a request for one key, and adds all but the value. `Kv-Operation` takes precedence, so that a
-    /// middleware can add the header to the requests of any program.
+    /// Reads the header of a request for one key, and hashes what the request does into its id. The caller adds the
+    /// value once the body is read.
+    ///
+    /// The header is ignored if there is a `Kv-Operation`, so that a middleware can add it to the requests of any
+    /// program.
     pub(super) fn of_request(parts: &Parts, query: &DataQuery) -> Result<Option<Self>, ApiError> {
         if parts.headers.contains_key(KV_OPERATION) {
             return Ok(None);
         }
         let Some(key) = Self::parse(&parts.headers)? else { return Ok(None) };
         let header = |name| parts.headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
-        let described = [
+        let hashed_parts = [
             parts.method.as_str().as_bytes(),
             &query.ttl.unwrap_or_default().as_millis().to_be_bytes(),
             &query.by.unwrap_or(1).to_be_bytes(),
@@ -57,7 +60,7 @@ impl IdempotencyKey {
             header(header::CONTENT_TYPE),
             header(header::CONTENT_ENCODING),
         ];
-        Ok(Some(described.into_iter().fold(key, Self::with_part)))
+        Ok(Some(hashed_parts.into_iter().fold(key, Self::with_part)))
     }
 
     /// Makes the id depend on one more part of the request.

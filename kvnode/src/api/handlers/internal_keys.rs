@@ -29,7 +29,10 @@ struct InternalKey<'a> {
 }
 
 impl<'a> InternalKey<'a> {
+    /// Recognizes an internal key. Its `stem` is the user's key plus the separator, `#` or `.~`: a request must spell
+    /// out that much to see the key.
     fn parse(key: &'a [u8]) -> Option<Self> {
+        // A saved Terraform version is `STATE#version-NUMBER`.
         if let Some((state, _)) = split_version_key(key)
             && state.starts_with(KEY_PREFIX.as_bytes())
         {
@@ -53,12 +56,17 @@ pub(super) struct KeyVisibility {
 }
 
 impl KeyVisibility {
-    /// Reads a listing or a watch whose query is valid.
+    /// Finds out which internal keys a listing or a watch asks for. The caller has validated the query, so decoding
+    /// errors are ignored here.
     pub(super) fn of(parts: &Parts) -> Result<Self, ApiError> {
         let pairs = parts.uri.query().unwrap_or_default().split('&');
         let parameters: Vec<_> = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
-        let bounds = parameters.iter().filter(|(name, _)| matches!(*name, "prefix" | "start" | "key"));
-        let bounds = bounds.filter_map(|(_, value)| parse_bytes("prefix", value).ok()).collect();
+        let mut bounds = Vec::new();
+        for bound_name in ["prefix", "start", "key"] {
+            let values = parameters.iter().filter(|(name, _)| *name == bound_name);
+            bounds.extend(values.filter_map(|(_, value)| parse_bytes(bound_name, value).ok()));
+        }
+
         let has_history = match parts.headers.get(KV_HISTORY).map(http::HeaderValue::as_bytes) {
             Some(b"true") => true,
             Some(b"false") => false,
@@ -82,7 +90,8 @@ impl KeyVisibility {
     }
 }
 
-/// Recognizes the two listings by which kvctl 0.4.0 and older read the history, because they cannot send the header.
+/// Whether a listing comes from the backup or tfstate commands of kvctl 0.4.0 or older, which need the saved Terraform
+/// versions. They cannot send `Kv-History`, so they are recognized by the exact requests that they make.
 fn released_kvctl_needs_history(parts: &Parts, parameters: &[(&str, &str)]) -> bool {
     let is_backup = parameters.contains(&("form", "records")) && parameters.iter().any(|(name, _)| *name == "limit");
     let is_tfstate = match parameters {

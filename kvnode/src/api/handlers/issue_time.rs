@@ -28,12 +28,17 @@ const MAX_CLIENT_LEAD_SECONDS: u64 = 5;
 pub(super) struct TimeHeader(ArcSwapOption<(Instant, HeaderValue)>);
 
 impl TimeHeader {
+    /// Returns the value of `Kv-Time`: the node's clock in whole seconds. It is cached until that second ends.
     pub(super) fn at(&self, now: Instant, node_micros: impl FnOnce() -> u64) -> HeaderValue {
-        if let Some((_, value)) = self.0.load().as_deref().filter(|(expires, _)| now < *expires) {
-            return value.clone();
+        if let Some((expires, cached)) = self.0.load().as_deref()
+            && now < *expires
+        {
+            return cached.clone();
         }
+
         let micros = node_micros();
-        let expires = now + Duration::from_micros(MICROS_PER_SECOND - micros % MICROS_PER_SECOND);
+        let rest_of_second = Duration::from_micros(MICROS_PER_SECOND - micros % MICROS_PER_SECOND);
+        let expires = now + rest_of_second;
         let value = HeaderValue::from(micros / MICROS_PER_SECOND);
         self.0.store(Some(Arc::new((expires, value.clone()))));
         value
@@ -80,9 +85,14 @@ pub(super) fn check(
     issued: Option<Issued>,
 ) -> Result<Option<u32>, ApiError> {
     let Some(issued) = issued else { return Ok(None) };
-    if Safeguard::IssueTimeRange.is_on() {
-        // The client takes its next issue time from this response.
-        check_range(issued, node.now_micros() / MICROS_PER_SECOND).inspect_err(|_| header.clear())?;
+    // Replicas tell retries from new writes by the issue time, so it must be plausible. Only a test skips the check.
+    if Safeguard::IssueTimeRange.is_on()
+        && let Err(refused) = check_range(issued, node.now_micros() / MICROS_PER_SECOND)
+    {
+        // The client takes its next issue time from this response's `Kv-Time`, so a stale cached value must not be
+        // sent.
+        header.clear();
+        return Err(refused);
     }
     Ok(Some(u32::try_from(issued.seconds).unwrap_or(u32::MAX)))
 }

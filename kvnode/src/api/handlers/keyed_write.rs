@@ -31,17 +31,19 @@ impl KeyedWrite {
         options: OperationOptions,
     ) -> Result<AppliedWrite, ApiError> {
         match api.node.update(key.clone(), self.to_update(), options).await {
-            Ok(UpdateReceipt { verdict, wrote }) if verdict.ending != UpdateStatus::NotMet => {
+            // The replica that proposes for the key runs an older release, which lacks this kind of update.
+            Err(failed) if failed.failure.kind == FailureKind::OldReplica => {}
+            Err(failed) => return Err(record_failure(api, self.operation(), &failed)),
+            // The update has no condition, so this is the replayed result of an earlier attempt that was made as a
+            // conditional write, the way of release 0.5.0. The retry must continue that way.
+            Ok(receipt) if receipt.verdict.ending == UpdateStatus::NotMet => {}
+            Ok(UpdateReceipt { verdict, wrote: receipt }) => {
                 let etag = outcome::update_etag_or_error(verdict, None)
-                    .map_err(|refused| refused.with_epoch(wrote.epoch.0))?;
-                Ok(AppliedWrite { receipt: wrote, etag, expires_at: verdict.expires_at })
+                    .map_err(|refused| refused.with_epoch(receipt.epoch.0))?;
+                return Ok(AppliedWrite { receipt, etag, expires_at: verdict.expires_at });
             }
-            Err(failed) if failed.failure.kind != FailureKind::OldReplica => {
-                Err(record_failure(api, self.operation(), &failed))
-            }
-            // An older release proposes for the key, or has refused the first step of an earlier attempt.
-            _ => Box::pin(self.apply_as_release_0_5(api, key, options)).await,
         }
+        Box::pin(self.apply_as_release_0_5(api, key, options)).await
     }
 
     fn operation(&self) -> Operation {
@@ -53,7 +55,8 @@ impl KeyedWrite {
             Content::Value(Value { bytes, content_type, expires_at: None })
         });
         UpdateWrite {
-            // The first step of release 0.5.0 has this name too, so each finds the other's result.
+            // A node of release 0.5.0 first tries this write under the same id, so a retry is recognized whichever
+            // release receives it. The sequence number 0 means that there is no session.
             name: self.id.map(|id| UpdateId { slot: id.0, sequence: 0 }),
             issued: self.issued,
             condition: None,
@@ -62,10 +65,11 @@ impl KeyedWrite {
         }
     }
 
-    /// Alternates between the conditions "present" and "absent", until one holds or a step fails at the deadline.
+    /// Applies the write as release 0.5.0 does, through conditional writes: it tries "if the key is present", then "if
+    /// it is absent", and so on, until a condition holds or a step fails at the deadline.
     ///
-    /// Each step has an id of its own, and its refusal is as final as its success. The attempts through nodes of both
-    /// releases therefore take the same steps, and end at the one that was applied.
+    /// Each step's id is derived from the one before, and replicas replay the result of an id that they know. A retry
+    /// through any node therefore repeats the same steps, and stops at the one that was applied.
     async fn apply_as_release_0_5<S: NodeService>(
         self,
         api: &Api<S>,

@@ -104,15 +104,7 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
 
     let etag = format_etag(stamp);
     // RFC 9110 section 13.2.2 requires evaluating `If-Match` before `If-None-Match`.
-    if headers.contains_key(header::IF_MATCH)
-        && !headers.get_all(header::IF_MATCH).iter().any(|etags| matches_etag(etags, &etag, EtagComparison::Strong))
-    {
-        let has_weak =
-            headers.get_all(header::IF_MATCH).iter().any(|etags| etags.to_str().is_ok_and(outcome::has_weak_etag));
-        return Err(
-            outcome::if_match_error("the key's ETag is not among those in if-match", has_weak).with_epoch(got.epoch.0)
-        );
-    }
+    check_if_match(headers, &etag).map_err(|refused| refused.with_epoch(got.epoch.0))?;
 
     let unchanged =
         headers.get_all(header::IF_NONE_MATCH).iter().any(|etags| matches_etag(etags, &etag, EtagComparison::Weak));
@@ -185,17 +177,18 @@ pub(super) async fn put<S: NodeService>(
     let kind = PutKind::parse(parts, &query)?;
     let content_type = media::from_headers(&parts.headers)?;
 
-    let shed = |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
-    let max = api.shared.limits.max_value_bytes;
-    let expected = body::expected_length(body, max)?;
-    api.shared.reserve(ticket, expected, query.admission_deadline(started)).await.map_err(shed)?;
-    let bytes = body::attach_reservation(body::read(body, max).await?, ticket, &api.shared.bodies);
+    let adjust_outcome =
+        |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
+    let max_bytes = api.shared.limits.max_value_bytes;
+    let expected_bytes = body::expected_length(body, max_bytes)?;
+    api.shared.reserve(ticket, expected_bytes, query.admission_deadline(started)).await.map_err(adjust_outcome)?;
+    let bytes = body::attach_reservation(body::read(body, max_bytes).await?, ticket, &api.shared.bodies);
 
     // The timeout starts after the last byte of the body, so that a slow upload does not use up the replicas' time.
     let now = clock::monotonic_now();
     let cost = if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write };
     ticket.add_upload(bytes.len());
-    api.shared.start_operation(ticket, cost, now, query.admission_deadline(now)).await.map_err(shed)?;
+    api.shared.start_operation(ticket, cost, now, query.admission_deadline(now)).await.map_err(adjust_outcome)?;
 
     let options = operation_options(&query, now);
     let value = PutValue { bytes, content_type, ttl: query.ttl };
@@ -238,21 +231,26 @@ pub(super) fn prepare_update<S: NodeService>(
     effect: UpdateEffect,
     ttl: Option<Duration>,
 ) -> Result<UpdateWrite, ApiError> {
-    let conditional::UpdateHeaders { condition, mut name, mut issued, standard_key } = headers;
+    let conditional::UpdateHeaders { condition, name: mut update_id, mut issued, standard_key } = headers;
     let (kind_tag, value): (u128, &[u8]) = match &effect {
         UpdateEffect::Increment(_) => (1, &[]),
         UpdateEffect::Replace(value) => (2, &value.bytes),
         UpdateEffect::Renew => (3, &[]),
         UpdateEffect::Write(_) => unreachable!("invariant: `keyed_write` names its own updates"),
     };
+
+    // The id from a standard `Idempotency-Key` header also covers the value, and has no sequence number.
     if let Some(standard_key) = standard_key {
-        name = Some(UpdateId { slot: standard_key.with_part(value).id.0, sequence: 0 });
+        let operation_id = standard_key.with_part(value).id;
+        update_id = Some(UpdateId { slot: operation_id.0, sequence: 0 });
         issued = standard_key.issued;
     }
-    // An idempotency key that is reused for another kind of update must not return a result of the wrong kind.
-    let name = name.map(|name| UpdateId { slot: name.slot ^ kind_tag, ..name });
+    // The kind is mixed into the id, so that a key that is reused for another kind of update does not return the
+    // earlier result.
+    let update_id = update_id.map(|id| UpdateId { slot: id.slot ^ kind_tag, ..id });
+
     let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
-    Ok(UpdateWrite { name, issued, condition, effect, ttl })
+    Ok(UpdateWrite { name: update_id, issued, condition, effect, ttl })
 }
 
 /// Executes an update and builds its response.
@@ -301,16 +299,18 @@ pub(super) async fn delete<S: NodeService>(
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
     let conditional = conditional::parse_write_headers(parts, &query)?;
-    let shed = |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
+    let adjust_outcome =
+        |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     api.shared
         .start_operation(ticket, RequestCost::Write, started, query.admission_deadline(started))
         .await
-        .map_err(shed)?;
+        .map_err(adjust_outcome)?;
     let options = operation_options(&query, started);
     let applied = match conditional {
         None => {
             let deleted = api.node.delete(key, options).await;
-            AppliedWrite::new(deleted.map_err(|failed| record_failure(api, Operation::Delete, &failed))?, None)
+            let receipt = deleted.map_err(|failed| record_failure(api, Operation::Delete, &failed))?;
+            AppliedWrite::new(receipt, None)
         }
         Some(conditional) => Box::pin(conditional::write(api, key, conditional, None, options)).await?,
     };
@@ -400,6 +400,20 @@ enum EtagComparison {
     Strong,
     /// Used for `If-None-Match`: a `W/` prefix is ignored.
     Weak,
+}
+
+/// Fails if a read has an `If-Match` header that does not match `etag`.
+fn check_if_match(headers: &HeaderMap, etag: &str) -> Result<(), ApiError> {
+    if !headers.contains_key(header::IF_MATCH) {
+        return Ok(());
+    }
+    let lists = headers.get_all(header::IF_MATCH);
+    if lists.iter().any(|etags| matches_etag(etags, etag, EtagComparison::Strong)) {
+        return Ok(());
+    }
+
+    let has_weak = lists.iter().any(|etags| etags.to_str().is_ok_and(outcome::has_weak_etag));
+    Err(outcome::if_match_error("the key's ETag is not among those in if-match", has_weak))
 }
 
 /// Whether a header's list of ETags matches `etag`.

@@ -43,6 +43,8 @@ const FORM: &str = "form";
 const MAX_QUOTED_CHARS: usize = 64;
 /// The memory reserved per listed key: the longest key from each replica, and escaped twice in the response.
 const RESERVED_BYTES_PER_KEY: usize = 16 * Key::MAX_BYTES;
+/// The memory reserved per byte of a value, which is held as read, in base64, and as JSON.
+const RESERVED_BYTES_PER_VALUE_BYTE: usize = 4;
 /// The work of reading one key, in bytes: about its size in a response.
 const WORK_PER_KEY: usize = 64;
 
@@ -75,12 +77,15 @@ pub(super) async fn list<S: NodeService>(
         return Ok(with_cluster_id(api, empty));
     }
 
-    let item_bytes = RESERVED_BYTES_PER_KEY + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
+    let max_value_bytes = if with_values { api.shared.limits.max_value_bytes } else { 0 };
+    let item_bytes = RESERVED_BYTES_PER_KEY + RESERVED_BYTES_PER_VALUE_BYTE * max_value_bytes;
+    // Waiting for admission may take half of the timeout, which leaves the rest for reading.
     let admitted_by = started + requested.timeout / 2;
     api.shared.reserve(ticket, (query.limit * item_bytes).min(MAX_RESPONSE_MEMORY_BYTES), admitted_by).await?;
     api.shared.start_operation(ticket, RequestCost::Bulk, started, admitted_by).await?;
 
-    // A count, or a listing of sizes or prefixes, reads much more than its response shows.
+    // The token is charged for the bytes read, because a count, or a listing of sizes or prefixes, reads much more than
+    // its response shows.
     let read_bytes = AtomicUsize::new(0);
     let read = |query| {
         api.node.list(query).map_ok(|mut page| {
@@ -143,12 +148,14 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
     let is_empty = items.is_empty() && prefixes.is_empty() && count == 0;
     let hint = if is_empty && has_plus { Some(plus_sign::HINT.to_owned()) } else { None };
 
-    let cut = fit_page(&mut items, fields);
-    let bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
+    let first_omitted = fit_page(&mut items, fields);
+    let estimated_bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
     let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
-    // The next page starts at the cut, and would repeat the prefixes after it.
-    prefixes.retain(|prefix| cut.as_ref().is_none_or(|cut| prefix[..] < cut[..]));
-    let next = cut.or(next).map(|key| encode_cursor(&key));
+    if let Some(first_omitted) = &first_omitted {
+        // The next page starts at the first key that did not fit, and would repeat the prefixes after it.
+        prefixes.retain(|prefix| prefix[..] < first_omitted[..]);
+    }
+    let next = first_omitted.or(next).map(|key| encode_cursor(&key));
 
     let mut listing = Listing { count: None, items: Vec::new(), prefixes: None, next, hint };
     match shape {
@@ -156,7 +163,7 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
         ListingShape::Count => listing.count = Some(count),
         ListingShape::Delimited(_) => listing.prefixes = Some(prefixes.into_iter().map(encode_prefix).collect()),
     }
-    json_with_items(&listing, items, bytes).await
+    json_with_items(&listing, items, estimated_bytes).await
 }
 
 fn encode_prefix(prefix: Vec<u8>) -> CommonPrefix {
@@ -225,10 +232,11 @@ fn fit_page(records: &mut Vec<(Key, Record)>, fields: ItemFields) -> Option<Byte
         value_bytes += fields.value_bytes(record);
         value_bytes <= MAX_ANSWER_VALUE_BYTES
     });
+    // The first record is kept whatever its size, so that every page makes progress.
     let count = fitting.count().max(1);
-    let cut = records.get(count).map(|(key, _)| key.to_bytes());
+    let first_omitted = records.get(count).map(|(key, _)| key.to_bytes());
     records.truncate(count);
-    cut
+    first_omitted
 }
 
 /// Returns an item, and the value that belongs into its empty `value` field.

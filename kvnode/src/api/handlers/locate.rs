@@ -14,9 +14,15 @@ use crate::node::service::NodeService;
 /// Returns the value of `Kv-Replica` for an authorized request, if it asks for one and there is a better node.
 pub(super) fn replica_header(node: &impl NodeService, action: ApiAction, parts: &Parts) -> Option<HeaderValue> {
     let is_on_one_key = matches!(action, ApiAction::Get | ApiAction::Write | ApiAction::Delete);
-    if !is_on_one_key || parts.headers.get(KV_LOCATE)? != "true" {
+    if !is_on_one_key {
         return None;
     }
+    let wants_location = parts.headers.get(KV_LOCATE).is_some_and(|value| value == "true");
+    if !wants_location {
+        return None;
+    }
+
     let key = kv::key_from_path(parts).ok()?;
-    HeaderValue::from_str(node.replica_in_zone(&key)?.as_str()).ok()
+    let replica = node.replica_in_zone(&key)?;
+    HeaderValue::from_str(replica.as_str()).ok()
 }

@@ -75,19 +75,29 @@ pub(super) fn record_failure<S: NodeService>(api: &Api<S>, operation: Operation,
         FailureKind::WrongClock => "wrong_clock",
     };
     api.shared.metrics.quorum_failed(operation, reason);
-    ApiError::from_failed(failed, matches!(operation, Operation::Get | Operation::List))
+    let is_read = matches!(operation, Operation::Get | Operation::List);
+    ApiError::from_failed(failed, is_read)
+}
+
+/// Appends a number in lowercase hexadecimal, without leading zeros.
+fn push_hex(text: &mut Vec<u8>, number: u64) {
+    const BITS_PER_DIGIT: usize = 4;
+    let digits: [u8; 16] = std::array::from_fn(|index| {
+        let shift = (15 - index) * BITS_PER_DIGIT;
+        b"0123456789abcdef"[((number >> shift) & 0xf) as usize]
+    });
+    // `| 1` keeps one digit of the number 0.
+    let leading_zero_digits = (number | 1).leading_zeros() as usize / BITS_PER_DIGIT;
+    text.extend_from_slice(&digits[leading_zero_digits..]);
 }
 
 /// Formats a stamp as the ETag `"time-writer-rmw"`, including the quotes.
 pub(super) fn format_etag(stamp: Stamp) -> String {
-    // `format!` would take a tenth of the time of a listing.
+    // The digits are written by hand, because `format!` would take a tenth of the time of a listing.
     let mut etag = Vec::with_capacity(48);
     for (separator, number) in [(b'"', stamp.time), (b'-', stamp.writer), (b'-', stamp.rmw.into())] {
-        let digits: [u8; 16] = std::array::from_fn(|at| b"0123456789abcdef"[(number >> (60 - 4 * at) & 15) as usize]);
-        // `| 1` keeps one digit of the number 0.
-        let leading_zero_digits = (number | 1).leading_zeros() as usize / 4;
         etag.push(separator);
-        etag.extend_from_slice(&digits[leading_zero_digits..]);
+        push_hex(&mut etag, number);
     }
     etag.push(b'"');
     String::from_utf8(etag).unwrap_or_default()
@@ -121,14 +131,17 @@ pub(super) fn reused_key_error() -> ApiError {
         .with_hint("this attempt changed nothing; give each write a new idempotency key, such as a UUID")
 }
 
-/// Returns the ETag of an applied update, or the error of a rejected one. A state that was replaced within its own
-/// batch gets an ETag with a fourth part, which matches nothing.
+/// Returns the ETag of an applied update, or the error of a rejected one.
 pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>) -> Result<String, ApiError> {
-    let UpdateResult { ending, stamp, step, .. } = verdict;
-    let etag = if step == 0 { format_etag(stamp) } else { format!("\"{stamp}-{step:x}\"") };
+    let UpdateResult { ending: status, stamp, step, .. } = verdict;
+    // Updates of one key are applied in batches, of which only the final value is stored. An intermediate value gets
+    // its position in the batch (`step`) appended to its ETag, so that no later condition matches it.
+    let is_stored = step == 0;
+    let etag = if is_stored { format_etag(stamp) } else { format!("\"{stamp}-{step:x}\"") };
 
-    Err(match ending {
+    Err(match status {
         UpdateStatus::Created | UpdateStatus::Replaced => return Ok(etag),
+        // A zero stamp means that the key has no value.
         UpdateStatus::NotMet if stamp == Stamp::ZERO => no_value_error(),
         UpdateStatus::NotMet => {
             let is_weak = if_match.is_some_and(has_weak_etag);

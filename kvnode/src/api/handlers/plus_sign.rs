@@ -13,7 +13,8 @@ pub(super) const HINT: &str = "a + in the query is a plus sign; a space is %20, 
 /// Removes the parameter, and encodes each `+` of the query as a space. Any other target stays as it is.
 pub(super) fn decode_if_requested(uri: &mut Uri) {
     let pairs = uri.query().unwrap_or_default().split('&');
-    if !pairs.clone().any(|pair| pair == PARAMETER) || !uri.path().starts_with("/v1/kv") {
+    let applies = pairs.clone().any(|pair| pair == PARAMETER) && uri.path().starts_with("/v1/kv");
+    if !applies {
         return;
     }
     let others: Vec<&str> = pairs.filter(|pair| *pair != PARAMETER).collect();

@@ -37,7 +37,12 @@ pub(super) fn livez<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpR
 pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpResponse, ApiError> {
     let query::ReadinessQuery { verbose, excluded } = query::ReadinessQuery::parse(parts.uri.query())?;
     let mut checks = api.node.readiness();
-    if excluded != Some("quorum") && checks.iter().all(|check| check.name != "quorum") {
+
+    // The node lists a quorum check only if its own operations are failing. Otherwise the quorum is judged here, from
+    // the members' liveness.
+    let has_quorum_check = checks.iter().any(|check| check.name == "quorum");
+    let wants_quorum_check = excluded != Some("quorum");
+    if wants_quorum_check && !has_quorum_check {
         let quorum = quorum::check(&api.node.view());
         if verbose || quorum.failure.is_some() {
             checks.push(quorum);
@@ -138,7 +143,8 @@ pub(super) fn cluster_samples(view: &ClusterView) -> Vec<MetricSample> {
 fn member_samples(view: &ClusterView) -> Vec<MetricSample> {
     let mut counts = std::collections::BTreeMap::<(&str, MemberState), u32>::new();
     // Gossip remembers a dead node for days after the ring has dropped it. Counting it would keep an alert firing.
-    let removed = |node: &NodeView| view.epoch.0 > 0 && !node.in_ring && node.state == MemberState::Dead;
+    let has_ring = view.epoch.0 > 0;
+    let removed = |node: &NodeView| has_ring && !node.in_ring && node.state == MemberState::Dead;
     for node in view.nodes.iter().filter(|node| !removed(node)) {
         *counts.entry((node.zone.as_str(), node.state)).or_default() += 1;
     }

@@ -106,6 +106,7 @@ impl DataQuery {
                 "by" => {
                     parsed.by = Some(value.parse().map_err(|_| invalid_value(name, value, "a signed 64-bit integer"))?);
                 }
+                // Unknown names were rejected, so only `explain` is left.
                 _ => parsed.explain = parse_flag(name, value)?,
             }
             Ok(())
@@ -148,6 +149,7 @@ impl ListParameters {
         let mut prefix = Vec::new();
         let mut cursor = None;
         for_each_parameter(query.unwrap_or_default(), LIST, |name, value| {
+            // A `+` may have been meant as a space, which the response points out if it finds no key.
             parsed.has_plus_sign |= matches!(name, "prefix" | "start" | "end") && value.contains('+');
             match name {
                 "prefix" => prefix = parse_bytes(name, value)?,
@@ -158,6 +160,7 @@ impl ListParameters {
                 "consistency" => parsed.consistency = parse_consistency(name, value)?,
                 "values" => parsed.values = parse_flag(name, value)?,
                 "timeout" => parsed.timeout = parse_timeout(name, value)?,
+                // The listing handler parses `delimiter`, `count` and `form` itself.
                 _ => {}
             }
             Ok(())
@@ -228,8 +231,8 @@ impl ReadinessQuery {
         for_each_parameter(query.unwrap_or_default(), &["verbose", "exclude"], |name, value| {
             match (name, value) {
                 ("verbose", _) => parsed.verbose = parse_flag(name, value)?,
-                (_, "quorum") => parsed.excluded = Some("quorum"),
-                (_, "disk") => parsed.excluded = Some("disk"),
+                ("exclude", "quorum") => parsed.excluded = Some("quorum"),
+                ("exclude", "disk") => parsed.excluded = Some("disk"),
                 _ => return Err(invalid_value(name, value, "quorum or disk, the checks that can be excluded")),
             }
             Ok(())

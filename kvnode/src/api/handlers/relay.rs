@@ -52,15 +52,15 @@ pub(super) fn take_target<S: NodeService>(
     action: ApiAction,
     parts: &mut Parts,
 ) -> Result<Option<NodeView>, ApiError> {
-    // These routes have no other parameter, and their handlers reject any.
     let name = parts.uri.query().and_then(|query| query.strip_prefix("node="));
     let Some(name) = name else { return Ok(None) };
+    // In these cases the query is left for the handler to reject. A relayable route has no parameter but `node`.
     if !action.is_relayable() || name.contains('&') {
         return Ok(None);
     }
 
     let view = api.node.view();
-    // A node that lost its store is listed under its old id too.
+    // A node that lost its store is listed under its old id too, so the connected entry is preferred.
     let named = view.nodes.into_iter().filter(|node| node.name.as_str() == name);
     let target = named.max_by_key(|node| (node.connected, node.in_ring)).ok_or_else(|| {
         ApiError::new(RING_CONFLICT, format!("no member is named {name:?}"))
@@ -114,6 +114,7 @@ pub(super) fn decode_request(message: &[u8]) -> Option<(Request<Full<Bytes>>, Ip
         return None;
     }
 
+    // Header validation requires a `Host` header, but accepts an empty one.
     let request = Request::builder().method(method).uri(path).header(header::HOST, "");
     let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
     Some((request.body(Full::from(body)).ok()?, client))

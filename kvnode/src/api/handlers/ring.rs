@@ -52,7 +52,7 @@ pub(super) async fn change<S: NodeService>(
     let dry_run = change.dry_run;
     let changed = with_ring_timeout(api.node.change_ring(change)).await?;
     if !dry_run && changed.epoch > epoch_before {
-        api.node.note_actor(EpochNumber(epoch_before.0 + 1), audit::describe_caller(parts)).await;
+        record_caller_in_history(api, parts, epoch_before).await;
     }
     Ok(json(StatusCode::OK, &ring_change_response(changed)))
 }
@@ -85,7 +85,7 @@ pub(super) async fn force_recovery<S: NodeService>(
     let RecoveryOutcome { epoch, lost, partitions, at_risk, without_copy } =
         with_ring_timeout(api.node.force_recovery(confirmed_lost)).await?;
     if forced {
-        api.node.note_actor(EpochNumber(epoch_before.0 + 1), audit::describe_caller(parts)).await;
+        record_caller_in_history(api, parts, epoch_before).await;
     }
     let lost = lost.iter().map(ToString::to_string).collect();
     Ok(json(StatusCode::OK, &RecoveryResponse { forced, epoch: epoch.0, lost, partitions, at_risk, without_copy }))
@@ -101,6 +101,12 @@ async fn with_ring_timeout<T>(operation: impl Future<Output = Result<T, RingChan
 fn parse_node_names(field: &str, names: &[String], errors: &mut Vec<String>) -> Vec<NodeName> {
     let parse = |name: &String| name.parse().map_err(|error| errors.push(format!("{field}: {error}"))).ok();
     names.iter().filter_map(parse).collect()
+}
+
+/// Records the caller as the author of the epoch with which its change began: the one after `epoch_before`.
+async fn record_caller_in_history<S: NodeService>(api: &Api<S>, parts: &Parts, epoch_before: EpochNumber) {
+    let first_new_epoch = EpochNumber(epoch_before.0 + 1);
+    api.node.note_actor(first_new_epoch, audit::describe_caller(parts)).await;
 }
 
 /// Validates the request, and reports all its errors together.

@@ -23,7 +23,10 @@ pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8
             kv::key_from_path(parts)?.as_bytes().starts_with(&prefix)
         }
         ApiAction::List if events::is_watch_request(parts) => events::watched_prefix(parts)?.starts_with(&prefix),
-        ApiAction::List => list::parse_parameters(parts.uri.query())?.1.is_within(&prefix),
+        ApiAction::List => {
+            let (_format, range) = list::parse_parameters(parts.uri.query())?;
+            range.is_within(&prefix)
+        }
         ApiAction::Terraform(_) => terraform::state_key_from_path(parts)?.as_bytes().starts_with(&prefix),
         // A backup made with such a token cannot cover all keys.
         ApiAction::RecordBackup => false,

@@ -96,20 +96,23 @@ impl<S: NodeService> Api<S> {
         let client = self.shared.access.client_of(session.peer, &parts.headers);
         ids.client = Some(client);
 
-        let mut replica = None;
+        let mut replica_header = None;
         let (operation, result) = match (resolved, header_check) {
             (Ok(action), Ok(())) => {
                 super::auth::convert_basic_to_bearer(action, &mut parts.headers);
                 let audit = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
-                let result = self.dispatch(action, parts, body, started, session, &mut replica).await;
+                let result = self.dispatch(action, parts, body, started, session, &mut replica_header).await;
                 (action.operation(), audit.finish(result))
             }
             (Ok(action), Err(refused)) => (action.operation(), Err(refused)),
             (Err(refused), _) => (Operation::Other, Err(refused)),
         };
 
-        if result.as_ref().is_err_and(|refused| matches!(refused.kind(), OVERLOADED | RATE_LIMITED | NOT_AUTHENTICATED))
-        {
+        // These refusals are delayed, so that a client that retries at once cannot use up the node's CPU time.
+        let should_delay = result
+            .as_ref()
+            .is_err_and(|refused| matches!(refused.kind(), OVERLOADED | RATE_LIMITED | NOT_AUTHENTICATED));
+        if should_delay {
             Box::pin(clock::sleep(REFUSAL_DELAY)).await;
         }
 
@@ -121,8 +124,8 @@ impl<S: NodeService> Api<S> {
 
         let now = clock::monotonic_now();
         response.headers_mut().insert(KV_TIME, self.shared.time.at(now, || self.node.now_micros()));
-        if let Some(replica) = replica {
-            response.headers_mut().insert(KV_REPLICA, replica);
+        if let Some(replica_header) = replica_header {
+            response.headers_mut().insert(KV_REPLICA, replica_header);
         }
 
         let took = now.saturating_duration_since(started);
@@ -135,6 +138,8 @@ impl<S: NodeService> Api<S> {
         response
     }
 
+    /// Authorizes a request and calls its handler. The value of `Kv-Replica` is returned through `replica_header`,
+    /// because error responses carry it too.
     async fn dispatch(
         &self,
         action: ApiAction,
@@ -142,11 +147,12 @@ impl<S: NodeService> Api<S> {
         body: RequestBody<'_>,
         started: Instant,
         session: &ConnectionSession,
-        replica: &mut Option<HeaderValue>,
+        replica_header: &mut Option<HeaderValue>,
     ) -> Result<HttpResponse, ApiError> {
         let is_lease = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
-        *replica = super::locate::replica_header(&self.node, action, &parts);
+        *replica_header = super::locate::replica_header(&self.node, action, &parts);
+        // This gate has no limit. It only counts the key requests in flight.
         let _in_flight = if action.is_on_keys() { self.shared.requests.enter(1) } else { None };
 
         match action {
@@ -189,7 +195,8 @@ impl<S: NodeService> Api<S> {
         Ok(grant.unwrap_or_else(anonymous))
     }
 
-    /// Checks the token's role and prefix, and its limits on connections and rate.
+    /// Checks the token's role and prefix, and its limits on connections and rate. `is_lease` marks the renewal or
+    /// release of a lock, which has an account of its own so that the token's other requests cannot starve it.
     fn authorize_caller(
         &self,
         action: ApiAction,
@@ -214,20 +221,23 @@ impl<S: NodeService> Api<S> {
             ApiAction::Batch => role >= Role::Write,
             _ => false,
         };
-        let shed = |refused| conditional::adjust_overload_outcome(may_have_idempotency_key(), refused);
+        let adjust_outcome = |refused| conditional::adjust_overload_outcome(may_have_idempotency_key(), refused);
+
+        let lease_account = if is_lease { account.admit_lease(rate, clock::monotonic_now()) } else { None };
+        let may_refuse = !is_exempt && lease_account.is_none();
 
         // A connection beyond the token's share ends after this response, but may still renew or release a lease.
-        let lease_account = if is_lease { account.admit_lease(rate, clock::monotonic_now()) } else { None };
-        if required_role.is_some() && !session.connection.claim(&account) && !is_exempt {
+        let exceeds_connection_share = required_role.is_some() && !session.connection.claim(&account);
+        if exceeds_connection_share && !is_exempt {
             session.end();
-            if lease_account.is_none() {
-                return Err(shed(shared.shed(&account, AdmissionRefusal::Connections)));
-            }
+        }
+        if exceeds_connection_share && may_refuse {
+            return Err(adjust_outcome(shared.shed(&account, AdmissionRefusal::Connections)));
         }
 
         // A batch counts its operations once it has been read.
-        if !is_exempt && action != ApiAction::Batch && lease_account.is_none() {
-            shared.limit_rate(&account, rate, 1).map_err(shed)?;
+        if may_refuse && action != ApiAction::Batch {
+            shared.limit_rate(&account, rate, 1).map_err(adjust_outcome)?;
         }
 
         Ok(Caller { ticket: AdmissionTicket::new(lease_account.unwrap_or(account)), rate, is_exempt })
@@ -267,6 +277,8 @@ impl<S: NodeService> Api<S> {
         }
     }
 
+    /// Handles a view, probe or admin request, here or on the node that it names. Unless the caller is exempt from the
+    /// limits, as admins and probes are, the request is charged like a view of the cluster.
     async fn dispatch_non_key_route(
         &self,
         action: ApiAction,

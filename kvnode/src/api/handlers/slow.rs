@@ -35,20 +35,29 @@ impl SlowLog {
         &self,
         operation: Operation,
         status: StatusCode,
-        from: Instant,
+        started: Instant,
         took: Duration,
         ids: &RequestIds,
     ) {
         if took < self.threshold {
             return;
         }
-        let Some(others) = self.admit_line(from + took) else { return };
+        let Some(suppressed) = self.admit_line(started + took) else { return };
         let operation = operation.name();
         let status = status.as_u16();
         let [request_id, traceparent] = ids.log_fields();
         let milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         let client = ids.client.map(display);
-        tracing::warn!(operation, status, milliseconds, client, request_id, traceparent, others, "slow request");
+        tracing::warn!(
+            operation,
+            status,
+            milliseconds,
+            client,
+            request_id,
+            traceparent,
+            others = suppressed,
+            "slow request"
+        );
     }
 
     /// Returns the number of lines suppressed since the last one, or `None` if this one is suppressed too.

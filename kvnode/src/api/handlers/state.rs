@@ -68,6 +68,7 @@ impl<S: NodeService> Api<S> {
             accounts: Accounts::new(&capacity),
             capacity,
             connections: ConnectionTable::new(limits.max_connections, limits.idle_grace),
+            // These three gates only count. `capacity` enforces the limits.
             requests: Gate::new(usize::MAX),
             bodies: Gate::new(usize::MAX),
             unsent_responses: Gate::new(usize::MAX),

@@ -81,8 +81,11 @@ pub(super) async fn respond<S: NodeService>(
         StateAction::Unlock => {
             let info = body::read(body, MAX_INFO_BYTES).await?;
             let lock = if info.is_empty() { None } else { Some(parse_lock(&info)?) };
-            // A holder repeats its whole lock info. OpenTofu's force-unlock sends only the id.
-            if lock.as_ref().is_none_or(|lock| lock.info["Who"].as_str().is_none_or(str::is_empty)) {
+            // The lock's holder repeats its whole lock info, including `Who`. A force-unlock sends nothing (Terraform)
+            // or only the id (OpenTofu).
+            let who = lock.as_ref().and_then(|lock| lock.info["Who"].as_str());
+            let is_forced = who.is_none_or(str::is_empty);
+            if is_forced {
                 audit::mark_forced_unlock(parts, key.as_bytes());
             }
             let change = lock.map_or(TerraformChange::ForceUnlock, |lock| TerraformChange::Unlock(lock.id));
@@ -90,7 +93,7 @@ pub(super) async fn respond<S: NodeService>(
         }
     }?;
 
-    // A change has happened by now, so only a read can still be refused.
+    // Only a read is refused if the connection has no room for its response. Any other action has already taken effect.
     if action == StateAction::Read {
         session.outbox.room_for(&response).map_err(|_| api.shared.unread_responses_error())?;
     }
@@ -139,13 +142,14 @@ async fn write<S: NodeService>(
     body: RequestBody<'_>,
     ticket: &mut AdmissionTicket,
 ) -> Result<HttpResponse, ApiError> {
-    let room = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
+    let max_compressed_bytes = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
+    // An oversized body counts as no work, because `upload::receive` refuses it unread.
     ticket.add_work(body::expected_length(body, MAX_STATE_BYTES).unwrap_or(0));
     let written = async {
-        let state = upload::receive(body, &parts.headers, room).await?;
+        let state = upload::receive(body, &parts.headers, max_compressed_bytes).await?;
         apply(api, key, TerraformChange::Write { id, state }, ticket).await
     };
-    // Terraform shows its user only the status.
+    // Terraform shows its user only the status code, so the reason is logged for the operator.
     written.await.inspect_err(|refused| {
         if matches!(refused.kind().status, StatusCode::CONFLICT | StatusCode::PAYLOAD_TOO_LARGE) {
             tracing::warn!(reason = refused.detail(), "refused to write a Terraform state");
@@ -187,9 +191,11 @@ async fn apply<S: NodeService>(
         };
 
         failures += 1;
-        let is_last = failures == MAX_FAILED_ATTEMPTS || !matches!(refused.kind().status.as_u16(), 503 | 504);
-        // A later refusal does not undo an attempt that may have been applied.
-        if is_last {
+        let is_transient =
+            matches!(refused.kind().status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT);
+        let may_retry = is_transient && failures < MAX_FAILED_ATTEMPTS;
+        if !may_retry {
+            // An earlier attempt that may have been applied is reported instead, because this refusal does not undo it.
             return Err(unknown_outcome.unwrap_or(refused));
         }
 
@@ -202,14 +208,16 @@ async fn apply<S: NodeService>(
     Err(unknown_outcome.unwrap_or_else(|| ApiError::new(DEADLINE, "other clients kept changing the state or its lock")))
 }
 
-/// Returns none if another client changed the value between the read and the write.
+/// Reads the state, decides on the change, saves the old state if needed, and writes the new one. Returns `None` if
+/// another client changed the value in between, so that the caller must start again.
 async fn try_apply<S: NodeService>(
     api: &Api<S>,
     key: &Key,
     change: &mut TerraformChange,
     ticket: &mut AdmissionTicket,
 ) -> Result<Option<HttpResponse>, ApiError> {
-    // Reserve again, because the value of an earlier attempt took part of the reservation with it.
+    // A large write takes part of the ticket's reserved memory with it. The reservation is therefore topped up here,
+    // after any earlier attempt, and again after the old state is saved.
     api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
     let (stamp, stored) = match load(api, key).await? {
         Some((stamp, value)) => (Some(stamp), StoredState::parse(&value)?),
@@ -225,39 +233,39 @@ async fn try_apply<S: NodeService>(
         *change = TerraformChange::Unlock(id);
     }
 
-    let done = || Some(with_content_type(StatusCode::OK, "text/plain", Bytes::new()));
-    let mut next = match verdict {
-        TerraformDecision::Done => return Ok(done()),
+    let success = || Some(with_content_type(StatusCode::OK, "text/plain", Bytes::new()));
+    let mut new_state = match verdict {
+        TerraformDecision::Done => return Ok(success()),
         TerraformDecision::Held(lock) => return Ok(Some(json(StatusCode::LOCKED, &lock.info))),
         TerraformDecision::Remove => None,
-        TerraformDecision::Store(next) => Some(next),
+        TerraformDecision::Store(new_state) => Some(new_state),
     };
 
     // The old state is saved first, so that it is durable in the history before it is replaced.
     let mut history = None;
-    if rules::needs_version(&stored, next.as_ref()) {
+    if rules::needs_version(&stored, new_state.as_ref()) {
         history = StateHistory::open(api, key, &stored.header).await;
     }
     if let Some(history) = &mut history
         && let Some(stamp) = stamp
     {
         let Some(number) = history.save(api, stamp, stored, ticket).await? else { return Ok(None) };
-        if let Some(next) = &mut next {
-            next.header.runs.newest_version = Some(number);
-            next.header.runs.has_saved_version = true;
+        if let Some(new_state) = &mut new_state {
+            new_state.header.runs.newest_version = Some(number);
+            new_state.header.runs.has_saved_version = true;
         }
         api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
     }
 
     let condition = stamp.map_or(CasCondition::Absent, |stamp| CasCondition::OneOf(vec![stamp]));
-    if !write_if(api, key, condition, next, api.shared.limits.max_value_bytes, ticket).await? {
+    if !write_if(api, key, condition, new_state, api.shared.limits.max_value_bytes, ticket).await? {
         return Ok(None);
     }
 
     if let Some(history) = history {
         history.prune(api).await;
     }
-    Ok(done())
+    Ok(success())
 }
 
 /// The key of the state that a path names.

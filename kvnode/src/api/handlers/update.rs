@@ -42,12 +42,14 @@ pub(super) async fn post<S: NodeService>(
     let query = DataQuery::parse(parts.uri.query(), query::POST)?;
     let effect = parse_update_effect(&query)?;
     let headers = conditional::parse_update_headers(parts, &query)?;
+    // Reading with a limit of 0 bytes checks that the body is empty.
     body::read(body, 0).await.map_err(|refused| match refused.kind() {
         TOO_LARGE => {
             ApiError::new(INVALID_BODY, "an update has no body").with_hint("give the amount as by=N in the query")
         }
         _ => refused,
     })?;
+
     let now = clock::monotonic_now();
     let started = api.shared.start_operation(ticket, RequestCost::Write, now, query.admission_deadline(now)).await;
     started.map_err(|refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused))?;

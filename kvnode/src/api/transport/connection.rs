@@ -64,8 +64,8 @@ pub fn tls_config(
     Ok(config)
 }
 
-/// Accepts connections until `port` stops, and serves them until `clients` stops, which must come later. They then
-/// finish their requests in flight.
+/// Accepts connections until the task group `port` stops. The connections run in the group `clients`, which must stop
+/// later, and then finish their requests in flight.
 ///
 /// `tls` may be replaced at any time: new connections use the new certificate.
 pub fn serve<S: NodeService>(
@@ -75,11 +75,11 @@ pub fn serve<S: NodeService>(
     port: &Tasks,
     clients: &Tasks,
 ) {
-    let closing = port.clone();
-    let owner = clients.clone();
+    let port_tasks = port.clone();
+    let client_tasks = clients.clone();
     port.spawn_to_end("api accept", async move {
-        let admit = |stream, from| admit(stream, from, &tls, &api, &owner);
-        listener::accept(listener, closing.stopping(), &api.shared.metrics.accept_results, admit).await;
+        let admit = |stream, from| admit(stream, from, &tls, &api, &client_tasks);
+        listener::accept(listener, port_tasks.stopping(), &api.shared.metrics.accept_results, admit).await;
     });
 }
 
@@ -120,7 +120,8 @@ async fn run<S: NodeService>(
         () = session.connection.evicted() => return Err(EVICTED.into()),
     };
 
-    let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+    let (_, tls_session) = stream.get_ref();
+    let is_h2 = tls_session.alpn_protocol() == Some(b"h2");
     let handler = Arc::new(HttpConnectionHandler {
         api,
         session,
@@ -130,7 +131,9 @@ async fn run<S: NodeService>(
         generation,
         is_h2,
     });
-    let stream = ObservedStream::new(SlicedStream::new(stream), Arc::clone(&handler.activity), !is_h2);
+    // Only in HTTP/1.1 must bytes between requests be part of a request head. HTTP/2 also sends control frames.
+    let tracks_partial_heads = !is_h2;
+    let stream = ObservedStream::new(SlicedStream::new(stream), Arc::clone(&handler.activity), tracks_partial_heads);
 
     if is_h2 {
         let ending = Notify::new();
@@ -187,6 +190,7 @@ where
                     return Err("its client does not read the responses".into());
                 }
                 match verdict {
+                    // HTTP/2 can announce the close at any time. HTTP/1.1 does so in its next response.
                     IdleVerdict::Keep if handler.is_h2 && handler.should_close() => finish(connection.as_mut()),
                     IdleVerdict::Keep => {}
                     IdleVerdict::Finish => finish(connection.as_mut()),
@@ -199,7 +203,8 @@ where
     // The node is stopping.
     handler.activity.end_with_next();
     let deadline = clock::monotonic_now() + limits.drain_timeout;
-    // HTTP/2 agrees on the last request through GOAWAY. HTTP/1.1 can announce the close only in a response.
+    // HTTP/1.1 can announce the close only in a response, so a recently active client gets a moment to send one more
+    // request. HTTP/2 needs no such wait, because it has GOAWAY.
     if !handler.is_h2 && !monitor.is_idle(handler.activity.snapshot()) {
         let grace = (clock::monotonic_now() + limits.idle_grace).min(deadline);
         if let Some(ended) = clock::until(grace, connection.as_mut()).await {
@@ -242,12 +247,15 @@ impl<S: NodeService> HttpConnectionHandler<S> {
         InFlightGuard::begin(&self.activity)
     }
 
+    /// Calls the API, and then decides whether the connection stays open and what happens to an unread request body.
+    /// `busy` counts the request as in flight until it is dropped.
     async fn respond<B>(self: Arc<Self>, request: Request<B>, busy: InFlightGuard) -> HttpResponse
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Display,
     {
         let expects_continue = request.headers().contains_key(header::EXPECT);
+        // Some clients hang if they are refused before they have sent their body.
         let must_drain_first = expects_continue && headers::hangs_on_early_refusal(request.headers());
         let (parts, mut body) = request.into_parts();
         let mut reply = self.api.respond(Request::from_parts(parts, &mut body), &self.session).await;
@@ -267,14 +275,17 @@ impl<S: NodeService> HttpConnectionHandler<S> {
         }
         let unread_body = if refused && !body.is_end_stream() { Some(body) } else { None };
 
-        // A proxy may stop sending a refused body halfway and reuse the connection for another client's request, which
-        // would be taken for the rest of the body.
+        // An unread body also ends an HTTP/1.1 connection: a proxy may stop sending it halfway and reuse the connection
+        // for another client's request, which would be taken for the rest of the body.
         if !self.is_h2 && (self.should_close() || unread_body.is_some()) {
             reply.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        // In HTTP/1.1, reading the body would send `100 Continue` to a client that expects it.
+
+        // Many clients read the response only after their upload, so a refused body is drained. The exception is an
+        // HTTP/1.1 client that still waits for `100 Continue`, which reading the body would send.
+        let would_invite_upload = expects_continue && !self.is_h2;
         if let Some(body) = unread_body
-            && (self.is_h2 || !expects_continue)
+            && !would_invite_upload
         {
             self.discard(body, busy);
         }

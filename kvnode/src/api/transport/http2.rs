@@ -37,6 +37,9 @@ const STREAM_WINDOW: u32 = 64 * 1024;
 const CONNECTION_WINDOW: u32 = 256 * 1024;
 /// Heads of up to twice the limit are still read, so that the client gets a descriptive error.
 const MAX_READ_HEAD_BYTES: usize = 2 * MAX_HEAD_BYTES;
+/// The values of h2's `end_of_stream` argument.
+const END_OF_STREAM: bool = true;
+const MORE_TO_COME: bool = false;
 /// The interval and the timeout of keep-alive pings.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -131,7 +134,8 @@ where
     if !body.is_empty() {
         head.headers.entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from(body.len()));
     }
-    let mut stream = reply.send_response(Response::from_parts(head, ()), body.is_empty() && events.is_none())?;
+    let ends_with_head = body.is_empty() && events.is_none();
+    let mut stream = reply.send_response(Response::from_parts(head, ()), ends_with_head)?;
 
     if let Some(events) = events {
         return send_events(events, stream).await;
@@ -139,21 +143,23 @@ where
     if body.is_empty() {
         return Ok(());
     }
-    if wait_for_capacity(&mut stream).await? { stream.send_data(body, true) } else { Ok(()) }
+    let is_open = wait_for_capacity(&mut stream).await?;
+    if is_open { stream.send_data(body, END_OF_STREAM) } else { Ok(()) }
 }
 
-/// Waits for send capacity, and returns false if the stream has closed. It reserves only one byte: more would be
-/// withheld from other responses meanwhile, and h2 requests the rest by itself.
+/// Waits until flow control lets the stream send. Returns false if it has closed, and an error if the client reset it.
 async fn wait_for_capacity(stream: &mut SendStream<Bytes>) -> Result<bool, h2::Error> {
+    // One byte is enough, because h2 requests the rest when data is sent. More would be withheld from other responses
+    // during the wait.
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {
-        let room = poll_fn(|cx| -> Poll<Result<Option<usize>, h2::Error>> {
+        let granted = poll_fn(|cx| -> Poll<Result<Option<usize>, h2::Error>> {
             match stream.poll_reset(cx) {
-                Poll::Ready(reason) => Poll::Ready(Err(reason?.into())),
+                Poll::Ready(reset_reason) => Poll::Ready(Err(reset_reason?.into())),
                 Poll::Pending => stream.poll_capacity(cx).map(Option::transpose),
             }
         });
-        if room.await?.is_none() {
+        if granted.await?.is_none() {
             return Ok(false);
         }
     }
@@ -163,17 +169,19 @@ async fn wait_for_capacity(stream: &mut SendStream<Bytes>) -> Result<bool, h2::E
 /// Sends events as they arrive, subject to the client's flow control.
 async fn send_events(mut events: EventStream, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
     loop {
+        // The wait for an event ends with an error if the client resets the stream.
         let next = poll_fn(|cx| -> Poll<Result<Option<Bytes>, h2::Error>> {
             match events.as_mut().poll_next(cx) {
                 Poll::Ready(event) => Poll::Ready(Ok(event)),
                 Poll::Pending => stream.poll_reset(cx).map(|reason| Err(reason?.into())),
             }
         });
-        let Some(event) = next.await? else { return stream.send_data(Bytes::new(), true) };
-        if !wait_for_capacity(&mut stream).await? {
+        let Some(event) = next.await? else { return stream.send_data(Bytes::new(), END_OF_STREAM) };
+        let is_open = wait_for_capacity(&mut stream).await?;
+        if !is_open {
             return Ok(());
         }
-        stream.send_data(event, false)?;
+        stream.send_data(event, MORE_TO_COME)?;
     }
 }
 
@@ -196,20 +204,22 @@ impl Body for H2RequestBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
         let Self { stream, remaining, wants_body } = self.get_mut();
-        let polled = stream.poll_data(cx);
-        if polled.is_pending()
-            && let Some(wants_body) = wants_body.take()
-        {
-            wants_body.store(true, Ordering::Relaxed);
-        }
-        polled.map(|data| {
-            let taken = data?.and_then(|bytes| {
-                stream.flow_control().release_capacity(bytes.len())?;
-                *remaining = remaining.map(|remaining| remaining.saturating_sub(bytes.len() as u64));
-                Ok(Frame::data(bytes))
-            });
-            Some(taken)
-        })
+        let Poll::Ready(data) = stream.poll_data(cx) else {
+            // The client may be holding the body back. This flag makes `send_response` send `100 Continue`, once.
+            if let Some(wants_body) = wants_body.take() {
+                wants_body.store(true, Ordering::Relaxed);
+            }
+            return Poll::Pending;
+        };
+        let Some(data) = data else { return Poll::Ready(None) };
+
+        let frame = data.and_then(|bytes| {
+            // Releasing the capacity lets the client send more.
+            stream.flow_control().release_capacity(bytes.len())?;
+            *remaining = remaining.map(|remaining| remaining.saturating_sub(bytes.len() as u64));
+            Ok(Frame::data(bytes))
+        });
+        Poll::Ready(Some(frame))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -46,6 +46,12 @@ pub(super) struct ActivitySnapshot {
     pub(super) partial: bool,
 }
 
+impl ActivitySnapshot {
+    fn has_request_in_flight(self) -> bool {
+        self.begun != self.ended
+    }
+}
+
 impl ActivityCounters {
     pub(super) fn snapshot(&self) -> ActivitySnapshot {
         ActivitySnapshot {
@@ -116,25 +122,34 @@ impl IdleMonitor {
     }
 
     /// Whether the client has left responses unread for too long, which withholds memory from others. It must be called
-    /// at every check.
+    /// at every check. `written` is the total of bytes sent so far. Stricter limits apply with `crowds_memory`, which
+    /// means that other tokens are waiting for the memory.
     pub(super) fn has_stalled_reader(&mut self, unsent: usize, written: u64, crowds_memory: bool) -> bool {
-        let stalls = unsent > 0 && written - self.written < MIN_PROGRESS_BYTES;
-        self.stalled_checks = if stalls { self.stalled_checks + 1 } else { 0 };
-        let is_slow = unsent > 0 && written - self.written < MIN_CROWDED_PROGRESS_BYTES;
-        self.slow_checks = if is_slow { self.slow_checks.saturating_add(1) } else { 0 };
+        let progress_bytes = written.saturating_sub(self.written);
         self.written = written;
+
+        let is_stalled = unsent > 0 && progress_bytes < MIN_PROGRESS_BYTES;
+        self.stalled_checks = if is_stalled { self.stalled_checks + 1 } else { 0 };
+        let is_slow = unsent > 0 && progress_bytes < MIN_CROWDED_PROGRESS_BYTES;
+        self.slow_checks = if is_slow { self.slow_checks.saturating_add(1) } else { 0 };
+
         self.stalled_checks >= UNREAD_CHECKS || (crowds_memory && self.slow_checks >= CROWDED_CHECKS)
     }
 
     /// Decides what to do with a connection, given its current activity.
-    pub(super) fn check(&mut self, now: ActivitySnapshot) -> IdleVerdict {
-        let busy = now.begun != now.ended;
-        self.idle_checks = if busy || now != self.last { 0 } else { self.idle_checks + 1 };
-        self.last = now;
+    pub(super) fn check(&mut self, activity: ActivitySnapshot) -> IdleVerdict {
+        // A request in flight keeps the connection open, because it has its own deadline.
+        let is_active = activity.has_request_in_flight() || activity != self.last;
+        self.last = activity;
+        if is_active {
+            self.idle_checks = 0;
+            return IdleVerdict::Keep;
+        }
+
+        self.idle_checks += 1;
+        let has_partial_head = activity.partial;
         match self.idle_checks {
-            // A request in flight has its own deadline.
-            _ if busy => IdleVerdict::Keep,
-            HEAD_CHECKS.. if now.partial => IdleVerdict::Close("the head of a request took too long"),
+            HEAD_CHECKS.. if has_partial_head => IdleVerdict::Close("the head of a request took too long"),
             IDLE_CHECKS => IdleVerdict::Finish,
             checks if checks > IDLE_CHECKS => IdleVerdict::Close("it was idle and did not end when asked"),
             _ => IdleVerdict::Keep,
@@ -167,11 +182,10 @@ impl<T: AsyncRead + Unpin> AsyncRead for ObservedStream<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        if self.tracks_partial_heads && buffer.filled().len() > before {
-            let snapshot = self.activity.snapshot();
-            if snapshot.begun == snapshot.ended {
-                self.activity.partial.store(true, Ordering::Relaxed);
-            }
+        let has_read_bytes = buffer.filled().len() > before;
+        // Bytes that arrive between requests are the beginning of the next request's head.
+        if self.tracks_partial_heads && has_read_bytes && !self.activity.snapshot().has_request_in_flight() {
+            self.activity.partial.store(true, Ordering::Relaxed);
         }
         polled
     }

@@ -62,18 +62,21 @@ impl<T: AsyncRead + Unpin> AsyncRead for ProblemBodyStream<T> {
 }
 
 impl<T: AsyncWrite + Unpin> ProblemBodyStream<T> {
-    /// Writes the replacement for `bytes`. Returns `None` if they need none.
+    /// If `bytes` is one of hyper's own error responses, writes a problem response instead. Otherwise returns `None`.
     fn write_replacement(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Option<Poll<io::Result<usize>>> {
+        // An earlier poll may have left a replacement partly written.
         if self.replacement.is_none() {
             self.replacement = replace_hyper_error(bytes);
         }
         let replacement = self.replacement.as_mut()?;
         while !replacement.bytes.is_empty() {
             match Pin::new(&mut self.stream).poll_write(cx, &replacement.bytes) {
-                Poll::Ready(Ok(written @ 1..)) => replacement.bytes.advance(written),
-                other => return Some(other),
+                Poll::Ready(Ok(written)) if written > 0 => replacement.bytes.advance(written),
+                blocked_or_failed => return Some(blocked_or_failed),
             }
         }
+
+        // hyper must be told that its own bytes were written, whatever the length of the replacement.
         self.replacement.take().map(|replacement| Poll::Ready(Ok(replacement.original_len)))
     }
 }

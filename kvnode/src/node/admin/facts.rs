@@ -35,11 +35,13 @@ impl ClusterView {
 
     fn member(&self, node: &NodeView) -> Member {
         let zone = node.zone.to_string();
+        // `wrong_zones` holds the zone that the ring records, for each node that now runs in another one.
+        let zone_in_ring = self.local.wrong_zones.get(&node.id).unwrap_or(&zone);
         let change = self.change.as_ref();
         Member {
             id: node.id.to_string(),
             name: node.name.to_string(),
-            ring_zone: node.in_ring.then(|| self.local.wrong_zones.get(&node.id).unwrap_or(&zone).clone()),
+            ring_zone: node.in_ring.then(|| zone_in_ring.clone()),
             zone,
             api: node.api.clone(),
             version: node.version.clone(),

@@ -37,13 +37,17 @@ pub(in crate::node) async fn run(
     options: OperationOptions,
 ) -> Vec<Option<BatchOutcome>> {
     let started_at = clock::monotonic_now();
-    let batch = Arc::new(AtomicBool::new(false));
+    // The items share their messages, so the metrics count at most one hedge for the whole batch.
+    let is_hedge_counted = Arc::new(AtomicBool::new(false));
     let mut outbox = Outbox::with_capacity(2 * items.len());
 
-    let started: Vec<Option<PendingItem>> =
-        items.into_iter().map(|item| start_item(coordinator, item, options, started_at, &batch, &mut outbox)).collect();
+    let started: Vec<Option<PendingItem>> = items
+        .into_iter()
+        .map(|item| start_item(coordinator, item, options, started_at, &is_hedge_counted, &mut outbox))
+        .collect();
 
-    let second_round = coordinator.links.send_round(outbox);
+    // The guard holds back follow-up requests until all replicas have replied, so that those share messages too.
+    let follow_up_guard = coordinator.links.send_round(outbox);
     let mut outcomes = std::pin::pin!(async {
         let mut outcomes = Vec::with_capacity(started.len());
         for started in started {
@@ -52,22 +56,23 @@ pub(in crate::node) async fn run(
         outcomes
     });
 
-    // Dropping `second_round` sends the second round, even if a replica has not replied to the first.
-    let early = clock::until(started_at + MAX_FIRST_ROUND_WAIT, outcomes.as_mut()).await;
-    drop(second_round);
-    match early {
+    // A slow replica must not stall every key, so the follow-up requests are released after a short wait.
+    let early_outcomes = clock::until(started_at + MAX_FIRST_ROUND_WAIT, outcomes.as_mut()).await;
+    drop(follow_up_guard);
+    match early_outcomes {
         Some(outcomes) => outcomes,
         None => outcomes.await,
     }
 }
 
-/// Starts an item, and leaves its first requests in the outbox. Returns `None` if it must run alone.
+/// Starts an item, and leaves its first requests in the outbox. Returns `None` if it needs forwarding or cannot start.
+/// The caller then runs it as a single operation, which reports any error.
 fn start_item(
     coordinator: &Arc<Coordinator>,
     item: BatchItem,
     options: OperationOptions,
     started_at: Instant,
-    batch: &Arc<AtomicBool>,
+    is_hedge_counted: &Arc<AtomicBool>,
     outbox: &mut Outbox,
 ) -> Option<PendingItem> {
     let (BatchItem::Get(key) | BatchItem::Write(key, _)) = &item;
@@ -77,7 +82,7 @@ fn start_item(
     }
 
     let coordinator = Arc::clone(coordinator);
-    let batch = Some(Arc::clone(batch));
+    let batch = Some(Arc::clone(is_hedge_counted));
     match item {
         BatchItem::Get(key) => {
             let epoch = route.epoch_number();
@@ -95,6 +100,7 @@ fn start_item(
     }
 }
 
+/// Waits for an item's outcome. Returns `None` if the caller must run the item as a single operation instead.
 async fn await_outcome(
     coordinator: &Coordinator,
     started: Option<PendingItem>,
@@ -108,6 +114,7 @@ async fn await_outcome(
     };
     let outcome = match pending {
         PendingItem::Get(epoch, result_rx) => match result_rx.await.ok()? {
+            // The value has expired, and only a single read runs the vote that confirms that it is gone.
             Ok((_, version)) if request::needs_settling(coordinator, version, options) => return None,
             Ok((record, _)) => BatchOutcome::Got(request::to_read_result(coordinator, epoch, record)),
             Err(failed) => BatchOutcome::Failed(failed),
@@ -118,7 +125,8 @@ async fn await_outcome(
     };
 
     let failed = if let BatchOutcome::Failed(failed) = &outcome { Some(failed) } else { None };
-    // A single operation waits out a reconnect or an epoch change.
+    // Too few replicas were reached and nothing changed. A single operation retries that, which hides a reconnect or an
+    // epoch change from the client.
     if failed.is_some_and(|failed| forward::is_retryable_elsewhere(&failed.failure)) {
         return None;
     }

@@ -27,14 +27,22 @@ pub(super) fn record(
     began: Instant,
     options: OperationOptions,
 ) {
-    match failed {
-        None if options.consistency != Consistency::One => results.record_success(),
-        // Only the last failure is kept, so the refusals of a stuck queue would hide its timeouts.
-        Some(failed) if failed.failure.kind == FailureKind::Overloaded => {}
-        Some(failed) if options.consistency == Consistency::Quorum && began + MIN_TIMEOUT <= options.deadline => {
-            results.record_failure(failed.clone());
+    let Some(failed) = failed else {
+        if options.consistency != Consistency::One {
+            results.record_success();
         }
-        _ => {}
+        return;
+    };
+
+    // Only the last failure is kept. A stuck queue refuses many operations as overloaded, and those refusals would
+    // replace the timeouts that show the cause.
+    if failed.failure.kind == FailureKind::Overloaded {
+        return;
+    }
+
+    let had_enough_time = began + MIN_TIMEOUT <= options.deadline;
+    if options.consistency == Consistency::Quorum && had_enough_time {
+        results.record_failure(failed.clone());
     }
 }
 

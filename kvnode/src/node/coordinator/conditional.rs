@@ -53,12 +53,17 @@ pub(super) async fn submit(
     let began = clock::monotonic_now();
     let active = coordinator.activities.start(key, coordinator.id, began);
     let mut submission = Submission { coordinator, key, active, work, options, may_be_applied: false };
-    submission.ensure_named();
+    submission.ensure_idempotency_key();
+
     loop {
         let result = submission.try_replicas().await;
-        if result.as_ref().is_ok_and(|updated| submission.raise_issue_time(updated)) {
+        // If the work was refused only because this node gave it too early an issue time, it is sent again at once.
+        if let Ok(receipt) = &result
+            && submission.raise_issue_time(receipt)
+        {
             continue;
         }
+
         if !dispatch::should_retry(coordinator, &result, began, options) {
             return result.map_err(|mut failed| {
                 failed.failure.may_be_applied |= submission.may_be_applied;
@@ -81,7 +86,8 @@ struct Submission<'a> {
 }
 
 impl Submission<'_> {
-    /// Tries each replica once.
+    /// Asks one replica after another to propose the work, until one returns a result. If none does, whether an attempt
+    /// may still take effect is left in `self.may_be_applied`, not in the returned failure.
     async fn try_replicas(&mut self) -> Result<UpdateReceipt, FailedOperation> {
         let coordinator = self.coordinator;
         let key = self.key;
@@ -101,17 +107,20 @@ impl Submission<'_> {
             // Earlier attempts stay in the set, because a silent proposer may still be the first to apply the write.
             attempts.push(attempt.map(move |result| (index, result)));
 
+            // Hedging asks the next replica too if a peer stays silent, so that a stalled peer cannot use up the
+            // deadline. Only tests turn it off.
             let has_alternative = || proposers.get(index + 1).is_some_and(|(next, _)| coordinator.reaches(*next));
             let may_hedge = node != coordinator.id && has_alternative() && Safeguard::ForwardHedging.is_on();
-            let result = await_attempt_result(&mut attempts, index).map(|(winner, result)| {
+            let pending = await_attempt_result(&mut attempts, index).map(|(winner, result)| {
                 if winner < index {
-                    // It was still faster than the hedge, so avoiding it would only make proposers compete.
+                    // A replica that was marked as silent has responded first after all. The mark is removed, because
+                    // sending later work elsewhere would only make proposers compete.
                     coordinator.silent_proposers.remove(proposers[winner].0);
                 }
                 result
             });
 
-            let result = if may_hedge { self.unless_silent(&route, node, result).await } else { result.await };
+            let result = if may_hedge { self.unless_silent(&route, node, pending).await } else { pending.await };
             match result {
                 HandoverResult::Finished(result) => {
                     return result.inspect(|_| self.active.note_result(node, sent_at, clock::monotonic_now()));
@@ -128,17 +137,20 @@ impl Submission<'_> {
         Err(last_failure)
     }
 
-    /// Returns the replicas in the order in which they are tried. This node can be there twice.
+    /// Returns the replicas in the order in which they are tried: responsive ones, then silent ones, then unreachable
+    /// ones.
     fn proposers(&self, route: &KeyRoute) -> Vec<(NodeId, OnContention)> {
         let coordinator = self.coordinator;
         let mut proposers: Vec<_> = route.nodes().iter().map(|node| (*node, OnContention::Retry)).collect();
         proposers.sort_by_cached_key(|(node, _)| {
             let is_unreachable = !coordinator.reaches(*node);
+            // A peer that has asked for a vote on this key since it fell silent is evidently working again.
             let is_silent = coordinator.silent_proposers.contains(*node) && !self.active.is_proposed_by(*node);
             (is_unreachable, is_silent)
         });
 
-        // A replica first tries an uncontended key itself, which saves forwarding the work.
+        // A replica first tries an uncontended key itself, which saves forwarding the work. That extra attempt yields
+        // to any competing proposer, so this node also keeps its usual place in the list.
         let is_later_replica = proposers.iter().skip(1).any(|(node, _)| *node == coordinator.id);
         if is_later_replica && !coordinator.activities.is_contended(self.key, clock::monotonic_now()) {
             proposers.insert(0, (coordinator.id, OnContention::Yield));
@@ -171,16 +183,19 @@ impl Submission<'_> {
         loop {
             clock::sleep_until(check_at).await;
             let hedge_at = self.active.hedge_at(peer, sent_at, delay);
+            // Progress of the peer on this key postpones the check.
             if hedge_at > check_at {
                 check_at = hedge_at;
                 continue;
             }
 
-            // The peer's disk is probably as slow as this one. A second proposer would then only compete with it, and both
-            // would take longer and cause more hedges.
-            if self.coordinator.storage.sync_duration() < SLOW_SYNC {
+            let is_own_disk_fast = self.coordinator.storage.sync_duration() < SLOW_SYNC;
+            if is_own_disk_fast {
                 return;
             }
+
+            // This node's disk is slow, so the peer's probably is too. A second proposer would only compete with the
+            // peer and slow both down, so the wait goes on for as long as the peer responds at all.
             check_at = clock::monotonic_now() + delay;
             if !handover::responds(self.coordinator, peer, check_at).await {
                 return;
@@ -189,30 +204,34 @@ impl Submission<'_> {
     }
 
     /// Gives work without an idempotency key one of this node's.
-    fn ensure_named(&mut self) {
+    fn ensure_idempotency_key(&mut self) {
         if self.work.issued().is_none() {
-            self.set_name(self.active.name());
+            self.set_idempotency_key(self.active.name());
             self.work.set_issued(Some(current_issue_time(self.coordinator, Issuer::Node)));
         }
     }
 
-    fn set_name(&mut self, name: UpdateId) {
+    /// Sets the key by which proposers recognize a retry of this work.
+    fn set_idempotency_key(&mut self, idempotency_key: UpdateId) {
         match &mut self.work {
             QueuedWrite::Change(change) => {
+                // A conditional write needs a unique id of its own, besides the session that stores its result.
                 change.id = OperationId(rand::random());
-                change.session = Some(name);
+                change.session = Some(idempotency_key);
             }
-            QueuedWrite::Update(update) => update.name = Some(name),
+            QueuedWrite::Update(update) => update.name = Some(idempotency_key),
         }
     }
 
     /// A deliberately wrong variant for the simulator: hides the earlier attempts from the next proposer.
     fn rename_at_random(&mut self) {
-        self.set_name(UpdateId { slot: rand::random(), sequence: 0 });
+        self.set_idempotency_key(UpdateId { slot: rand::random(), sequence: 0 });
     }
 
     /// Makes the next proposer look for the earlier attempts.
     fn mark_as_retry(&mut self) {
+        // All attempts must share one idempotency key, or the write could be applied twice. Only the test that proves
+        // this takes the branch.
         if !Safeguard::HedgeKeepsName.is_on() {
             self.rename_at_random();
         }
@@ -225,30 +244,35 @@ impl Submission<'_> {
         }
     }
 
-    /// Raises an issue time from this node's clock above the key's mark, if only that kept the work from being
-    /// proposed. This is safe while no attempt with the old time can take effect. Returns whether to try again.
+    /// Raises the work's issue time if the proposer refused it as too old to rule out an earlier attempt. Such a
+    /// refusal names the earliest time that is acceptable. Returns whether to try again.
     fn raise_issue_time(&mut self, updated: &UpdateReceipt) -> bool {
         let Some(issued) = self.work.issued() else { return false };
+        // The time must stay if another attempt with it can take effect, be it the client's or this node's.
         if issued.issuer == Issuer::Client || self.may_be_applied {
             return false;
         }
-        let Some(seconds) = updated.verdict.new_from() else { return false };
+        let Some(earliest_accepted) = updated.verdict.new_from() else { return false };
 
-        self.work.set_issued(Some(IssueTime { seconds, ..issued }));
-        seconds > issued.seconds
+        self.work.set_issued(Some(IssueTime { seconds: earliest_accepted, ..issued }));
+        earliest_accepted > issued.seconds
     }
 }
 
-/// Waits for the attempt with this index, or for an earlier one that was applied. An earlier one may have been refused
-/// without a vote, which would not stop the later ones.
+/// Returns the index and result of the attempt `latest`, or of an earlier attempt that applied the write first.
 async fn await_attempt_result(
     attempts: &mut FuturesUnordered<impl Future<Output = (usize, HandoverResult)>>,
     latest: usize,
 ) -> (usize, HandoverResult) {
     while let Some((index, result)) = attempts.next().await {
-        let is_final =
-            |updated: &UpdateReceipt| updated.verdict.ending.is_applied() || !Safeguard::HedgedRefusals.is_on();
-        if index == latest || matches!(&result, HandoverResult::Finished(Ok(updated)) if is_final(updated)) {
+        if index == latest {
+            return (index, result);
+        }
+
+        // The refusal of an earlier attempt is ignored, because a later attempt may still apply the write. Only a test
+        // turns that safeguard off.
+        let HandoverResult::Finished(Ok(receipt)) = &result else { continue };
+        if receipt.verdict.ending.is_applied() || !Safeguard::HedgedRefusals.is_on() {
             return (index, result);
         }
     }
@@ -263,23 +287,29 @@ fn spans_two_zones(route: &KeyRoute, is_included: impl Fn(NodeId) -> bool) -> bo
 }
 
 impl Coordinator {
-    /// Fails if the connected replicas are too few, or all in one of several zones. Otherwise the vote could succeed,
-    /// and the write would then block the key's queue until its deadline.
+    /// Refuses a write before it is queued if the reachable replicas are too few, or all in one of several zones. Such
+    /// a write could win its vote but not be stored, and would block the key's queue until its deadline.
     pub(super) fn check_reachable(&self, route: &KeyRoute, consistency: Consistency) -> Result<(), FailedOperation> {
+        // The check is skipped only by the test that proves it necessary.
         if !Safeguard::RefusalBeforeQueue.is_on() {
             return Ok(());
         }
 
         let required = consistency.required(route.epoch.replica_count());
-        let received = route.epoch.copies_among(route.partition, |node| self.reaches(node.id));
+        let reachable = route.epoch.copies_among(route.partition, |node| self.reaches(node.id));
         let needs_two_zones = required >= 2 && spans_two_zones(route, |_| true);
         let reaches_enough_zones = !needs_two_zones || spans_two_zones(route, |node| self.reaches(node));
-        if received >= required && reaches_enough_zones {
+        if reachable >= required && reaches_enough_zones {
             return Ok(());
         }
         Err(request::to_operation_error(
             route,
-            QuorumFailure { kind: QuorumFailureKind::Unreachable, may_be_applied: false, required, received },
+            QuorumFailure {
+                kind: QuorumFailureKind::Unreachable,
+                may_be_applied: false,
+                required,
+                received: reachable,
+            },
         ))
     }
 }

@@ -13,6 +13,10 @@ use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::register::update::UpdateId;
 
+/// A peer may take this many times the key's average latency before another replica is asked too.
+const HEDGE_LATENCY_FACTOR: u32 = 3;
+/// The hedge delay grows to at most this many times its minimum.
+const MAX_HEDGE_DELAY_FACTOR: u32 = 4;
 /// How long a key stays contended after the last sign of it. A write can wait this long in the proposer's queue.
 const CONTENTION_DURATION: Duration = DEFAULT_TIMEOUT;
 
@@ -101,7 +105,8 @@ impl KeyActivities {
     pub(super) fn start(&self, key: &Key, entry_node: NodeId, now: Instant) -> ActiveRequest<'_> {
         let checksum = key_checksum(key);
         let mut table = self.table.lock();
-        if table.swept_at.is_none_or(|at| now >= at + CONTENTION_DURATION) {
+        let is_sweep_due = table.swept_at.is_none_or(|at| now >= at + CONTENTION_DURATION);
+        if is_sweep_due {
             table.keys.retain(|_, activity| !activity.busy_sessions.is_empty() || activity.is_contended(now));
             table.swept_at = Some(now);
         }
@@ -114,11 +119,15 @@ impl KeyActivities {
             activity.contended_until = Some(now + CONTENTION_DURATION);
         }
 
-        // The lowest idle session is taken, so that the key's history has as few entries as possible.
-        let sessions = &mut activity.busy_sessions;
-        let session = sessions.iter().position(|is_busy| !is_busy).unwrap_or(sessions.len());
-        sessions.resize(sessions.len().max(session + 1), false);
-        sessions[session] = true;
+        // Each concurrent request needs a session of its own, under which the replicas store its result for retries.
+        // Reusing the lowest idle session keeps those stored results few.
+        let busy_sessions = &mut activity.busy_sessions;
+        let session = busy_sessions.iter().position(|is_busy| !is_busy).unwrap_or(busy_sessions.len());
+        if session == busy_sessions.len() {
+            busy_sessions.push(true);
+        } else {
+            busy_sessions[session] = true;
+        }
         ActiveRequest { activities: self, checksum, session, sequence }
     }
 
@@ -165,27 +174,28 @@ impl ActiveRequest<'_> {
         table.keys.get(&self.checksum).is_some_and(|activity| activity.last_votes.iter().any(|(node, _)| *node == peer))
     }
 
-    /// Returns when to give up waiting for a peer alone, as far as is known now.
+    /// Returns when to hedge: to send this request to another replica too, unless `peer` makes progress before then.
     ///
-    /// A needless hedge makes two proposers compete, which slows both and causes more hedges. The delay therefore grows
-    /// with the key's usual latency, and counts from the peer's last result for an earlier request. The peer's votes on
-    /// the key extend it only once, because this request may never have reached it.
+    /// A needless hedge makes two proposers compete, which slows both. The delay therefore grows with the key's usual
+    /// latency, and counts from the peer's last sign of progress.
     pub(super) fn hedge_at(&self, peer: NodeId, sent_at: Instant, min_delay: Duration) -> Instant {
         let table = self.activities.table.lock();
         let Some(activity) = table.keys.get(&self.checksum) else { return sent_at + min_delay };
 
         let mut progress_at = sent_at;
+        // A result for an earlier request shows that the peer is working through its queue.
         if let Some((proposer, sequence, result_at)) = activity.last_result
             && proposer == peer
             && sequence < self.sequence
         {
             progress_at = progress_at.max(result_at);
         }
+        // The peer's calls for votes add at most `min_delay`, because this request may never have reached it.
         if let Some(&(_, voted_at)) = activity.last_votes.iter().find(|(node, _)| *node == peer) {
             progress_at = voted_at.clamp(progress_at, progress_at + min_delay);
         }
 
-        let delay = (activity.latency * 3).clamp(min_delay, min_delay * 4);
+        let delay = (activity.latency * HEDGE_LATENCY_FACTOR).clamp(min_delay, min_delay * MAX_HEDGE_DELAY_FACTOR);
         progress_at + delay
     }
 }
@@ -195,7 +205,12 @@ impl Drop for ActiveRequest<'_> {
         let mut table = self.activities.table.lock();
         let Some(activity) = table.keys.get_mut(&self.checksum) else { return };
         activity.busy_sessions[self.session] = false;
-        while activity.busy_sessions.pop_if(|is_busy| !*is_busy).is_some() {}
+        // Idle sessions are trimmed from the end, so the list is empty once no request is in flight.
+        while activity.busy_sessions.last() == Some(&false) {
+            activity.busy_sessions.pop();
+        }
+
+        // A key that was marked as contended stays until a later request sweeps the table.
         if activity.busy_sessions.is_empty() && activity.contended_until.is_none() {
             table.keys.remove(&self.checksum);
         }

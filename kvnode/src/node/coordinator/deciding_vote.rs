@@ -31,9 +31,11 @@ pub(super) enum AcceptOutcome {
     Decided(Result<WriteReceipt, FailedOperation>),
 }
 
+/// Asks the replicas to accept a proposal. If two votes are a majority, this node votes first, so that each other
+/// replica can vote and write the record in one step.
 pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: Proposal) -> AcceptOutcome {
-    let mut own_may_have_voted = false;
-    if let Some(own) = first_voter(&target)
+    let mut may_have_voted_locally = false;
+    if let Some(own_replica) = first_voter(&target)
         && let Some(record) = proposal.record.clone()
     {
         match vote_locally(&target, RequestPayload::Proposal(ballot, &proposal)).await {
@@ -41,27 +43,34 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
                 let route = &target.route;
                 let mut sends = Sends::new();
                 let consistency = decided_write_consistency(target.options.consistency);
-                let machine =
-                    DecidingVote::start(route.participants(), route.zones(), consistency, own, record, &mut sends);
+                let machine = DecidingVote::start(
+                    route.participants(),
+                    route.zones(),
+                    consistency,
+                    own_replica,
+                    record,
+                    &mut sends,
+                );
                 return run_flight(target, DecidingFlight { machine, ballot, proposal, respond: None }, sends).await;
             }
             Some(ReplicaReply::Outbid { promised }) => {
                 return AcceptOutcome::Voted(VoteProgress::Outbid(promised), Voters::default());
             }
-            Some(ReplicaReply::Refused(refusal)) => own_may_have_voted = refusal.may_have_acted(),
+            Some(ReplicaReply::Refused(refusal)) => may_have_voted_locally = refusal.may_have_acted(),
             _ => {
                 // The local vote is late, not cancelled, so it may still become durable.
                 target.coordinator.mark_slow(target.coordinator.id);
-                own_may_have_voted = true;
+                may_have_voted_locally = true;
             }
         }
     }
 
+    // The single round trip is not possible, so all replicas are asked for an ordinary vote.
     let OperationContext { coordinator, route, key, options, .. } = target;
     let (mut progress, voters) =
         request::vote(&coordinator, route, key, RequestPayload::Proposal(ballot, &proposal), options).await;
     if let VoteProgress::Failed(failure) = &mut progress {
-        failure.may_be_applied |= own_may_have_voted;
+        failure.may_be_applied |= may_have_voted_locally;
     }
     AcceptOutcome::Voted(progress, voters)
 }
@@ -71,14 +80,18 @@ fn decided_write_consistency(requested: Consistency) -> Consistency {
     if Safeguard::DecidedRecordOnQuorum.is_on() { requested } else { Consistency::One }
 }
 
-/// Returns this node's replica if its vote plus any other replica's vote can decide the proposal.
+/// Returns this node's replica if its vote plus any other replica's vote can decide the proposal, or `None` if an
+/// ordinary vote is needed. The safeguards are off only in tests that prove them necessary.
 fn first_voter(OperationContext { coordinator, route, .. }: &OperationContext) -> Option<ReplicaIndex> {
-    if !DecidingVote::is_possible(route.participants()) && Safeguard::MajorityOfTwo.is_on() {
+    let two_votes_are_majority = DecidingVote::is_possible(route.participants());
+    if !two_votes_are_majority && Safeguard::MajorityOfTwo.is_on() {
         return None;
     }
+    // Voting first on a slow disk would hold up a vote that the other replicas can win alone.
     if coordinator.is_own_disk_slow(hedging::MAX_HEDGE_DELAY) && Safeguard::LateOwnVote.is_on() {
         return None;
     }
+    // A deciding vote also writes the record, for which too few replicas have space.
     if coordinator.disk_full_failure(route, Consistency::Quorum).is_some() {
         return None;
     }
@@ -91,30 +104,34 @@ async fn vote_locally(
     payload: RequestPayload<'_>,
 ) -> Option<ReplicaReply> {
     let request = request::build_replica_request(ReplicaRequestKind::Accept, route, key, payload);
-    let (done, reply) = oneshot::channel();
-    fence::execute(&coordinator.replica, route.epoch_number(), request, WriteOrigin::Client, |it| drop(done.send(it)));
+    let (reply_tx, reply_rx) = oneshot::channel();
+    let on_reply = |reply| drop(reply_tx.send(reply));
+    fence::execute(&coordinator.replica, route.epoch_number(), request, WriteOrigin::Client, on_reply);
+
+    // The other replicas count on this vote being durable. Only the test that proves this skips the wait.
     if !Safeguard::OwnVoteFirst.is_on() {
         return Some(ReplicaReply::Accepted);
     }
-    let late_at =
+
+    // The wait is short, so that the other replicas still have time to vote without this one.
+    let give_up_at =
         if Safeguard::LateOwnVote.is_on() { *started_at + hedging::MAX_HEDGE_DELAY } else { options.deadline };
-    clock::until(late_at, reply).await?.ok()
+    clock::until(give_up_at, reply_rx).await?.ok()
 }
 
-async fn run_flight(target: OperationContext, machine: DecidingFlight, sends: Sends) -> AcceptOutcome {
-    let (respond, outcome) = oneshot::channel();
+/// Sends the requests for deciding votes, and waits for the outcome.
+async fn run_flight(target: OperationContext, mut vote: DecidingFlight, sends: Sends) -> AcceptOutcome {
+    let (outcome_tx, outcome_rx) = oneshot::channel();
+    vote.respond = Some(outcome_tx);
+
     let mut outbox = Outbox::new();
     let schedule = target.coordinator.schedule.clone();
-    flight::start(
-        target,
-        DecidingFlight { respond: Some(respond), ..machine },
-        sends,
-        MessageSharing::Allowed,
-        &mut outbox,
-    );
+    flight::start(target, vote, sends, MessageSharing::Allowed, &mut outbox);
+    // Deferring lets the requests share messages with those of other tasks that are ready now.
     schedule.defer(outbox);
+
     // The channel closes without a result only when the process is going down.
-    outcome.await.unwrap_or(AcceptOutcome::Voted(VoteProgress::Pending, Voters::default()))
+    outcome_rx.await.unwrap_or(AcceptOutcome::Voted(VoteProgress::Pending, Voters::default()))
 }
 
 struct DecidingFlight {
@@ -131,17 +148,18 @@ impl OperationMachine for DecidingFlight {
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
         let give_up_at = request::outbid_deadline(&event, target);
         let route = &target.route;
-        let outcome = match (self.machine.on_event(event, sends), self.machine.chosen_write()) {
-            (Some(DecidingOutcome::NotChosen(progress)), _) => Some(AcceptOutcome::Voted(progress, Voters::default())),
-            (Some(DecidingOutcome::WriteFailed(failure)), _) => {
+        let outcome = match self.machine.on_event(event, sends) {
+            Some(DecidingOutcome::NotChosen(progress)) => Some(AcceptOutcome::Voted(progress, Voters::default())),
+            Some(DecidingOutcome::WriteFailed(failure)) => {
                 Some(AcceptOutcome::Decided(Err(request::to_operation_error(route, failure))))
             }
-            (Some(DecidingOutcome::Written), put) => {
-                // The proposer sets the real value.
+            Some(DecidingOutcome::Written) => {
+                // Only the proposer knows whether the key had a value, so it overwrites this field of the receipt.
                 let replaced = false;
-                put.map(|put| AcceptOutcome::Decided(Ok(write::build_receipt(route, put, replaced))))
+                let receipt = self.machine.chosen_write().map(|put| write::build_receipt(route, put, replaced));
+                receipt.map(|receipt| AcceptOutcome::Decided(Ok(receipt)))
             }
-            (None, _) => None,
+            None => None,
         };
 
         if let Some(outcome) = outcome
@@ -150,36 +168,37 @@ impl OperationMachine for DecidingFlight {
             drop(respond.send(outcome));
         }
 
-        match self.machine.chosen_write() {
-            Some(put) if put.is_settled() => FlightAction::Finish,
-            None if self.respond.is_none() => FlightAction::Finish,
-            _ => give_up_at.map_or(FlightAction::Event, FlightAction::WakeAt),
+        // The write of a chosen proposal outlives the response, until no replica's reply is awaited any more.
+        let has_responded = self.respond.is_none();
+        let is_finished = match self.machine.chosen_write() {
+            Some(put) => put.is_settled(),
+            None => has_responded,
+        };
+        if is_finished {
+            return FlightAction::Finish;
         }
+        give_up_at.map_or(FlightAction::Event, FlightAction::WakeAt)
     }
 
     fn on_wake(&mut self, _now: Instant, target: &OperationContext) -> FlightAction {
         self.on_event(QuorumEvent::Hedge, target, &mut Sends::new())
     }
 
+    /// Builds a request to a replica. A vote is sent as `Decide`, which also has the replica write the record.
     fn request(
         &self,
-        ask: ReplicaRequestKind,
+        kind: ReplicaRequestKind,
         OperationContext { route, key, .. }: &OperationContext,
     ) -> ReplicaRequest {
-        if ask != ReplicaRequestKind::Accept {
-            return request::build_replica_request(
-                ask,
-                route,
-                key,
-                RequestPayload::Record(self.proposal.record.as_ref()),
-            );
+        if kind == ReplicaRequestKind::Accept {
+            return ReplicaRequest::Decide {
+                partition: route.partition,
+                key: key.clone(),
+                ballot: self.ballot,
+                proposal: self.proposal.clone(),
+            };
         }
-        ReplicaRequest::Decide {
-            partition: route.partition,
-            key: key.clone(),
-            ballot: self.ballot,
-            proposal: self.proposal.clone(),
-        }
+        request::build_replica_request(kind, route, key, RequestPayload::Record(self.proposal.record.as_ref()))
     }
 
     fn may_hedge(&self) -> bool {

@@ -116,12 +116,12 @@ pub(in crate::node) async fn read_once(
 
     if let Some(reading) = reading {
         match reading.await {
-            Ok((record, version)) if !request::needs_settling(coordinator, version, options) => {
-                return Ok((epoch, record));
-            }
-            Err(failed) if is_replica || !forward::is_retryable_elsewhere(&failed.failure) => return Err(failed),
-            // The value has expired, or a replica may reach the quorum that this node did not.
-            _ => {}
+            // The value has expired. A replica must settle any unfinished conditional write before it counts as gone.
+            Ok((_, version)) if request::needs_settling(coordinator, version, options) => {}
+            Ok((record, _)) => return Ok((epoch, record)),
+            // A replica may reach the quorum that this node did not, so the read is forwarded.
+            Err(failed) if !is_replica && forward::is_retryable_elsewhere(&failed.failure) => {}
+            Err(failed) => return Err(failed),
         }
     }
 
@@ -129,6 +129,8 @@ pub(in crate::node) async fn read_once(
     Box::pin(read_expired_or_forward(coordinator, key, options)).await
 }
 
+/// The slow path of a read. A replica reads again and, if the value has expired, settles any unfinished conditional
+/// write that could bring it back. Any other node forwards the read to a replica.
 async fn read_expired_or_forward(
     coordinator: &Arc<Coordinator>,
     key: Key,
@@ -151,7 +153,10 @@ fn write_once(
     intent: write::WriteContent,
     options: OperationOptions,
 ) -> impl Future<Output = Result<WriteReceipt, FailedOperation>> {
-    if route.includes_self() || (forward::can_coordinate(coordinator, &route) && Safeguard::DirectPuts.is_on()) {
+    // A node that reaches all replicas saves a hop by writing to them itself. Only tests turn that off.
+    let writes_directly =
+        route.includes_self() || (forward::can_coordinate(coordinator, &route) && Safeguard::DirectPuts.is_on());
+    if writes_directly {
         Either::Left(write::coordinate_write(coordinator, route, key, write::WriteInput::New(intent), options))
     } else {
         // Boxed, so that the future of an ordinary write stays small.
@@ -171,7 +176,8 @@ pub(super) fn should_retry<T>(
     let Err(FailedOperation { failure, .. }) = result else { return false };
     let is_retryable = failure.kind == FailureKind::QuorumUnavailable && !failure.may_be_applied;
     let window_start = coordinator.last_epoch_mismatch.lock().map_or(began, |mismatch_at| mismatch_at.max(began));
-    is_retryable && clock::monotonic_now() + RETRY_DELAY < options.deadline.min(window_start + RETRY_WINDOW)
+    let retry_until = options.deadline.min(window_start + RETRY_WINDOW);
+    is_retryable && clock::monotonic_now() + RETRY_DELAY < retry_until
 }
 
 /// Runs an operation that another node forwarded.
@@ -188,31 +194,33 @@ pub(in crate::node) fn handle_forwarded(
         | ForwardedOperation::Change { key, .. } => key.clone(),
     };
     let route = match coordinator.route(&key) {
-        Ok(route) if route.epoch_number() == epoch && route.includes_self() => route,
         Ok(route) if route.epoch_number() != epoch => {
             return respond(PeerReply::Refused(ReplicaRefusal::WrongEpoch { current: route.epoch_number() }));
         }
+        Ok(route) if route.includes_self() => route,
+        // This node has no ring, or is not a replica of the key.
         _ => return respond(PeerReply::Forward(ForwardReply::Failed(NOT_STARTED))),
     };
 
     let respond = move |reply| respond(PeerReply::Forward(reply));
     let task_coordinator = Arc::clone(coordinator);
-    let failed = |failed: FailedOperation| ForwardReply::Failed(failed.failure);
+    let to_failed_reply = |failed: FailedOperation| ForwardReply::Failed(failed.failure);
     match operation {
         ForwardedOperation::Get { consistency, .. } => coordinator.tasks.spawn_to_end("forwarded", async move {
             let read = expired::read(&task_coordinator, route, key, OperationOptions { consistency, deadline }).await;
-            respond(read.map_or_else(failed, ForwardReply::Got));
+            respond(read.map_or_else(to_failed_reply, ForwardReply::Got));
         }),
         ForwardedOperation::Write { consistency, value, .. } => {
             let target = OperationContext::new(coordinator, route, key, OperationOptions { consistency, deadline });
             let to_wrote_reply =
                 |WriteReceipt { stamp, replaced, acked, .. }| ForwardReply::Wrote { stamp, replaced, acked };
             let on_result = move |result: Result<WriteReceipt, FailedOperation>| {
-                respond(result.map_or_else(failed, to_wrote_reply));
+                respond(result.map_or_else(to_failed_reply, to_wrote_reply));
             };
             write::write_with_callback(target, write::WriteInput::New(value), on_result);
         }
-        // This form has no issue time, so the write could be applied twice. Peers use `handover` instead.
+        // A conditional write in this message has no issue time, so it could be applied twice and is refused. Peers
+        // send such writes through the `handover` module instead.
         ForwardedOperation::Change { .. } => respond(ForwardReply::Failed(NOT_STARTED)),
     }
 }

@@ -55,11 +55,12 @@ impl ListingShape {
                 }
                 let prefix_len = parse_bytes("prefix", value_of("prefix").unwrap_or_default())?.len();
                 shape = Self::Delimited(Delimiter { bytes, prefix_len });
-            } else if parse_flag(name, value)? {
-                if let Some((other, value)) =
-                    NOT_WITH_COUNT.into_iter().find_map(|other| Some((other, value_of(other)?)))
-                {
-                    return Err(invalid_value(other, value, "allowed with count; remove one of them"));
+            } else if name == "count" && parse_flag(name, value)? {
+                for conflicting in NOT_WITH_COUNT {
+                    if let Some(given) = value_of(conflicting) {
+                        // The error reads "NAME=VALUE is not allowed with count".
+                        return Err(invalid_value(conflicting, given, "allowed with count; remove one of them"));
+                    }
                 }
                 shape = Self::Count;
             }

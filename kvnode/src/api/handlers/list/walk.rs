@@ -21,6 +21,10 @@ use crate::runtime::clock;
 const KEYS_PER_ENTRY: usize = 16;
 /// The number of keys between two pauses. A node that needs no peer would otherwise block its event loop throughout.
 const KEYS_PER_TURN: usize = 8192;
+/// The fixed cost of reading a page, counted in keys towards [`KEYS_PER_TURN`].
+const PAGE_OVERHEAD_KEYS: usize = 4 * KEYS_PER_ENTRY;
+/// The smallest page worth a round trip, if it is read without values.
+const MIN_PAGE_KEYS: usize = 2 * KEYS_PER_ENTRY;
 /// A plain listing that has this many bytes of values is returned, even if it is short.
 const MAX_VALUE_BYTES_BEFORE_PAGE: usize = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(1);
@@ -58,23 +62,31 @@ impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<ListResult, FailedOperatio
         Self { read, ends_at: now + deadline.saturating_duration_since(now) / 2, is_first: true, keys_in_turn: 0 }
     }
 
-    /// Reads the next page, or returns `None` if the walk must stop early. It stops only if `may_end` reports progress.
-    async fn next(&mut self, query: ListQuery, may_end: bool) -> Result<Option<ListResult>, FailedOperation> {
+    /// Reads the next page. Returns `None` if time is up or the read fails, but the walk has made progress and can
+    /// return a partial result with a cursor. That is never the case for the first page.
+    async fn next(&mut self, query: ListQuery, has_progress: bool) -> Result<Option<ListResult>, FailedOperation> {
         let is_first = std::mem::take(&mut self.is_first);
-        let may_end = may_end && !is_first;
+        let may_stop_early = has_progress && !is_first;
+
+        // A walk that needs no peer would block the event loop, so it pauses now and then.
         if self.keys_in_turn >= KEYS_PER_TURN {
             self.keys_in_turn = 0;
             clock::sleep(PAUSE).await;
         }
-        if may_end && clock::monotonic_now() >= self.ends_at {
+        if may_stop_early && clock::monotonic_now() >= self.ends_at {
             return Ok(None);
         }
 
-        self.keys_in_turn += query.limit + 4 * KEYS_PER_ENTRY;
+        self.keys_in_turn += query.limit + PAGE_OVERHEAD_KEYS;
         match (self.read)(query).await {
-            Err(_) if may_end => Ok(None),
+            Err(_) if may_stop_early => Ok(None),
             page => page.map(Some),
         }
+    }
+
+    /// Like [`Self::next`], for a walk in which every page is progress.
+    async fn next_or_stop(&mut self, query: ListQuery) -> Result<Option<ListResult>, FailedOperation> {
+        self.next(query, true).await
     }
 }
 
@@ -84,23 +96,26 @@ where
     F: Future<Output = Result<ListResult, FailedOperation>>,
 {
     let mut pages = PageReader::new(read, query.deadline);
-    let mut found = pages.next(query.clone(), false).await?.map(WalkResult::from).unwrap_or_default();
+    let first_page = pages.next_or_stop(query.clone()).await?;
+    let mut found = first_page.map(WalkResult::from).unwrap_or_default();
     let mut value_bytes: usize = found.items.iter().map(|(_, record)| record.value_bytes()).sum();
     let mut detached = 0;
 
-    // The memory that is reserved for values has room for a further page only beside a few of them.
+    // A further page must fit into the request's reserved memory, so it is read only while few values are held.
     while found.items.len() < query.limit
         && value_bytes < MAX_VALUE_BYTES_BEFORE_PAGE
         && let Some(start) = found.next.clone()
     {
+        // The last page's items are copied out of their peer message, so that it is freed before the next arrives.
         found.items[detached..].iter_mut().for_each(detach_from_message);
         detached = found.items.len();
 
         let room = query.limit - found.items.len();
-        let limit = if query.with_values { query.limit } else { query.limit.max(2 * KEYS_PER_ENTRY) };
-        let Some(mut page) = pages.next(ListQuery { start, limit, ..query.clone() }, true).await? else { break };
+        let limit = if query.with_values { query.limit } else { query.limit.max(MIN_PAGE_KEYS) };
+        let Some(mut page) = pages.next_or_stop(ListQuery { start, limit, ..query.clone() }).await? else { break };
 
-        found.next = page.items.get(room).map(|(key, _)| key.to_bytes()).or(page.next);
+        let first_excess_key = page.items.get(room).map(|(key, _)| key.to_bytes());
+        found.next = first_excess_key.or(page.next);
         found.epoch = page.epoch.0;
         page.items.truncate(room);
         value_bytes += page.items.iter().map(|(_, record)| record.value_bytes()).sum::<usize>();
@@ -126,7 +141,7 @@ where
     let mut pages = PageReader::new(read, query.deadline);
     let mut found = WalkResult { next: Some(query.start.clone()), ..WalkResult::default() };
     while let Some(start) = found.next.clone()
-        && let Some(page) = pages.next(ListQuery { start, ..query.clone() }, true).await?
+        && let Some(page) = pages.next_or_stop(ListQuery { start, ..query.clone() }).await?
     {
         found.count += page.items.len() as u64;
         found.next = page.next;
@@ -162,15 +177,15 @@ struct DelimiterWalk<'a> {
     found: WalkResult,
     value_bytes: usize,
     /// The size of the next page that is read without values.
-    batch: usize,
+    scan_limit: usize,
     /// The end of the run of plain keys whose values are read next.
-    run_end: Option<Bytes>,
+    reread_until: Option<Bytes>,
 }
 
 impl<'a> DelimiterWalk<'a> {
     fn new(query: &'a ListQuery, delimiter: &'a Delimiter) -> Self {
         let found = WalkResult { next: Some(query.start.clone()), ..WalkResult::default() };
-        Self { query, delimiter, found, value_bytes: 0, batch: 2 * KEYS_PER_ENTRY, run_end: None }
+        Self { query, delimiter, found, value_bytes: 0, scan_limit: MIN_PAGE_KEYS, reread_until: None }
     }
 
     /// Returns how many more entries fit within the limit.
@@ -178,24 +193,31 @@ impl<'a> DelimiterWalk<'a> {
         self.query.limit - self.found.items.len() - self.found.prefixes.len()
     }
 
+    /// Returns the query for the next page, or `None` if the result is full or the range has ended.
     fn next_query(&self) -> Option<ListQuery> {
         if self.room() == 0 || self.value_bytes >= MAX_ANSWER_VALUE_BYTES {
             return None;
         }
         let start = self.found.next.clone()?;
-        Some(match self.run_end.clone() {
-            Some(end) => ListQuery { start, end, limit: self.room(), ..self.query.clone() },
-            None => {
-                ListQuery { start, limit: self.batch.min(self.query.limit), with_values: false, ..self.query.clone() }
-            }
-        })
+        if let Some(end) = self.reread_until.clone() {
+            // The last page found keys outside any common prefix. They are read again, now with their values.
+            return Some(ListQuery { start, end, limit: self.room(), ..self.query.clone() });
+        }
+
+        // Keys are first scanned without values, because those under a common prefix are skipped.
+        let limit = self.scan_limit.min(self.query.limit);
+        Some(ListQuery { start, limit, with_values: false, ..self.query.clone() })
     }
 
+    /// Adds a page's plain keys and common prefixes to the result, and decides where the next page starts.
+    ///
+    /// Pages are scanned without values. If the client wants values, each run of plain keys is then read again with
+    /// them, up to `reread_until`.
     fn add_page(&mut self, page: ListResult) {
-        let run_end = self.run_end.take();
+        let reread_until = self.reread_until.take();
         let room_before = self.room();
-        let lacks_values = self.query.with_values && run_end.is_none();
-        let mut next = page.next.or(run_end);
+        let lacks_values = self.query.with_values && reread_until.is_none();
+        let mut next = page.next.or(reread_until);
         let mut items = page.items.into_iter().peekable();
 
         while let Some((key, record)) = items.next() {
@@ -212,10 +234,11 @@ impl<'a> DelimiterWalk<'a> {
                 }
                 self.found.prefixes.push(prefix.to_vec());
             } else if lacks_values {
-                // This page has no values, so the next query reads this run of plain keys again, with them.
                 let run =
                     items.map(|(other, _)| other).take_while(|other| self.delimiter.common_prefix(other).is_none());
-                self.run_end = Some([run.last().as_ref().unwrap_or(&key).as_bytes(), &[0]].concat().into());
+                let last_key = run.last().unwrap_or_else(|| key.clone());
+                let just_after_last_key = [last_key.as_bytes(), &[0]].concat();
+                self.reread_until = Some(just_after_last_key.into());
                 next = Some(key.to_bytes());
                 break;
             } else {
@@ -226,8 +249,9 @@ impl<'a> DelimiterWalk<'a> {
             }
         }
 
+        // The fewer entries a page yields, the more of its keys were skipped, and the smaller the next scan is.
         let added_entries = room_before - self.room();
-        self.batch = added_entries.max(2) * KEYS_PER_ENTRY;
+        self.scan_limit = (added_entries * KEYS_PER_ENTRY).max(MIN_PAGE_KEYS);
         self.found.next = next.filter(|next| self.query.end.is_empty() || *next < self.query.end);
         self.found.epoch = page.epoch.0;
     }

@@ -21,14 +21,18 @@ impl Modify for AddKeyInQueryPath {
 }
 
 fn move_key_to_query(operation: &mut Operation) {
-    operation.operation_id.iter_mut().for_each(|name| name.push_str("ByQuery"));
+    if let Some(name) = &mut operation.operation_id {
+        name.push_str("ByQuery");
+    }
     operation.description =
         Some("Use this for keys with a `.` or `..` segment, which clients remove from a path.".to_owned());
     for key in operation.parameters.iter_mut().flatten().filter(|parameter| parameter.name == "key") {
         key.parameter_in = ParameterIn::Query;
         key.description = Some("The key, 1 to 1024 bytes, percent-encoded once; see `plus`".to_owned());
     }
-    operation.parameters.get_or_insert_default().extend(super::PlusSign::into_params(|| None));
+    let plus_parameter = super::PlusSign::into_params(|| None);
+    operation.parameters.get_or_insert_default().extend(plus_parameter);
+
     for response in operation.responses.responses.values_mut() {
         if let RefOr::T(response) = response {
             // The links refer to the key in the path, which this form does not have.

@@ -24,6 +24,7 @@ impl Modify for TightenSchemas {
                     request.properties.values_mut().for_each(set_u32_range);
                 }
                 ("ListItem" | "BatchResult", RefOr::T(Schema::Object(item))) => {
+                    // These types add `version` when they are serialized, so their derived schemas lack it.
                     let description = "As in the `Kv-Version` header; present with `etag`.";
                     let version = ObjectBuilder::new().schema_type(Type::String).description(Some(description));
                     item.properties.insert("version".to_owned(), version.into());

@@ -18,6 +18,8 @@ const PROBLEM: &str = "ProblemAnswer";
 const COMMON_STATUSES: &[u16] = &[400, 417, 431];
 /// The additional error statuses of operations that need a token.
 const TOKEN_STATUSES: &[u16] = &[401, 403, 429, 503];
+/// The additional error statuses of operations that can be relayed: the node is unknown, or does not respond.
+const RELAY_STATUSES: &[u16] = &[409, 504];
 /// The additional error statuses of operations with a request body.
 const BODY_STATUSES: &[u16] = &[408, 413, 501];
 
@@ -56,8 +58,10 @@ impl Modify for AddErrorResponses {
     }
 }
 
+/// Adds the parameters, error responses, headers and links that an operation's handler does not describe.
 fn complete_operation(operation: &mut Operation, is_relayable: bool) {
     let name = operation.operation_id.clone().unwrap_or_default();
+    // In OpenAPI, an empty (default) security requirement means that no token is needed.
     let is_public = operation
         .security
         .as_ref()
@@ -71,7 +75,7 @@ fn complete_operation(operation: &mut Operation, is_relayable: bool) {
         statuses.extend(BODY_STATUSES);
     }
     if is_relayable {
-        statuses.extend([409, 504]);
+        statuses.extend(RELAY_STATUSES);
         operation.parameters.get_or_insert_default().push(node_parameter());
     }
     if name == "readyz" {
@@ -80,46 +84,47 @@ fn complete_operation(operation: &mut Operation, is_relayable: bool) {
 
     let responses = &mut operation.responses.responses;
     for status in statuses {
-        let described = || match status {
-            401 => problem("A valid token is required", Some(("www-authenticate", "The authentication scheme to use"))),
-            403 => problem(
-                "The token does not permit this operation",
-                Some(("www-authenticate", "The role that is required")),
-            ),
-            412 => problem("The precondition failed", Some(("etag", "ETag of the current value, if the key exists"))),
-            429 => problem("The token has exceeded its rate limit", Some(("retry-after", "Seconds to wait"))),
-            503 => problem(
-                "The operation was not applied; retry, or use another node",
-                Some(("retry-after", "Seconds to wait")),
-            ),
-            _ => RefOr::Ref(Ref::from_response_name(PROBLEM)),
-        };
-        responses.entry(status.to_string()).or_insert_with(described);
+        responses.entry(status.to_string()).or_insert_with(|| error_response(status));
     }
 
+    let is_on_one_key = name.ends_with("Key");
     for (status, response) in responses {
-        if let RefOr::T(response) = response
-            && name.ends_with("Key")
-            && response.headers.contains_key("etag")
-        {
+        let RefOr::T(response) = response else { continue };
+        let is_success = status.starts_with('2');
+        if is_on_one_key && response.headers.contains_key("etag") {
             add_header(
                 response,
                 "kv-version",
                 "Fencing token, with every ETag: it sorts as a string and increases with each write",
             );
-            if matches!(name.as_str(), "putKey" | "updateKey") && status.starts_with('2') {
+            if matches!(name.as_str(), "putKey" | "updateKey") && is_success {
                 add_header(response, "kv-expires", "Expiry time, RFC 3339 in UTC; only if the value has one");
             }
         }
-        if let RefOr::T(response) = response
-            && status.starts_with('2')
-        {
+        if is_success {
             add_links(&name, response);
             add_header(response, "kv-time", "The node's time in whole seconds since 1970");
             if operation.tags.iter().flatten().any(|tag| tag == "data") {
                 add_header(response, "server-timing", "Processing time on the node in milliseconds: `total;dur=0.512`");
             }
         }
+    }
+}
+
+/// Describes an error status. One without a header of its own refers to the shared problem response.
+fn error_response(status: u16) -> RefOr<Response> {
+    match status {
+        401 => problem("A valid token is required", Some(("www-authenticate", "The authentication scheme to use"))),
+        403 => {
+            problem("The token does not permit this operation", Some(("www-authenticate", "The role that is required")))
+        }
+        412 => problem("The precondition failed", Some(("etag", "ETag of the current value, if the key exists"))),
+        429 => problem("The token has exceeded its rate limit", Some(("retry-after", "Seconds to wait"))),
+        503 => problem(
+            "The operation was not applied; retry, or use another node",
+            Some(("retry-after", "Seconds to wait")),
+        ),
+        _ => RefOr::Ref(Ref::from_response_name(PROBLEM)),
     }
 }
 
@@ -134,14 +139,14 @@ fn node_parameter() -> Parameter {
 
 /// Describes the `exclude` parameter of `/readyz`.
 fn exclude_parameter() -> Parameter {
-    let only = ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["quorum", "disk"]));
+    let check_names = ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["quorum", "disk"]));
     let explanation =
         "A check to skip: `quorum` to serve `consistency=one` reads without one, `disk` to serve from full disks";
     ParameterBuilder::new()
         .name("exclude")
         .parameter_in(ParameterIn::Query)
         .description(Some(explanation))
-        .schema(Some(only))
+        .schema(Some(check_names))
         .build()
 }
 

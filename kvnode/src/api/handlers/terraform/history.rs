@@ -49,15 +49,16 @@ impl<'a> StateHistory<'a> {
             tracing::warn!("the name of a Terraform state is too long to keep its history; use at most 995 bytes");
             return None;
         }
-        let remembered = header.runs.newest_version;
+        let newest_in_header = header.runs.newest_version;
         let listed = list_versions(api, state_key, Consistency::Quorum).await;
-        let last_of = |numbers: &[u64]| numbers.last().copied().unwrap_or(0);
-        let newest = match (&listed, remembered) {
-            (Some(listed), _) => last_of(listed).max(remembered.unwrap_or(0)),
-            (None, Some(remembered)) => remembered,
+        let newest_of = |numbers: &[u64]| numbers.last().copied().unwrap_or(0);
+        let newest = match (&listed, newest_in_header) {
+            (Some(listed), _) => newest_of(listed).max(newest_in_header.unwrap_or(0)),
+            (None, Some(newest_in_header)) => newest_in_header,
             (None, None) => match list_versions(api, state_key, Consistency::One).await {
-                Some(unconfirmed) => last_of(&unconfirmed),
-                // The time in seconds is above every earlier number, so the new version is not pruned before those.
+                Some(unconfirmed) => newest_of(&unconfirmed),
+                // No number is known at all. The time in seconds is above every earlier number, so the next version
+                // still sorts as the newest and is pruned last.
                 None => clock::wall_micros() / 1_000_000,
             },
         };
@@ -73,6 +74,7 @@ impl<'a> StateHistory<'a> {
         state: StoredState,
         ticket: &mut AdmissionTicket,
     ) -> Result<Option<u64>, ApiError> {
+        // A saved version keeps who wrote it and when, but not the lock or the rest of the header.
         let version = StoredState { header: Header { written: state.header.written, ..Header::default() }, ..state };
         if self.newest > 0 && has_content(api, &self.key_of(self.newest)?, &version).await {
             return Ok(Some(self.newest));
@@ -87,13 +89,15 @@ impl<'a> StateHistory<'a> {
 
             let key = self.key_of(number)?;
             api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
-            // Not the configured limit, which may have been lowered since the state was written.
+            // The size limit is the absolute one, because the configured one may have been lowered since the state was
+            // written.
             match write_if(api, &key, CasCondition::Absent, Some(version.clone()), MAX_VALUE_BYTES, ticket).await {
                 // If the number is taken, an earlier attempt may have saved this same state under it.
                 Ok(is_written) if is_written || has_content(api, &key, &version).await => {
                     self.listed.push(number);
                     return Ok(Some(number));
                 }
+                // Another version has this number, so the next one is tried.
                 Ok(_) => {}
                 Err(failed) => failures.push(failed),
             }

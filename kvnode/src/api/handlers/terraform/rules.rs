@@ -46,6 +46,7 @@ pub(super) enum TerraformDecision {
     Held(Lock),
 }
 
+/// Decides what a request does to the stored state, depending on who holds the lock.
 pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Result<TerraformDecision, ApiError> {
     // The lock is taken out of the header here, so an arm that stores the state and keeps the lock puts it back.
     match (change, stored.header.lock.take()) {
@@ -66,6 +67,7 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
             stored.header.released.insert(0, held.id);
             stored.header.released.truncate(MAX_RELEASED_LOCK_IDS);
         }
+        // This repeats an unlock that succeeded, and another run has taken the lock since.
         (TerraformChange::Unlock(id), Some(_)) if stored.header.released.contains(id) => {
             return Ok(TerraformDecision::Done);
         }
@@ -73,14 +75,7 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
             return Ok(TerraformDecision::Held(held));
         }
         (TerraformChange::Write { id: Some(id), state }, Some(held)) if *id == held.id => {
-            // An attempt that was stuck in a paused node can arrive after its retry and after the next write.
-            if let Some(sent) = state.serial
-                && let Some(last) = held.serial
-                && sent < last
-            {
-                let detail = format!("the state has serial {sent}, but {last} was already written under this lock");
-                return Err(ApiError::new(STALE_STATE, detail).with_hint("to go back, unlock and lock the state again"));
-            }
+            check_serial_order(state, &held)?;
 
             let who = held.info["Who"].as_str().map(|who| who.chars().take(MAX_WHO_CHARS).collect());
             stored.header.written = Some(WriteInfo { who, ..state.written });
@@ -110,6 +105,19 @@ pub(super) fn needs_version(stored: &StoredState, next: Option<&StoredState>) ->
         (Some(_), None) => true,
         (Some(old), Some(new)) => old != new && !stored.header.runs.has_saved_version,
     }
+}
+
+/// Refuses a state that is older than the last one written under this lock. An attempt that was stuck in a paused node
+/// can arrive after its retry and after the next write.
+fn check_serial_order(state: &UploadedState, held: &Lock) -> Result<(), ApiError> {
+    if let Some(sent) = state.serial
+        && let Some(last) = held.serial
+        && sent < last
+    {
+        let detail = format!("the state has serial {sent}, but {last} was already written under this lock");
+        return Err(ApiError::new(STALE_STATE, detail).with_hint("to go back, unlock and lock the state again"));
+    }
+    Ok(())
 }
 
 /// Identifies a run whose lock has a UUID and a time of creation, as Terraform's have. Other locks have no fingerprint,

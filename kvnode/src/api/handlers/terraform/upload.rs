@@ -51,8 +51,10 @@ async fn compress(
     headers: &HeaderMap,
     max_compressed_bytes: usize,
 ) -> Result<UploadedState, ApiError> {
+    let state_too_large = || too_large_error(MAX_STATE_BYTES, "before compression");
+    let compressed_too_large = || too_large_error(max_compressed_bytes, "after compression");
     if body.size_hint().lower() > MAX_STATE_BYTES as u64 {
-        return Err(too_large_error(MAX_STATE_BYTES, "before"));
+        return Err(state_too_large());
     }
 
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
@@ -62,10 +64,12 @@ async fn compress(
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| ApiError::new(INVALID_BODY, format!("the upload failed: {error}")))?;
         let data = frame.into_data().unwrap_or_default();
+        // The first bytes are kept uncompressed, because the serial number is read from them.
         beginning.extend(data.iter().take(SERIAL_WITHIN - beginning.len()));
         for slice in data.chunks(SLICE_BYTES) {
             // Frames may be much smaller than a slice, so the total length decides when to yield.
-            if length / SLICE_BYTES < (length + slice.len()) / SLICE_BYTES {
+            let crosses_slice_boundary = length / SLICE_BYTES < (length + slice.len()) / SLICE_BYTES;
+            if crosses_slice_boundary {
                 yield_to_other_requests().await;
             }
             length += slice.len();
@@ -73,10 +77,10 @@ async fn compress(
             encoder.write_all(slice).expect("invariant: a vector takes any write");
 
             if length > MAX_STATE_BYTES {
-                return Err(too_large_error(MAX_STATE_BYTES, "before"));
+                return Err(state_too_large());
             }
             if encoder.get_ref().len() > FIXED_HEADER.len() + max_compressed_bytes {
-                return Err(too_large_error(max_compressed_bytes, "after"));
+                return Err(compressed_too_large());
             }
         }
     }
@@ -93,7 +97,7 @@ async fn compress(
     let file = Bytes::from(encoder.finish().expect("invariant: a vector takes any write"));
     let compressed = file.slice(FIXED_HEADER.len()..);
     if compressed.len() > max_compressed_bytes {
-        return Err(too_large_error(max_compressed_bytes, "after"));
+        return Err(compressed_too_large());
     }
 
     let written = WriteInfo { at_micros: clock::wall_micros(), who: None, limit_bytes: max_compressed_bytes };
@@ -101,6 +105,6 @@ async fn compress(
 }
 
 fn too_large_error(limit: usize, when: &str) -> ApiError {
-    let detail = format!("the Terraform state is too large: the limit is {limit} bytes {when} compression");
+    let detail = format!("the Terraform state is too large: the limit is {limit} bytes {when}");
     ApiError::new(TOO_LARGE, detail).with_hint("the stored state is unchanged; split the configuration into several")
 }
