@@ -114,7 +114,8 @@ impl UndoLog {
         for record in self.records.iter().rev() {
             if let Some(action) = reverse_action(record, observed, known) {
                 // Run the steps sequentially, because only the repair's own order is known to work.
-                let after = steps.len().checked_sub(1).into_iter().collect::<BTreeSet<_>>();
+                let previous_step = steps.len().checked_sub(1);
+                let after = BTreeSet::from_iter(previous_step);
                 let risk = if matches!(action, StepAction::Delete { .. }) { Risk::Disruptive } else { Risk::Safe };
                 let key = record.key.clone();
                 let name = record.name.clone();

@@ -64,6 +64,7 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
     let (valid, expired): (Vec<&Waiver>, Vec<&Waiver>) = waivers.iter().partition(|waiver| day <= waiver.until);
     let mut waived = WaivedReport { report, waived: 0, expired: Vec::new(), unused: Vec::new() };
     for waiver in valid {
+        // A waiver accepts a finding by naming it, or through grants: the packets that it accepts for a group.
         let grants = WaiverGrants::of(waiver);
         let mut is_used = false;
         for finding in &mut waived.report.findings {
@@ -82,6 +83,7 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
             }
         }
 
+        // A check that was skipped or undetermined does not show that its waiver is unnecessary.
         if !is_used && waived.report.is_conclusive(&waiver.check) {
             waived.unused.push(waiver.clone());
         }
@@ -112,10 +114,10 @@ fn covers_finding(waiver: &Waiver, finding: &Finding) -> bool {
     let matches_resource = waiver.resource.as_ref().is_none_or(|resource| {
         format!("/{}/", finding.fingerprint).contains(&format!("/{resource}/")) || finding.resource.name == *resource
     });
-    (finding.status == FindingStatus::Fail || exposure::is_waivable_unknown(finding))
-        && finding.id == waiver.check
-        && matches_resource
-        && !exposure::coverage::needs_named_sources(finding)
+    let is_waivable = finding.status == FindingStatus::Fail || exposure::is_waivable_unknown(finding);
+    // Some findings keep their fingerprint when their source addresses widen, so naming the resource is not enough.
+    let needs_named_sources = exposure::coverage::needs_named_sources(finding);
+    is_waivable && finding.id == waiver.check && matches_resource && !needs_named_sources
 }
 
 fn report_expired(report: &mut VerifyReport, expired: &[&Waiver]) {

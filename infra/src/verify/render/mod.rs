@@ -206,8 +206,9 @@ fn witness_line(witness: &Witness, kind: Option<Kind>) -> String {
             )
         }
         "icmp" | "icmpv6" => {
-            let [kind, code] = destination_port.to_be_bytes();
-            format!("{protocol} type {kind} code {code} {source} → {destination} {delivery}")
+            // ICMP has no ports. A witness stores the type in the port's high byte and the code in its low byte.
+            let [icmp_type, code] = destination_port.to_be_bytes();
+            format!("{protocol} type {icmp_type} code {code} {source} → {destination} {delivery}")
         }
         other => format!("protocol {other} {source} → {destination} {delivery}"),
     }
@@ -225,6 +226,7 @@ fn subject_line(finding: &Finding) -> String {
     } else if subject.id.is_empty() || subject.id == subject.name {
         subject.name.clone()
     } else if subject.id.starts_with('(') {
+        // A placeholder such as `(missing)` already has its parentheses.
         format!("{} {}", subject.name, subject.id)
     } else {
         format!("{} ({})", subject.name, subject.id)

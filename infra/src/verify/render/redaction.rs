@@ -13,6 +13,8 @@ use crate::verify::finding::{Finding, Witness};
 /// Shorter strings, such as `tcp`, are parts of too many other words.
 const MIN_SUBSTRING_BYTES: usize = 4;
 
+/// Replaces the sensitive `values` in a finding's texts. The witness, an example packet, is dropped if it shows one of
+/// them, and also if a text did, because the packet may be derived from that value.
 pub(super) fn redact_finding(finding: &mut Finding, values: &[String]) {
     let Finding { summary, resource, witness, because, intended, fix, desired, fingerprint, .. } = finding;
     witness.take_if(|witness| values.iter().any(|value| reveals(witness, value)));

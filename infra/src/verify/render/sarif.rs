@@ -30,7 +30,8 @@ pub fn render_sarif(document: &VerifyDocument) -> String {
     });
 
     let mut invocation = json!({ "executionSuccessful": true, "exitCode": document.exit_code });
-    if document.taken.ends_with('Z') {
+    let is_utc_time = document.taken.ends_with('Z');
+    if is_utc_time {
         invocation["endTimeUtc"] = json!(document.taken);
     }
 

@@ -31,19 +31,22 @@ pub fn render_screen(
     let headline = columns.join("  ");
     let changes = changes_section(document);
 
-    // A long list of changes scrolls anyway, and must not push the findings out.
-    let rows_for_changes = (room.count_rows)(&changes).saturating_sub(1).min(room.rows / 2);
+    // The section starts with a line break, so its first row is the last row of the findings.
+    let added_rows = (room.count_rows)(&changes).saturating_sub(1);
+    // A long list of changes scrolls anyway, so it takes at most half of the rows from the findings.
+    let rows_for_changes = added_rows.min(room.rows / 2);
     let rows = room.rows - rows_for_changes;
     let render = |listed, detailed| format!("{headline}{}", render_blocks(&blocks, listed, detailed));
     let fits = |listed, detailed| (room.count_rows)(&render(listed, detailed)) <= rows;
 
-    // Naming one more finding is worth more than the evidence of another.
+    // As many findings as possible are listed. Only the rows that then remain are used for detailed evidence.
     let mut listed = blocks.len();
     let mut detailed = blocks.len();
     if !fits(listed, detailed) {
-        let least = blocks.len().min(1);
-        listed = (least..=blocks.len().min(rows)).rev().find(|listed| fits(*listed, least)).unwrap_or(least);
-        detailed = (least..=listed).rev().find(|detailed| fits(listed, *detailed)).unwrap_or(least);
+        let always_shown = blocks.len().min(1);
+        let max_listed = blocks.len().min(rows);
+        listed = (always_shown..=max_listed).rfind(|count| fits(*count, always_shown)).unwrap_or(always_shown);
+        detailed = (always_shown..=listed).rfind(|count| fits(listed, *count)).unwrap_or(always_shown);
     }
     render(listed, detailed) + &changes
 }
@@ -54,11 +57,11 @@ pub fn render_screen(
 pub fn screen_rank(finding: &Finding) -> impl Ord + use<> {
     let witness = finding.witness.as_ref();
     let arrives = witness.is_some_and(|witness| witness.arrives == Some(true));
-    // A public web server is reachable too, but needs no attention.
+    // An informational finding, such as a public web server, is reachable too but needs no attention.
     let is_urgent = arrives && is_confirmed(finding) && finding.severity > Severity::Info;
-    let is_dropped = witness.is_some_and(|witness| witness.passes && witness.arrives == Some(false));
+    let is_blocked_elsewhere = witness.is_some_and(|witness| witness.passes && witness.arrives == Some(false));
 
-    (finding.accepted.is_some(), !is_urgent, Reverse(finding.severity), !is_confirmed(finding), is_dropped)
+    (finding.accepted.is_some(), !is_urgent, Reverse(finding.severity), !is_confirmed(finding), is_blocked_elsewhere)
 }
 
 /// Renders the first `listed` findings, of which the first `detailed` have their evidence.
@@ -104,8 +107,9 @@ fn count_by_severity(blocks: &[FindingBlock<'_>]) -> String {
         *count += 1;
     }
 
-    let confirmed = confirmed.into_iter().map(|(severity, count)| (severity_name(severity), count));
+    let most_severe_first = confirmed.into_iter().rev().map(|(severity, count)| (severity_name(severity), count));
+    let unknown_then_accepted = others.into_iter().rev();
     let counts: Vec<String> =
-        confirmed.rev().chain(others.into_iter().rev()).map(|(label, count)| format!("{count} {label}")).collect();
+        most_severe_first.chain(unknown_then_accepted).map(|(label, count)| format!("{count} {label}")).collect();
     format!("{} more ({})", blocks.len(), counts.join(", "))
 }

@@ -50,7 +50,10 @@ pub(super) fn finding_blocks<'a>(
     let mut blocks = Vec::new();
     let mut reported: Vec<&Finding> = Vec::new();
     for finding in &document.findings {
-        if finding.status == FindingStatus::Unknown && finding.traffic.is_none() && finding.accepted.is_none() {
+        // A shared block shows only the cause, so a finding with traffic or an acceptance needs a block of its own.
+        let can_share_block =
+            finding.status == FindingStatus::Unknown && finding.traffic.is_none() && finding.accepted.is_none();
+        if can_share_block {
             let has_same_cause =
                 |other: &&Finding| (&other.summary, &other.resource.id) == (&finding.summary, &finding.resource.id);
             if reported.iter().any(has_same_cause) {

@@ -36,6 +36,7 @@ fn read_topic<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
             .iter()
             .any(|subscription| subscription.values.get("endpoint").is_some_and(|endpoint| endpoint == email))
     };
+    // The tag names the cluster's own recipient. Other subscriptions are the user's, and are ignored.
     let email = tags(item).remove(EMAIL_TAG).filter(is_subscribed);
     reader.add(item, Spec::Topic(Topic { email, unconfirmed: false }));
 }
@@ -61,11 +62,14 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
 
     // The dimension that names the watched resource becomes a reference, and the others stay text.
     let mut dimensions = item.values.get("dimensions").and_then(Value::as_object).cloned().unwrap_or_default();
-    let subject = RESOURCE_DIMENSIONS.into_iter().zip(WATCHED_TYPES).find(|(_, (known, _))| *known == namespace);
-    let watched = subject.map(|((kind, dimension), (_, resource_type))| {
+    let mut watched = None;
+    if let Some(index) = WATCHED_TYPES.iter().position(|(known_namespace, _)| *known_namespace == namespace) {
+        let (_, resource_type) = WATCHED_TYPES[index];
+        let (kind, dimension) = RESOURCE_DIMENSIONS[index];
         dimensions.remove(dimension);
-        (kind, reader.required_reference(item, Kind::Alarm, &["dimensions", dimension], &[resource_type]))
-    });
+        let resource = reader.required_reference(item, Kind::Alarm, &["dimensions", dimension], &[resource_type]);
+        watched = Some((kind, resource));
+    }
 
     let texts = |name: &str| -> BTreeSet<String> {
         let all = item.values.get(name).and_then(Value::as_array).into_iter().flatten();

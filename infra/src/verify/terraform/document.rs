@@ -218,9 +218,13 @@ fn add_marks<'a>(plan: &Value, items: impl Iterator<Item = &'a mut TerraformReso
     }
 }
 
-/// Makes every unknown value look as it does in format 1: an attribute is omitted, and an element is null.
+/// Rewrites unknown values as version 1 of the plan format shows them: an attribute is omitted, and a list element is
+/// null. `marks` has the shape of `values`, with `true` for each unknown value.
 fn show_unknown(values: &mut Map<String, Value>, marks: &Value) {
-    values.retain(|name, value| !value.is_null() || marks[name] != true);
+    values.retain(|name, value| {
+        let is_unknown = value.is_null() && marks[name] == true;
+        !is_unknown
+    });
     for (name, value) in values {
         let Value::Array(elements) = value else { continue };
         let Value::Array(element_marks) = &marks[name] else { continue };
@@ -253,13 +257,11 @@ fn collect_resources(
     if depth > MAX_DEPTH {
         return Err(ReadError::TooDeep);
     }
-    for resource in
-        array_items(module, "resources").filter(|resource| resource.get("mode").is_none_or(|found| found == mode))
-    {
-        items.push(
-            parse_resource(resource, &module["address"], &resource["values"], &resource["sensitive_values"])
-                .ok_or(ReadError::NoResources)?,
-        );
+
+    let has_mode = |resource: &&Value| resource.get("mode").is_none_or(|found| found == mode);
+    for resource in array_items(module, "resources").filter(has_mode) {
+        let item = parse_resource(resource, &module["address"], &resource["values"], &resource["sensitive_values"]);
+        items.push(item.ok_or(ReadError::NoResources)?);
     }
     array_items(module, "child_modules").try_for_each(|child| collect_resources(child, mode, depth + 1, items))
 }

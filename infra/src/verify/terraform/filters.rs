@@ -269,7 +269,7 @@ fn add_acl_entry<'a>(
         return;
     }
 
-    let protocol = text(&["protocol"]).unwrap_or("-1").to_ascii_lowercase();
+    let protocol = text(&["protocol"]).unwrap_or("all").to_ascii_lowercase();
     let protocol = acl_protocol(&protocol);
     let pair =
         |from: &str, to: &str| Some(PortRange { from: read_number(values, from)?, to: read_number(values, to)? });
@@ -279,9 +279,10 @@ fn add_acl_entry<'a>(
         number: rule_number,
         allow: text(&["action", "rule_action"]).is_some_and(|action| action.eq_ignore_ascii_case("allow")),
         protocol: protocol.to_owned(),
-        ports: match protocol {
-            "6" | "17" => pair("from_port", "to_port"),
-            "1" | "58" => Some(pair("icmp_type", "icmp_code").unwrap_or(ANY_ICMP)),
+        ports: match normalize_protocol(protocol).as_str() {
+            "tcp" | "udp" => pair("from_port", "to_port"),
+            // For ICMP, the two ends of the range hold the type and the code.
+            "icmp" | "icmpv6" => Some(pair("icmp_type", "icmp_code").unwrap_or(ANY_ICMP)),
             _ => None,
         },
         cidr: cidr.to_owned(),

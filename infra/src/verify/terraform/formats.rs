@@ -38,15 +38,17 @@ fn convert_raw_state(state: &Value) -> Option<Value> {
         let kind = resource["type"].as_str()?;
         let name = resource["name"].as_str()?;
         let mode = resource["mode"].as_str()?;
-        // The module and the index are added to the address later, as for format 0.1.
+        // `document::parse_resource` adds the module and the index to this address.
         let address = format!("{}{kind}.{name}", if mode == "data" { "data." } else { "" });
-        let instance = |one: &Value| {
+        let convert = |instance: &Value| {
             Some(json!({
-                "address": address, "mode": mode, "type": kind, "name": name, "index": one["index_key"],
-                "values": one["attributes"].as_object()?, "sensitive_values": sensitive_marks(&one["sensitive_attributes"]),
+                "address": address, "mode": mode, "type": kind, "name": name,
+                "index": instance["index_key"],
+                "values": instance["attributes"].as_object()?,
+                "sensitive_values": sensitive_marks(&instance["sensitive_attributes"]),
             }))
         };
-        let instances: Vec<Value> = resource["instances"].as_array()?.iter().map(instance).collect::<Option<_>>()?;
+        let instances: Vec<Value> = resource["instances"].as_array()?.iter().map(convert).collect::<Option<_>>()?;
         modules.push(json!({ "address": resource["module"], "resources": instances }));
     }
     Some(json!({ "values": { "root_module": { "child_modules": modules } } }))

@@ -58,9 +58,9 @@ fn read_instance<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
         image: reader.text(item, kind, "ami"),
         groups: reader.references(item, kind, &["vpc_security_group_ids"], GROUP),
         profile: reader.optional_reference(item, kind, &["iam_instance_profile"], &["aws_iam_instance_profile"]),
+        // A plan does not contain the user data script, only its digest.
         user_data: String::new(),
         user_data_digest: tag(USER_DATA_TAG).unwrap_or_default().to_owned(),
-        // A plan contains only the script's digest.
         started_with: None,
         kms_key: None,
         metadata_tokens_required: tokens == Some("required"),

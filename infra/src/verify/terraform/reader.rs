@@ -251,6 +251,7 @@ impl<'a> ResourceReader<'a> {
             Some(Value::String(text)) if !text.is_empty() => Some(self.reference_to(text)),
             Some(_) => None,
             None if self.document.is_plan => {
+                // A plan omits an id that is not known yet, so the configuration must show which resource is meant.
                 let targets = self.resolver.targets(item, path, types)?;
                 let mut ids = targets.items.iter().filter_map(|at| self.document.items.get(*at)).map(resource_id);
                 match (ids.next(), ids.next()) {
@@ -292,7 +293,7 @@ impl<'a> ResourceReader<'a> {
             None if self.document.is_plan => {
                 let Some(targets) = self.resolver.targets(item, path, types) else { return BTreeSet::new() };
                 if targets.is_uncertain {
-                    self.unknown_reference(item, kind, path);
+                    self.record_unknown(kind, item, &path.join("."));
                 }
                 let items = targets.items.iter().filter_map(|at| self.document.items.get(*at));
                 items.map(|item| Reference::Id(resource_id(item))).collect()
@@ -320,10 +321,12 @@ impl<'a> ResourceReader<'a> {
 
     /// Converts a Terraform id or ARN to a snapshot reference.
     pub(super) fn reference_to(&self, text: &str) -> Reference {
+        // The ARN of a log group may end in `:*`.
         let bare = text.strip_suffix(":*").unwrap_or(text);
-        // A group may be written with its account: `123456789012/sg-1`.
+        let is_terraform_address = bare.contains('.');
+        // A security group may be written with its account, as in `123456789012/sg-1`. The account is dropped.
         let bare = match bare.split_once("/sg-") {
-            Some((account, _)) if !account.is_empty() && !bare.contains('.') => &bare[account.len() + 1..],
+            Some((account, _)) if !account.is_empty() && !is_terraform_address => &bare[account.len() + 1..],
             _ => bare,
         };
         Reference::Id(self.aliases.get(bare).cloned().unwrap_or_else(|| bare.to_owned()))
@@ -354,8 +357,7 @@ impl<'a> ResourceReader<'a> {
     pub(super) fn blocks(&mut self, item: &'a TerraformResource, name: &str, kind: Kind) -> Vec<(usize, &'a Value)> {
         match item.values.get(name) {
             Some(Value::Array(all)) => all.iter().enumerate().collect(),
-            // If omitted but configured, the blocks are known only after the apply. Otherwise they are separate
-            // resources.
+            // Blocks that the configuration sets and the plan omits are known only after the apply.
             None if self.is_unknown_and_set(item, name) => {
                 self.record_unknown(kind, item, name);
                 Vec::new()
@@ -374,17 +376,17 @@ impl<'a> ResourceReader<'a> {
     pub(super) fn add(&mut self, item: &TerraformResource, spec: Spec) -> String {
         let id = resource_id(item);
         let tags = tags(item);
-        let own =
+        let name_attribute =
             ["name", "bucket", "alarm_name"].iter().find_map(|name| item.values.get(*name)).and_then(Value::as_str);
         let name = match spec.kind().identity() {
-            IdentifiedBy::Name => own.unwrap_or_default().to_owned(),
+            IdentifiedBy::Name => name_attribute.unwrap_or_default().to_owned(),
             IdentifiedBy::Tag | IdentifiedBy::Content => {
-                tags.get("Name").map(String::as_str).or(own).unwrap_or_default().to_owned()
+                tags.get("Name").map(String::as_str).or(name_attribute).unwrap_or_default().to_owned()
             }
         };
         self.push(
             ObservedResource { id: id.clone(), name, tags, spec, condition: ResourceStatus::Ready },
-            own,
+            name_attribute,
             ChildOrigin::Separate,
         );
         id
@@ -431,8 +433,8 @@ impl<'a> ResourceReader<'a> {
 
         let mut notes = self.notes;
         notes.sort();
-        // `beyond` lists only what a snapshot cannot represent, so it must not get the notes below.
-        let beyond = notes.clone();
+        // So far, the notes name only what a snapshot cannot represent. The details list those separately.
+        let unrepresentable = notes.clone();
         for resource in self.found.iter().filter(|resource| !cluster_ids.contains(resource.id.as_str())) {
             let refers_to_cluster = resource.spec.references().iter().any(|reference| match reference {
                 Reference::Id(id) => cluster_ids.contains(id.as_str()),
@@ -462,7 +464,7 @@ impl<'a> ResourceReader<'a> {
                 .into_iter()
                 .flat_map(|(kind, attributes)| attributes.into_iter().map(move |what| UnknownAttribute { kind, what }))
                 .collect(),
-            beyond,
+            beyond: unrepresentable,
             image_parameters: image_parameters.clone(),
             account: account.clone(),
             artifact_sha256: artifact_sha256.clone(),

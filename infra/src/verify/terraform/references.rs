@@ -151,8 +151,8 @@ impl<'a> ReferenceResolver<'a> {
         };
 
         for (index, item) in document.items.iter().enumerate() {
-            Rc::make_mut(resolver.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default())
-                .insert(index);
+            let instances = resolver.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default();
+            Rc::make_mut(instances).insert(index);
             if let Some(key) = &item.key {
                 resolver.by_key.entry(key).or_default().insert(index);
             }
@@ -163,14 +163,14 @@ impl<'a> ReferenceResolver<'a> {
             }
         }
 
+        // Walk the tree of modules, and index each resource's configuration by module path, type and name.
         let mut modules = Vec::from_iter(document.configuration.as_ref().map(|root| (String::new(), root)));
         while let Some((path, module)) = modules.pop() {
-            let managed = array_items(module, "resources").filter(|block| block["mode"] == "managed");
-            resolver.configurations.extend(
-                managed.filter_map(|block| {
-                    Some(((path.clone(), block["type"].as_str()?, block["name"].as_str()?), block))
-                }),
-            );
+            for block in array_items(module, "resources").filter(|block| block["mode"] == "managed") {
+                if let (Some(kind), Some(name)) = (block["type"].as_str(), block["name"].as_str()) {
+                    resolver.configurations.insert((path.clone(), kind, name), block);
+                }
+            }
             let calls = module["module_calls"].as_object().into_iter().flatten();
             modules.extend(calls.map(|(name, call)| (format!("{path}{name}/"), &call["module"])));
         }
@@ -319,7 +319,10 @@ impl<'a> ReferenceResolver<'a> {
         targets
     }
 
-    /// Resolves one reference, and returns whether `index` was consumed. Returns `None` if it is not of one of `types`.
+    /// Resolves the reference `text`, or returns `None` if it is not to a resource of one of `types`.
+    ///
+    /// A plan lists `a[b]` as two references, so `index` is the next one, which may be this one's index. The returned
+    /// flag says whether it was used as such.
     fn resolve_reference(
         &self,
         scope: ExpressionScope<'a>,
@@ -328,6 +331,8 @@ impl<'a> ReferenceResolver<'a> {
         types: &[&str],
     ) -> Option<(ReferenceTargets, bool)> {
         let parts = split_traversal(text);
+        // In `var.NAME[KEY]` and `TYPE.NAME[KEY]`, the key is the third segment.
+        let key_position = 2;
         let key = |position: usize| match parts.get(position) {
             Some(TraversalSegment::Key(key)) => InstanceIndex::Key(key.clone()),
             // A reference that ends in an attribute is complete, so the next one is not its index.
@@ -344,7 +349,7 @@ impl<'a> ReferenceResolver<'a> {
                 Some((self.resolve_each_value(scope, types).unwrap_or_else(ReferenceTargets::uncertain), false))
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name), ..] => {
-                Some((self.resolve_variable(scope, name, key(2), types), consumes_index(2)))
+                Some((self.resolve_variable(scope, name, key(key_position), types), consumes_index(key_position)))
             }
             [TraversalSegment::Name("module"), TraversalSegment::Name(name), rest @ ..] => {
                 let (instance, output, after_output) = match rest {
@@ -360,7 +365,7 @@ impl<'a> ReferenceResolver<'a> {
             }
             [TraversalSegment::Name("local"), ..] => Some((ReferenceTargets::uncertain(), false)),
             [TraversalSegment::Name(kind), TraversalSegment::Name(name), ..] if types.contains(kind) => {
-                Some((self.instances(scope, kind, name, key(2)), consumes_index(2)))
+                Some((self.instances(scope, kind, name, key(key_position)), consumes_index(key_position)))
             }
             _ => None,
         }
@@ -377,8 +382,11 @@ impl<'a> ReferenceResolver<'a> {
     /// Filters targets by key. The result is uncertain if the key is unknown or unmatched. Unkeyed targets are kept.
     fn filter_by_key(&self, mut targets: ReferenceTargets, key: InstanceIndex) -> ReferenceTargets {
         let key_of = |index: &usize| self.document.items.get(*index).and_then(|item| item.key.clone());
-        if targets.items.iter().all(|index| key_of(index).is_none()) {
-            targets.is_uncertain |= targets.items.len() > 1 && !matches!(key, InstanceIndex::Absent);
+        let are_all_unkeyed = targets.items.iter().all(|index| key_of(index).is_none());
+        if are_all_unkeyed {
+            // An index selects one of several targets, but without keys nothing shows which one.
+            let is_indexed = !matches!(key, InstanceIndex::Absent);
+            targets.is_uncertain |= is_indexed && targets.items.len() > 1;
             return targets;
         }
         match key {
@@ -481,13 +489,17 @@ impl<'a> ReferenceResolver<'a> {
                 if collection.is_array() {
                     return scope.key.map(str::to_owned);
                 }
-                let value = collection.get(scope.key?)?;
-                scalar_to_string(rest.iter().try_fold(value, |value, part| match part {
-                    TraversalSegment::Name(name) => value.get(name),
-                    TraversalSegment::Key(key) => {
-                        key.parse::<usize>().ok().and_then(|at| value.get(at)).or_else(|| value.get(key))
-                    }
-                })?)
+                let mut value = collection.get(scope.key?)?;
+                for segment in rest {
+                    value = match segment {
+                        TraversalSegment::Name(name) => value.get(name)?,
+                        TraversalSegment::Key(key) => {
+                            let list_element = key.parse::<usize>().ok().and_then(|index| value.get(index));
+                            list_element.or_else(|| value.get(key))?
+                        }
+                    };
+                }
+                scalar_to_string(value)
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name)] => {
                 let (call, caller) = self.module_call(scope)?;

@@ -44,23 +44,23 @@ pub(super) const TYPES: super::TranslatorTable = &[
     ("aws_route_table", read_route_table),
     ("aws_route", read_route),
     ("aws_route_table_association", route_table_association),
-    ("aws_vpc_endpoint", read_gateway_endpoint),
+    ("aws_vpc_endpoint", read_vpc_endpoint),
 ];
 
 fn read_vpc<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let Some(cidr) = reader.text(item, Kind::Vpc, "cidr_block").parse().ok() else {
         return reader.record_unknown(Kind::Vpc, item, "cidr_block");
     };
-    let blocks = item.values.get("ipv6_cidr_block").and_then(Value::as_str);
-    reader.ipv6.extend(blocks.and_then(|block| block.parse::<IpNet>().ok()));
-    if reader.flag_or(item, "assign_generated_ipv6_cidr_block", false) && blocks.is_none() {
+    let ipv6_block = item.values.get("ipv6_cidr_block").and_then(Value::as_str);
+    reader.ipv6.extend(ipv6_block.and_then(|block| block.parse::<IpNet>().ok()));
+    if reader.flag_or(item, "assign_generated_ipv6_cidr_block", false) && ipv6_block.is_none() {
         reader.note(format!("{}: its IPv6 block is not known yet", item.address));
     }
     let spec = Vpc {
         cidr,
         dns_support: reader.flag_or(item, "enable_dns_support", true),
         dns_hostnames: reader.flag_or(item, "enable_dns_hostnames", false),
-        other_blocks: blocks.filter(|block| !block.is_empty()).map(str::to_owned).into_iter().collect(),
+        other_blocks: ipv6_block.filter(|block| !block.is_empty()).map(str::to_owned).into_iter().collect(),
     };
     reader.add(item, Spec::Vpc(spec));
 }
@@ -121,21 +121,21 @@ fn add_route<'a>(
     item: &'a TerraformResource,
     table: Reference,
     values: &Value,
-    inline: Option<usize>,
+    inline_index: Option<usize>,
 ) {
     let text = |name: &str| values.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     let Some(destination) = DESTINATION_ATTRIBUTES.iter().find_map(|name| text(name)).map(str::to_owned) else {
         return reader.record_unknown(Kind::Route, item, "destination");
     };
 
-    let number = inline.map(|number| number.to_string());
+    let number = inline_index.map(|number| number.to_string());
     let path = |name| match &number {
         Some(number) => vec!["route", number.as_str(), name],
         None => vec![name],
     };
     let gateway = reader.optional_reference(item, Kind::Route, &path("gateway_id"), INTERNET_GATEWAY);
     let nat = reader.optional_reference(item, Kind::Route, &path("nat_gateway_id"), NAT_GATEWAY);
-    // With several blocks, the plan does not show which has which reference, so either attribute may apply.
+    // A plan lists the references of all inline routes together. If both attributes resolve, `gateway_id` wins.
     let target = match (gateway, nat) {
         // AWS manages the local route and those of gateway endpoints, so a snapshot leaves them out.
         (Some(Reference::Id(id)), _) if id == "local" || id.starts_with("vpce-") => return,
@@ -149,7 +149,7 @@ fn add_route<'a>(
     };
 
     let id = format!("{table}/{destination}");
-    let origin = if inline.is_some() { ChildOrigin::Inline } else { ChildOrigin::Separate };
+    let origin = if inline_index.is_some() { ChildOrigin::Inline } else { ChildOrigin::Separate };
     reader.add_child(id, Spec::Route(Route { table, destination, target }), origin);
 }
 
@@ -162,7 +162,7 @@ fn route_table_association<'a>(reader: &mut ResourceReader<'a>, item: &'a Terraf
     reader.add_child(id, Spec::RouteTableAssociation(RouteTableAssociation { table, subnet }), ChildOrigin::Separate);
 }
 
-fn read_gateway_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
+fn read_vpc_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let endpoint_type = item.values.get("vpc_endpoint_type").and_then(Value::as_str).unwrap_or("Gateway");
     if endpoint_type == "Interface" {
         let kind = Kind::InterfaceEndpoint;

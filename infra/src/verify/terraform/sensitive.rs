@@ -42,13 +42,18 @@ fn port_texts(rule: &Value, marks: &Value) -> Option<Vec<String>> {
     let names =
         if is_icmp && rule.get("icmp_type").is_some() { ["icmp_type", "icmp_code"] } else { ["from_port", "to_port"] };
     let range = PortRange { from: read_number(rule, names[0])?, to: read_number(rule, names[1])? };
-    if protocol == "-1" || !names.iter().any(|name| has_mark(marks_below(marks, name))) {
+    let is_all_traffic = protocol == "-1";
+    let has_sensitive_port = names.iter().any(|name| has_mark(marks_below(marks, name)));
+    if is_all_traffic || !has_sensitive_port {
         return None;
     }
+
+    // Only the port numbers are needed, so TCP also stands for UDP.
     let packets = if is_icmp { ProtocolPorts::Icmp(range) } else { ProtocolPorts::Tcp(range) };
     let traffic = RuleTraffic::of_packets(packets, Vec::new());
     let first = *traffic.ports.start();
     let last = *traffic.ports.end();
+    // A finding about the ports outside the range would reveal the range through its neighbours.
     let mut texts =
         [first.saturating_sub(1), first, last, last.saturating_add(1)].map(|port| port.to_string()).to_vec();
     if is_icmp {

@@ -134,9 +134,12 @@ fn read_bucket<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
     for setting in reader.companions(item, "aws_s3_bucket_public_access_block", "bucket") {
         private |= PUBLIC_ACCESS_BLOCKS.iter().all(|name| reader.flag_or(setting, name, false));
     }
+
     let lifecycle = reader.companions(item, "aws_s3_bucket_lifecycle_configuration", "bucket");
     let backup_days = lifecycle.first().and_then(|setting| read_backup_days(setting.values.get("rule")?.as_array()?));
-    reader.add(item, Spec::Bucket(Bucket { versioned, encrypted, private, backup_days: backup_days.or(Some(0)) }));
+    // Zero days stands for missing or unexpected lifecycle rules. `None` would mean that the rules do not matter.
+    let backup_days = Some(backup_days.unwrap_or(0));
+    reader.add(item, Spec::Bucket(Bucket { versioned, encrypted, private, backup_days }));
 }
 
 /// Returns the retention, if the lifecycle rules are the two of a backup bucket.

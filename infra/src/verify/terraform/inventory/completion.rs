@@ -47,7 +47,8 @@ impl RuleCompletion<'_> {
         values
     }
 
-    /// These attributes of the blocks that a resource without planned values has in the source, or else as constants.
+    /// Returns the attributes `names` of each nested `block` of a resource that the plan lacks. They are evaluated in
+    /// the source if possible; otherwise only the constants in the plan's configuration are known.
     pub(super) fn written_blocks(&mut self, item: &TerraformResource, block: &str, names: &[&str]) -> Vec<Value> {
         let Some(written) = self.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, block)) else {
             return item.values.get(block).and_then(Value::as_array).cloned().unwrap_or_default();
@@ -79,7 +80,8 @@ impl RuleCompletion<'_> {
             .collect();
         let position =
             |block: &NestedBlock| changed.and_then(|name| block.attribute_offsets.get(name).copied()).or(block.offset);
-        let offset = candidates.iter().min_by_key(|(_, fit)| *fit).and_then(|(block, _)| position(block));
+        let best_match = candidates.iter().min_by_key(|(_, fit)| *fit);
+        let offset = best_match.and_then(|(block, _)| position(block));
 
         let is_ambiguous = candidates.len() > 1 && candidates.iter().any(|(_, fit)| *fit == BlockMatch::Possible);
         if candidates.is_empty() || is_ambiguous {
@@ -105,11 +107,13 @@ impl RuleCompletion<'_> {
         (completed, offset)
     }
 
+    /// Sets the attribute `name` to the `value` that the source gives it, unless that is unknown too.
     fn fill(&mut self, values: &mut Value, name: &str, value: &PartialValue) {
         let Some(mut value) = self.convert(value) else { return };
         let Some(values) = values.as_object_mut() else { return };
 
-        // The elements that the plan knows are kept, whatever the source says.
+        // If the plan has a partly known list, a source list of another length contradicts it and is ignored. Otherwise
+        // the plan's known elements are appended, so that the source cannot hide any of them.
         if let Some(Value::Array(known)) = values.get(name) {
             let Some(elements) = value.as_array_mut().filter(|elements| elements.len() == known.len()) else { return };
             elements.extend(known.iter().filter(|element| !element.is_null()).cloned());
@@ -163,21 +167,24 @@ fn match_block(planned: &Value, block: &NestedBlock) -> BlockMatch {
     let mut fit = BlockMatch::Certain;
     for name in LEGACY_RULE_ATTRIBUTES.iter().filter(|name| !is_omitted(planned, name)) {
         let normalize = |text: String| if *name == "protocol" { normalize_protocol(&text) } else { text };
-        let known = planned[name].as_array().map_or(std::slice::from_ref(&planned[name]), Vec::as_slice);
-        let known = known.iter().filter(|value| !value.is_null());
-        let known: BTreeSet<String> =
-            known.map(|value| normalize(value.as_str().map_or_else(|| value.to_string(), str::to_owned))).collect();
-        let written = match block.attributes.get(*name) {
+        let in_plan = planned[name].as_array().map_or(std::slice::from_ref(&planned[name]), Vec::as_slice);
+        let in_plan = in_plan.iter().filter(|value| !value.is_null());
+        let in_plan: BTreeSet<String> =
+            in_plan.map(|value| normalize(value.as_str().map_or_else(|| value.to_string(), str::to_owned))).collect();
+        let in_source = match block.attributes.get(*name) {
             None | Some(PartialValue::Null) => &[][..],
             Some(PartialValue::List(items, _)) => items.as_slice(),
             Some(value) => std::slice::from_ref(value),
         };
 
-        if known.is_empty() && written.iter().any(|value| value.as_placeholder().is_some()) {
+        // A placeholder stands for an id or an address, so it cannot match an attribute that the plan leaves empty.
+        if in_plan.is_empty() && in_source.iter().any(|value| value.as_placeholder().is_some()) {
             return BlockMatch::Different;
         }
-        match written.iter().map(|value| value.known_text().map(normalize)).collect::<Option<BTreeSet<String>>>() {
-            Some(written) if written != known => return BlockMatch::Different,
+        let source_texts: Option<BTreeSet<String>> =
+            in_source.iter().map(|value| value.known_text().map(normalize)).collect();
+        match source_texts {
+            Some(in_source) if in_source != in_plan => return BlockMatch::Different,
             Some(_) => {}
             None => fit = BlockMatch::Possible,
         }

@@ -35,13 +35,18 @@ pub(super) fn changed_in_resource(item: &TerraformResource, old: &TerraformResou
     PEERS.into_iter().chain(PORTS).find(|name| differs(old.values.get(*name), item.values.get(*name)))
 }
 
-/// Inline rules have no identity. A block counts as edited if one that is gone had the same ports or the same peers.
+/// Returns the attribute that the plan edits in an inline rule. Such rules have no id, so `block` counts as an edit of
+/// a removed block that differs from it only in its peers or only in its ports.
 pub(super) fn changed_in_block(block: &Value, planned: &[Value], old: &[Value]) -> Option<&'static str> {
     let first_change = |names: &[&'static str], old: &Value, new: &Value| {
         names.iter().copied().find(|name| differs(old.get(name), new.get(name)))
     };
-    let is_gone = |old: &&Value| {
-        planned.iter().all(|new| first_change(&PEERS, old, new).or(first_change(&PORTS, old, new)).is_some())
-    };
-    old.iter().filter(is_gone).find_map(|old| first_change(&PEERS, old, block).xor(first_change(&PORTS, old, block)))
+    let is_same_rule =
+        |old: &Value, new: &Value| first_change(&PEERS, old, new).is_none() && first_change(&PORTS, old, new).is_none();
+
+    let mut removed = old.iter().filter(|old| !planned.iter().any(|new| is_same_rule(old, new)));
+    removed.find_map(|old| match (first_change(&PEERS, old, block), first_change(&PORTS, old, block)) {
+        (Some(attribute), None) | (None, Some(attribute)) => Some(attribute),
+        _ => None,
+    })
 }

@@ -98,7 +98,8 @@ impl DeclaredRules<'_> {
     }
 }
 
-/// Reads all groups that the document creates or adds rules to. `undecided` are the blocks that it may have left out.
+/// Reads all groups that the document creates or adds rules to. `undecided` holds the configured resources that are
+/// either turned off or left out of the plan.
 pub(super) fn read<'a>(
     reader: &ResourceReader<'a>,
     source: Option<&TerraformSource>,
@@ -113,9 +114,10 @@ pub(super) fn read<'a>(
     let mut separate = separate_rules(reader, &mut completion);
     notes.extend(drop_revoked(reader, &mut completion, &mut separate));
 
-    // These identify the inline copies of separate rules: of those that the plan deletes or changes, and of the rest.
+    // A group repeats its separate rules inline, even those that the plan deletes or changes. The copies are dropped.
     let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
-    let removed = identities(&separate_rules(&ResourceReader::new(&superseded, String::new()), &mut without_source));
+    let superseded_reader = ResourceReader::new(&superseded, String::new());
+    let removed = identities(&separate_rules(&superseded_reader, &mut without_source));
     let repeated = identities(&separate);
 
     let mut locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
@@ -132,11 +134,13 @@ pub(super) fn read<'a>(
         }
 
         for (name, direction) in INLINE_BLOCKS {
-            // Only the configuration can change inline rules, also through dynamic blocks that the plan does not show.
+            // A removed rule that is still inline is a stale copy, unless the group now declares its own rules. An edit
+            // of the inline rules shows that too, even for dynamic blocks, which the plan does not list.
             let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
-            let keeps_removed = removed.is_empty() || is_edited || reader.declares_blocks(item, name);
+            let declares_own_rules = || is_edited || reader.declares_blocks(item, name);
+            let may_have_stale_copies = !removed.is_empty() && !declares_own_rules();
             for mut block in inline_rules(reader, &mut completion, item, name, direction) {
-                let is_copy = |rule| repeated.contains(&rule) || (!keeps_removed && removed.contains(&rule));
+                let is_copy = |rule| repeated.contains(&rule) || (may_have_stale_copies && removed.contains(&rule));
                 block.peers =
                     block.peers.iter().filter(|peer| !block.identity(peer).is_some_and(is_copy)).cloned().collect();
                 inline.push(block);
@@ -152,8 +156,9 @@ pub(super) fn read<'a>(
         let group = groups
             .entry(rules.group.clone())
             .or_insert_with(|| foreign_group(rules, looked_up.get(rules.group.as_str()).copied()));
-        // The label of a foreign group is its id, so a sensitive id needs another label.
-        if rules.is_sensitive(&["security_group_id"]) && group.label == group.id && group.id.starts_with("sg-") {
+        // A group of another configuration is labelled with its id, which must not be shown if it is sensitive.
+        let label_shows_id = group.label == group.id && group.id.starts_with("sg-");
+        if label_shows_id && rules.is_sensitive(&["security_group_id"]) {
             group.label = unidentified_label(&rules.place());
             group.has_sensitive_id = true;
         }
@@ -230,7 +235,8 @@ fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {
 fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> InventoryGroup {
     let has_unknown_ingress = reader.has_unknown_blocks(item, "ingress");
 
-    // A group's `unknown` holds only inbound rules, so unknown egress becomes possible rules for every address.
+    // The `unknown` field is for inbound rules only. Unknown egress is recorded as its worst case instead: a rule built
+    // from no values, which allows every protocol and port.
     let any_egress = |block: &str| PossibleRule {
         place: format!("{}.egress", item.address),
         unknown: format!("{}.egress", item.address),
@@ -295,6 +301,7 @@ fn add_rules(
 
         if let Some(list) = lists.get(id) {
             known_peers.extend(list.known.iter().cloned().map(Peer::Cidr));
+            // If the document has only some entries and not the list itself, the list's id stands for the others.
             if !list.is_read {
                 known_peers.push(peer.clone());
             }
@@ -303,6 +310,7 @@ fn add_rules(
             }
             is_sensitive |= list.is_sensitive;
         } else if completion.own_addresses.contains_key(id) {
+            // This is the list of an endpoint that the plan creates. Its name stands in for its future addresses.
             known_peers.push(Peer::Cidr(id.clone()));
         } else {
             known_peers.push(peer.clone());
@@ -334,6 +342,7 @@ fn add_rules(
     }
 }
 
+/// Reads a group's `ingress` or `egress` blocks, and fills in their unknown values from the source.
 fn inline_rules<'a>(
     reader: &ResourceReader<'a>,
     completion: &mut RuleCompletion<'_>,
@@ -342,15 +351,17 @@ fn inline_rules<'a>(
     direction: Direction,
 ) -> Vec<DeclaredRules<'a>> {
     let Some(blocks) = item.values.get(name).and_then(Value::as_array) else { return Vec::new() };
-    let written = reader.evaluator().and_then(|evaluator| evaluator.nested_blocks(item, name)).unwrap_or_default();
+    let source_blocks =
+        reader.evaluator().and_then(|evaluator| evaluator.nested_blocks(item, name)).unwrap_or_default();
     let old = reader.document().previous(item).and_then(|old| old.values.get(name)?.as_array());
-    // The plan lists the references of all blocks together, so they can be followed only if one block has any.
-    let is_omitted_once = |name: &str| blocks.iter().filter(|block| is_omitted(block, name)).count() == 1;
+    // The plan lists the references of all blocks together. They can be attributed to a block only if it is the only
+    // one in which the attribute is unknown.
+    let is_omitted_once = |attribute: &str| blocks.iter().filter(|block| is_omitted(block, attribute)).count() == 1;
 
     let mut declared = Vec::new();
     for (number, planned) in blocks.iter().enumerate() {
-        let changed = old.and_then(|old| edits::changed_in_block(planned, blocks, old));
-        let (completed, offset) = completion.inline_rule(planned, &written, changed);
+        let changed_attribute = old.and_then(|old| edits::changed_in_block(planned, blocks, old));
+        let (completed, offset) = completion.inline_rule(planned, &source_blocks, changed_attribute);
         for values in completed {
             let rules = DeclaredRules {
                 item,
@@ -392,10 +403,11 @@ fn rule_resource<'a>(
     let is_egress = item.kind.ends_with("egress_rule") || values["type"] == "egress";
     let direction = if is_egress { Direction::Out } else { Direction::In };
 
-    let named =
+    let known_group =
         values["security_group_id"].as_str().filter(|id| !id.is_empty()).map(|id| reader.reference_to(id).to_string());
-    let followed = || reader.referenced_ids(item, &["security_group_id"], GROUP).filter(|ids| ids.len() == 1)?.pop();
-    let group = named.or_else(followed).unwrap_or_else(|| unidentified_label(&item.address));
+    let referenced_group =
+        || reader.referenced_ids(item, &["security_group_id"], GROUP).filter(|ids| ids.len() == 1)?.pop();
+    let group = known_group.or_else(referenced_group).unwrap_or_else(|| unidentified_label(&item.address));
 
     let lacks_type = reader.document().is_plan && item.kind == "aws_security_group_rule" && is_omitted(&values, "type");
     let unknown = if lacks_type { vec!["type"] } else { Vec::new() };
@@ -424,9 +436,9 @@ fn undecided_rules<'a>(
     let mut declared = Vec::new();
     if let Some(mut rules) = rule_resource(reader, completion, item) {
         for name in rules.style.peers.into_iter().chain(rules.style.ports) {
-            let is_unused = reader.evaluator().is_none() && rules.style.peers.contains(&name);
-            // `with_peers` takes an omitted value for an unknown one, so an unused attribute is set to null.
-            if is_omitted(&rules.values, name) && (is_unused || !reader.is_configured(item, name)) {
+            let is_ignored_peer = reader.evaluator().is_none() && rules.style.peers.contains(&name);
+            // `with_peers` takes an omitted value for an unknown one, so ignored and unset attributes become null.
+            if is_omitted(&rules.values, name) && (is_ignored_peer || !reader.is_configured(item, name)) {
                 rules.values[name] = Value::Null;
             }
         }
@@ -448,9 +460,10 @@ fn undecided_rules<'a>(
         });
     }
 
+    let follow_no_references = |_: &str| false;
     let inbound = declared.into_iter().filter(|rules| rules.direction == Direction::In);
     inbound
-        .map(|rules| with_peers(reader, DeclaredRules { unknown: vec![EXISTENCE], ..rules }, &|_| false))
+        .map(|rules| with_peers(reader, DeclaredRules { unknown: vec![EXISTENCE], ..rules }, &follow_no_references))
         .filter(|rules| reader.evaluator().is_some() || !rules.peers.is_empty())
         .collect()
 }
@@ -480,18 +493,19 @@ fn with_peers<'a>(
     if values["self"] == true || values["self"] == "true" {
         peers.push(Peer::Group(Reference::Id(rules.group.clone())));
     }
-    let marks = rules.path("self").iter().fold(&rules.item.unknown, |marks, step| marks_below(marks, step));
-    if is_unknown("self") && *marks == true {
+    let self_unknown_mark = rules.path("self").iter().fold(&rules.item.unknown, |marks, step| marks_below(marks, step));
+    if is_unknown("self") && *self_unknown_mark == true {
         peers.push(Peer::Group(Reference::Id(format!("{UNKNOWN_GROUP} {}.self)", rules.place()))));
     }
 
-    // A rule resource cannot have both a source group and these peers, although a plan omits the unset group.
+    // A rule resource with CIDR blocks or `self` cannot also name a group, so an omitted group is unset, not unknown.
     let may_name_groups = is_inline || (peers.is_empty() && !is_unknown(v4));
     peers.extend(texts(lists).into_iter().map(Peer::PrefixList));
     if is_unknown(lists) {
         let ids = follow(lists, PREFIX_LIST);
-        // An unknown array may hold further ids.
-        let is_settled = lists == "prefix_list_id" && ids.as_ref().is_some_and(|ids| ids.len() <= 1);
+        // A reference settles a single id, but an array may hold further ids beside the referenced ones.
+        let holds_single_id = lists == "prefix_list_id";
+        let is_settled = holds_single_id && ids.as_ref().is_some_and(|ids| ids.len() <= 1);
         if !is_settled {
             unknown.push(lists);
         }
@@ -501,14 +515,15 @@ fn with_peers<'a>(
     if may_name_groups {
         let mut ids = texts(groups);
         if is_unknown(groups) {
+            // An inline block's unknown list needs at least one group, and a rule resource names at most one. Any other
+            // result means that the references were not resolved.
             let found = follow(groups, GROUP).filter(|ids| if is_inline { !ids.is_empty() } else { ids.len() <= 1 });
             ids.extend(found.unwrap_or_else(|| vec![format!("{UNKNOWN_GROUP} {}.{groups})", rules.place())]));
         }
-        // An id with a dot is a Terraform address.
-        peers.extend(
-            ids.into_iter()
-                .map(|id| Peer::Group(if id.contains('.') { Reference::Id(id) } else { reader.reference_to(&id) })),
-        );
+        for id in ids {
+            let is_terraform_address = id.contains('.');
+            peers.push(Peer::Group(if is_terraform_address { Reference::Id(id) } else { reader.reference_to(&id) }));
+        }
     }
 
     DeclaredRules { peers, unknown, ..rules }

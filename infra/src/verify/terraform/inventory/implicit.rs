@@ -60,19 +60,23 @@ fn node_group_rule<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
     const SOURCES: &str = "source_security_group_ids";
     let port = if item.text("ami_type").is_some_and(|image| image.starts_with("WINDOWS")) { RDP } else { SSH };
     let rule = |source| ImplicitRule { attribute: "remote_access", ports: PortRange { from: port, to: port }, source };
+    let uncertain_rule = || rule(None);
     let Some(blocks) = item.values.get("remote_access") else {
-        return has_mark(&item.unknown["remote_access"]).then(|| rule(None));
+        let is_unknown = has_mark(&item.unknown["remote_access"]);
+        return is_unknown.then(uncertain_rule);
     };
+
     let access = blocks.get(0)?;
-    // An omitted key is one that the plan creates.
-    if access.get("ec2_ssh_key").is_some_and(|key| key.as_str().is_none_or(str::is_empty)) {
+    // Only null or an empty name means no key. The attribute is omitted if the plan has yet to create the key.
+    let has_no_key = access.get("ec2_ssh_key").is_some_and(|key| key.as_str().is_none_or(str::is_empty));
+    if has_no_key {
         return None;
     }
 
     let sources = access.get(SOURCES);
     if sources.is_none() && reader.document().is_plan {
         let refers_to_groups = !reader.candidates(item, &["remote_access", "0", SOURCES], GROUP).is_empty();
-        return if refers_to_groups { None } else { Some(rule(None)) };
+        return if refers_to_groups { None } else { Some(uncertain_rule()) };
     }
     let is_unrestricted = sources.and_then(Value::as_array).is_none_or(Vec::is_empty);
     is_unrestricted.then(|| rule(Some(EVERYONE.to_owned())))
@@ -82,8 +86,11 @@ fn node_group_rule<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
 fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
     let rule = |from, to, source| ImplicitRule { attribute: "setting", ports: PortRange { from, to }, source };
     let settings = item.values.get("setting").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-    if item.unknown["setting"] == true || array_items(&item.unknown, "setting").any(|marks| marks["name"] == true) {
-        return Some(rule(SSH, SSH, None));
+    let uncertain_rule = rule(SSH, SSH, None);
+    let has_unknown_settings =
+        item.unknown["setting"] == true || array_items(&item.unknown, "setting").any(|marks| marks["name"] == true);
+    if has_unknown_settings {
+        return Some(uncertain_rule);
     }
 
     let option = |name: &str| {
@@ -106,22 +113,24 @@ fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
         [_protocol, from, to, source] => {
             Some(rule(from.parse().unwrap_or(SSH), to.parse().unwrap_or(SSH), Some(source.to_owned())))
         }
-        _ => Some(rule(SSH, SSH, None)),
+        _ => Some(uncertain_rule),
     }
 }
 
 /// Whether a resource defines inbound rules in a form that is not parsed.
 fn has_unread_rules(item: &TerraformResource) -> bool {
     let names_groups = |attribute| {
-        // `AWS::EC2::SecurityGroup::Id` is the type of a parameter.
+        // Two longer names add no inbound rules: the parameter type `SecurityGroup::Id`, and `SecurityGroupEgress`.
         let mut mentions = item.text(attribute).unwrap_or_default().split("AWS::EC2::SecurityGroup").skip(1);
         mentions.any(|rest| !rest.starts_with("::") && !rest.starts_with("Egress"))
     };
     match item.kind.as_str() {
         "awscc_ec2_security_group" | "awscc_ec2_security_group_ingress" => true,
         "aws_cloudformation_stack" | "aws_cloudformation_stack_set" => {
-            let has_url = item.values.get("template_url") != Some(&Value::Null);
-            names_groups("template_body") || (item.unknown["template_body"] == true && !has_url)
+            // A template behind a URL is not counted here, because `is_unchecked` reports it.
+            let is_inline = item.values.get("template_url") == Some(&Value::Null);
+            let is_unknown = item.unknown["template_body"] == true;
+            names_groups("template_body") || (is_inline && is_unknown)
         }
         "aws_cloudcontrolapi_resource" => names_groups("type_name"),
         _ => false,

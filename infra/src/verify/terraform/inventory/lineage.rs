@@ -18,7 +18,11 @@ pub(super) fn follow_names(planned: &Inventory, prior: &mut Inventory) {
     for group in &mut prior.groups {
         match moves.get(&group.label) {
             Some(&label) if *label == group.label => {}
-            Some(&label) => group.aliases.push(std::mem::replace(&mut group.label, label.clone())),
+            Some(&label) => {
+                let old_label = std::mem::replace(&mut group.label, label.clone());
+                group.aliases.push(old_label);
+            }
+            // Another group has moved to this label, and labels must stay unique.
             None if reassigned_labels.contains(&group.label) => group.label.push_str(" (deleted)"),
             None => {}
         }

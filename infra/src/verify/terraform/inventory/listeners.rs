@@ -20,7 +20,7 @@ const TARGETS: &[&str] = &["aws_instance", "aws_network_interface", "aws_lb", "a
 /// Reads what the document forwards, and adds a member for each listener that stands for its unknown targets.
 pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) -> Forwarding {
     let mut forwarding = Forwarding::default();
-    let places: BTreeSet<&String> = members.iter().map(|member| &member.place).collect();
+    let member_addresses: BTreeSet<&String> = members.iter().map(|member| &member.place).collect();
     for item in &reader.document().items {
         match item.kind.as_str() {
             "aws_lb_listener" | "aws_alb_listener" => forwarding.listeners.extend(listeners(reader, item)),
@@ -30,7 +30,8 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
             _ => forwarding.registrations.extend(registrations(reader, item)),
         }
 
-        if places.contains(&item.address) {
+        // Listeners and registrations may name a member by its name, private IP, id or Terraform address.
+        if member_addresses.contains(&item.address) {
             let alias = item.text(if item.kind == SCALING_GROUP { "name" } else { "private_ip" });
             for identifier in alias.map(str::to_owned).into_iter().chain([reader.id(item), item.address.clone()]) {
                 forwarding.places.insert(identifier, item.address.clone());
@@ -38,6 +39,7 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
         }
     }
 
+    // The unknown targets get no public address, so that they are reachable only through their listener.
     let listeners: BTreeSet<&String> = forwarding.listeners.iter().map(|listener| &listener.place).collect();
     members.extend(listeners.into_iter().map(|place| GroupMember {
         place: place.clone(),

@@ -27,7 +27,9 @@ const ATTRIBUTES: [&str; 9] = [
 pub(super) fn resolve_deferred(document: &mut TerraformJson) {
     for index in 0..document.data.len() {
         let lookup = &document.data[index];
-        if !has_mark(&lookup.unknown) || !TYPES.contains(&lookup.kind.as_str()) {
+        let is_deferred = has_mark(&lookup.unknown);
+        let is_supported = TYPES.contains(&lookup.kind.as_str());
+        if !is_deferred || !is_supported {
             continue;
         }
 
@@ -39,13 +41,14 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
             .filter(|resource| resource.kind == lookup.kind && matches(lookup, resource));
         let Some(target) = candidates.next() else { continue };
         // Several matches are still one result if they have the same id, like a resource and its data source.
-        if candidates.any(|other| other.text("id").is_none() || other.text("id") != target.text("id")) {
+        let is_unique = candidates.all(|other| other.text("id").is_some() && other.text("id") == target.text("id"));
+        if !is_unique {
             continue;
         }
 
-        let insensitive = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
+        let non_sensitive = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
         let mut values: BTreeMap<&str, Value> =
-            insensitive.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
+            non_sensitive.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
         // A resource's address stands in for its id until it exists.
         if target.text("id").is_none() {
             values.insert("id", target.address.clone().into());
@@ -74,6 +77,8 @@ fn matches(lookup: &TerraformResource, resource: &TerraformResource) -> bool {
         };
         actual.zip(filter["values"].as_array()).is_some_and(|(actual, wanted)| wanted.contains(actual))
     };
+
+    // A VPC holds many resources, so a filter on the VPC alone does not identify one.
     let is_specific = lookup.text("id").or_else(|| lookup.text("name")).is_some()
         || !tags.is_empty()
         || filters.iter().any(|filter| filter["name"] != "vpc-id");

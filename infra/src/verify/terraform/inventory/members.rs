@@ -82,8 +82,9 @@ struct MemberReader<'r, 'a> {
 pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
     let member_reader = MemberReader { reader, addressing: PublicAddressing::read(reader) };
     let items = &reader.document().items;
-    // A template launches nothing by itself. It stands for its instances only if a reference to one cannot be followed.
-    let skips_templates = !items.iter().any(|item| member_reader.has_unknown_template(item));
+    // A launch template is read through the resources that use it. Only if one of those references cannot be followed
+    // are the templates read in place of their instances.
+    let all_templates_resolved = !items.iter().any(|item| member_reader.has_unknown_template(item));
 
     let mut members = Vec::new();
     for item in items {
@@ -93,10 +94,14 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
             }
             "aws_lb" | "aws_alb" | "aws_elb" => members.extend(member_reader.load_balancer(item)),
             "aws_db_instance" => members.extend(member_reader.by_attribute_names(item)),
-            LAUNCH_TEMPLATE | LAUNCH_CONFIGURATION if skips_templates => members.push(unknown_member(item)),
+            LAUNCH_TEMPLATE | LAUNCH_CONFIGURATION if all_templates_resolved => members.push(unknown_member(item)),
             "aws_vpc" | "aws_route" | GROUP_ATTACHMENT => {}
             kind if WITHOUT_INTERFACES.iter().any(|prefix| kind.starts_with(prefix)) => {}
-            _ => members.extend(member_reader.by_attribute_names(item).into_iter().chain([unknown_member(item)])),
+            _ => {
+                members.extend(member_reader.by_attribute_names(item));
+                // Any other type may also use groups in ways that are not read.
+                members.push(unknown_member(item));
+            }
         }
     }
     for attachment in items.iter().filter(|item| item.kind == GROUP_ATTACHMENT) {
@@ -156,6 +161,7 @@ fn ipv6_with_template(template: Option<&TerraformResource>, otherwise: Addressin
         match value_at_path(template, &path) {
             Some(Value::Number(count)) if count.as_u64() != Some(0) => return Addressing::Public,
             Some(Value::Array(addresses)) if !addresses.is_empty() => return Addressing::Public,
+            // The value is known only after the apply, and may then ask for an address.
             None if result == Addressing::Private => result = Addressing::Unknown,
             _ => {}
         }
@@ -180,13 +186,13 @@ impl<'a> MemberReader<'_, 'a> {
         let is_new = item.text("id").is_none();
         // Before the launch, a template or an interface may supply the groups and the public address.
         let template = if is_new { self.launch_template(item) } else { None };
-        let has_other_source = has_block("network_interface")
+        let may_inherit_unknown_groups = has_block("network_interface")
             || has_block("primary_network_interface")
             || (has_block("launch_template") && template.is_none());
 
         let mut groups = self.groups(item);
         if is_new && groups.as_ref().is_some_and(Vec::is_empty) {
-            if has_other_source {
+            if may_inherit_unknown_groups {
                 return unknown_member(item);
             }
             groups = template.map_or(groups, |template| self.groups(template));
@@ -249,22 +255,23 @@ impl<'a> MemberReader<'_, 'a> {
     fn by_attribute_names(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
         let template = self.launch_template(item);
         let cluster = self.named(item, &["cluster_identifier"], "aws_rds_cluster");
-        let owners = || [Some(item), template, cluster].into_iter().flatten();
-        let groups = owners().map(|owner| self.groups(owner)).collect::<Option<Vec<_>>>().map(|all| all.concat());
+        let setting_sources = || [Some(item), template, cluster].into_iter().flatten();
+        let groups =
+            setting_sources().map(|source| self.groups(source)).collect::<Option<Vec<_>>>().map(|all| all.concat());
         if groups.as_ref().is_some_and(Vec::is_empty) {
             return Vec::new();
         }
 
-        let subnet_group = owners()
-            .find_map(|owner| self.named(owner, &["db_subnet_group_name"], "aws_db_subnet_group"))
+        let subnet_group = setting_sources()
+            .find_map(|source| self.named(source, &["db_subnet_group_name"], "aws_db_subnet_group"))
             .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
         let mut subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
         if subnets.as_ref().is_some_and(Vec::is_empty) {
             subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
         }
 
-        let requested = owners().map(requested_addressing).fold(Addressing::Unknown, Addressing::or);
-        let may_request = owners().any(|owner| self.may_request_public_address(owner));
+        let requested = setting_sources().map(requested_addressing).fold(Addressing::Unknown, Addressing::or);
+        let may_request = setting_sources().any(|source| self.may_request_public_address(source));
         let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
         for member in &mut members {
             let default_ipv4 = if may_request {
@@ -295,11 +302,12 @@ impl<'a> MemberReader<'_, 'a> {
         let groups = self.reader.ids(attachment, "security_group_id", GROUP);
         let interface = self.reader.single_id(attachment, "network_interface_id", INTERFACE_OWNERS);
         let is_owner = |item: &&TerraformResource| {
-            let id = interface.as_deref();
-            id == Some(&self.reader.id(item)) || (id.is_some() && id == item.text("primary_network_interface_id"))
+            let Some(id) = interface.as_deref() else { return false };
+            self.reader.id(item) == id || item.text("primary_network_interface_id") == Some(id)
         };
         let owner = self.reader.document().items.iter().find(is_owner);
         match owner.and_then(|owner| members.iter_mut().find(|member| member.place == owner.address)) {
+            // If either list of groups is unknown, so is the combined one.
             Some(member) => member.groups = member.groups.take().zip(groups).map(|(own, more)| [own, more].concat()),
             None => members.push(GroupMember { groups, ..unknown_member(attachment) }),
         }
@@ -308,6 +316,7 @@ impl<'a> MemberReader<'_, 'a> {
     /// The ids in all of these attributes; `None` if one is not known.
     fn ids(&self, item: &'a TerraformResource, names: &[&'static str], types: &[&str]) -> Option<Vec<String>> {
         let mut paths = attribute_paths(item, names);
+        // The configuration may set an attribute that the planned values do not mention.
         paths.extend(names.iter().filter(|name| self.reader.is_configured(item, name)).map(|name| vec![*name]));
         let ids_per_path: Vec<Vec<String>> =
             paths.iter().map(|path| self.reader.ids_at(item, path, types)).collect::<Option<_>>()?;
@@ -317,12 +326,15 @@ impl<'a> MemberReader<'_, 'a> {
         Some(ids)
     }
 
-    /// In a default VPC, `security_groups` holds names. An existing instance lists their ids too.
+    /// Returns the ids of a resource's security groups. A group that is yet to be created has its address as its id.
     fn groups(&self, item: &'a TerraformResource) -> Option<Vec<String>> {
         let is_id = |identifier: &String| identifier.starts_with("sg-") || identifier.contains("security_group");
         let (mut ids, names): (Vec<String>, Vec<String>) =
             self.ids(item, GROUP_ATTRIBUTES, GROUP)?.into_iter().partition(is_id);
-        if item.text("id").is_none() || ids.is_empty() {
+
+        // In a default VPC, groups may be given by name. An existing instance lists the same groups by id too.
+        let ids_cover_names = item.text("id").is_some() && !ids.is_empty();
+        if !ids_cover_names {
             for name in names {
                 let mut groups =
                     self.reader.document().items.iter().filter(|resource| GROUP.contains(&resource.kind.as_str()));
@@ -340,14 +352,12 @@ impl<'a> MemberReader<'_, 'a> {
     }
 
     fn launch_template(&self, item: &'a TerraformResource) -> Option<&'a TerraformResource> {
-        let in_block = |block: &[&str]| {
-            value_at_path(item, block)?;
+        let template_named_in = |block: &[&str]| {
             TEMPLATE_ATTRIBUTES.iter().find_map(|name| self.named(item, &[block, &[*name]].concat(), LAUNCH_TEMPLATE))
         };
-        TEMPLATE_BLOCKS
-            .into_iter()
-            .find_map(in_block)
-            .or_else(|| self.named(item, &["launch_configuration"], LAUNCH_CONFIGURATION))
+        let mut present_blocks = TEMPLATE_BLOCKS.into_iter().filter(|block| value_at_path(item, block).is_some());
+        let template = present_blocks.find_map(template_named_in);
+        template.or_else(|| self.named(item, &["launch_configuration"], LAUNCH_CONFIGURATION))
     }
 
     /// Whether a resource launches from a template that is known only after the apply, and may be any in the plan.
@@ -362,8 +372,12 @@ impl<'a> MemberReader<'_, 'a> {
     /// The resource of this type that an attribute names by id or name.
     fn named(&self, item: &'a TerraformResource, path: &[&str], kind: &str) -> Option<&'a TerraformResource> {
         let Some(value) = value_at_path(item, path) else {
-            let candidates =
-                if has_mark(&item.unknown[path[0]]) { self.reader.candidates(item, path, &[kind]) } else { Vec::new() };
+            // An omitted attribute names a resource only if it is unknown and its expression refers to exactly one.
+            let is_unknown = has_mark(&item.unknown[path[0]]);
+            if !is_unknown {
+                return None;
+            }
+            let candidates = self.reader.candidates(item, path, &[kind]);
             return if let [only] = candidates[..] { Some(only) } else { None };
         };
         let identifier = value.as_str().filter(|identifier| !identifier.is_empty())?;

@@ -196,12 +196,13 @@ fn read_inventory<'a>(
 fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> Inventory {
     let state = TerraformJson { items, data: document.data.clone(), ..TerraformJson::default() };
     let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None, &[], &mut Vec::new());
-    // Unread rules count as unchanged only while their resource is.
+
+    // Unknown rules that appear both before and after the plan count as unchanged. If the plan updates their resource,
+    // they may differ, so they are dropped from the prior side and count as new.
     let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
     let planned: BTreeSet<&String> = document.items.iter().map(|item| &item.address).collect();
-    for group in
-        inventory.groups.iter_mut().filter(|group| changed.contains(&group.label) && planned.contains(&group.label))
-    {
+    let is_updated = |address: &String| changed.contains(address) && planned.contains(address);
+    for group in inventory.groups.iter_mut().filter(|group| is_updated(&group.label)) {
         group.unknown.clear();
     }
     inventory

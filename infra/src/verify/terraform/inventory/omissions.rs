@@ -34,13 +34,14 @@ pub(super) fn find<'a>(document: &'a TerraformJson, evaluator: Option<&'a Evalua
     // A plan that destroys everything has no instances either.
     let is_destroy = document.items.is_empty() && !document.superseded.is_empty();
     if !is_destroy && let Some(root) = &document.configuration {
-        search.visit(root, &[], true);
+        let root_exists = true;
+        search.visit(root, &[], root_exists);
     }
     search.found
 }
 
 impl OmissionSearch<'_> {
-    /// `exists` is false in a module that may be turned off.
+    /// Checks the resources of a module and of the modules that it calls. `exists` is false if it may be turned off.
     fn visit(&mut self, module: &Value, path: &[ModuleSegment], exists: bool) {
         for block in array_items(module, "resources").filter(|block| block["mode"] == "managed") {
             self.check_resource(block, path, exists);
@@ -51,9 +52,11 @@ impl OmissionSearch<'_> {
         for (name, call) in module["module_calls"].as_object().into_iter().flatten() {
             let keys =
                 self.instance_keys(path, &format!("module.{name}"), call).or_else(|| self.planned_keys(path, name));
-            let exists = exists && keys.is_some();
+            // A module whose instances are unknown is visited once, without a key, as one that may be turned off.
+            let child_exists = exists && keys.is_some();
             for key in keys.unwrap_or_else(|| vec![None]) {
-                self.visit(&call["module"], &[path, &[ModuleSegment { name: name.clone(), key }]].concat(), exists);
+                let child_path = [path, &[ModuleSegment { name: name.clone(), key }]].concat();
+                self.visit(&call["module"], &child_path, child_exists);
             }
         }
     }
@@ -72,11 +75,14 @@ impl OmissionSearch<'_> {
             .collect();
 
         match self.instance_keys(path, &format!("resource.{kind}.{name}"), block) {
-            // Without the source, `enabled` is invisible, so only the types that matter most are required.
+            // Without the source, OpenTofu's `enabled` is invisible and may explain a missing instance. Only the types
+            // that affect rules are then expected in the plan.
             Some(_) if !affects_rules && self.evaluator.is_none() => {}
             Some(keys) if module_exists || keys.is_empty() => {
-                self.found.is_certain |= keys.iter().any(|key| !instances.contains(&key.as_deref()));
+                let lacks_instance = keys.iter().any(|key| !instances.contains(&key.as_deref()));
+                self.found.is_certain |= lacks_instance;
             }
+            // It is not known which instances the block should have, so it may be turned off or left out.
             _ if affects_rules && instances.is_empty() && !self.is_deleted(path, kind, name) => {
                 let address = format!("{}{kind}.{name}", path.iter().map(module_prefix).collect::<String>());
                 self.found.undecided.extend(TerraformResource::of_block(address, path, block));

@@ -36,7 +36,8 @@ impl PrefixListEntries {
     }
 }
 
-/// Returns the prefix lists by id. An entry among the `undecided` blocks is an unknown one.
+/// Returns the prefix lists by id. `undecided` holds the configured resources that are either turned off or left out of
+/// the plan; an entry among them makes its list partly unknown.
 pub(super) fn read<'a>(
     reader: &ResourceReader<'a>,
     completion: &mut RuleCompletion<'_>,
@@ -72,10 +73,9 @@ pub(super) fn read<'a>(
     }
 
     for item in undecided.iter().filter(|item| item.kind == ENTRY) {
-        // Without the source, only a constant entry counts, as in `groups::undecided_rules`.
-        if (reader.evaluator().is_some() || item.text("cidr").is_some())
-            && let Some(id) = reader.single_id(item, "prefix_list_id", PREFIX_LIST)
-        {
+        // Without the source, only a constant CIDR counts, or every unused block of a module would raise a finding.
+        let is_reportable = reader.evaluator().is_some() || item.text("cidr").is_some();
+        if is_reportable && let Some(id) = reader.single_id(item, "prefix_list_id", PREFIX_LIST) {
             lists.entry(id).or_default().has_unknown = true;
         }
     }
@@ -86,16 +86,22 @@ pub(super) fn read<'a>(
 }
 
 fn looked_up_list(item: &TerraformResource) -> Option<(String, PrefixListEntries)> {
-    let (id, entries) = match item.kind.as_str() {
+    let (id_attribute, entries_attribute) = match item.kind.as_str() {
         "aws_ec2_managed_prefix_list" => ("id", "entries"),
         "aws_prefix_list" => ("id", "cidr_blocks"),
         "aws_vpc_endpoint" => ("prefix_list_id", "cidr_blocks"),
         _ => return None,
     };
-    let mut list =
-        PrefixListEntries { is_read: true, is_sensitive: item.is_sensitive(&[entries]), ..Default::default() };
-    item.values.get(entries)?.as_array()?.iter().for_each(|entry| list.add(entry.get("cidr").unwrap_or(entry)));
-    Some((item.text(id)?.to_owned(), list))
+    let mut list = PrefixListEntries {
+        is_read: true,
+        is_sensitive: item.is_sensitive(&[entries_attribute]),
+        ..Default::default()
+    };
+    for entry in item.values.get(entries_attribute)?.as_array()? {
+        // A managed list has objects with a `cidr`, and the other types have plain strings.
+        list.add(entry.get("cidr").unwrap_or(entry));
+    }
+    Some((item.text(id_attribute)?.to_owned(), list))
 }
 
 fn managed_list<'a>(
@@ -103,7 +109,7 @@ fn managed_list<'a>(
     completion: &mut RuleCompletion<'_>,
     item: &'a TerraformResource,
 ) -> PrefixListEntries {
-    let written = completion.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, "entry"));
+    let source_blocks = completion.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, "entry"));
     // If a dynamic block of an existing list is unknown, the plan repeats the old entries and changes only the version.
     let has_old_entries = |old: &TerraformResource| old.values.get("entry") == item.values.get("entry");
     let is_stale = item.unknown["version"] == true
@@ -116,19 +122,20 @@ fn managed_list<'a>(
         has_unknown: is_stale || reader.has_unknown_blocks(item, "entry"),
         is_sensitive: item.is_sensitive(&["entry"]),
         declares_entries: reader.declares_blocks(item, "entry"),
-        may_hide_entries: reader.document().is_plan && !item.values.contains_key("entry") && written.is_none(),
+        may_hide_entries: reader.document().is_plan && !item.values.contains_key("entry") && source_blocks.is_none(),
     };
 
     if !is_stale {
         array_items(&Value::Object(item.values.clone()), "entry").for_each(|entry| list.add(&entry["cidr"]));
     }
 
-    // The source may know what the plan does not. `add` sets `has_unknown` again for an entry that stays unknown.
+    // The source may know entries that the plan does not. If it has any blocks, the list counts as known, until `add`
+    // meets a block whose CIDR or existence is unknown.
     if list.has_unknown
-        && let Some(written) = written
+        && let Some(source_blocks) = source_blocks
     {
-        list.has_unknown = written.is_empty();
-        for block in written {
+        list.has_unknown = source_blocks.is_empty();
+        for block in source_blocks {
             let cidr = if block.exists { block.attributes.get("cidr") } else { None };
             list.add(&cidr.and_then(|cidr| completion.convert(cidr)).unwrap_or_default());
         }

@@ -56,14 +56,15 @@ pub(super) fn complete_document(
 
     let planned: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
     let is_removed = |actions: &Value| actions.get(1).is_none() && (actions[0] == "delete" || actions[0] == "forget");
-    let mut is_partial = json["complete"] == false
-        || array_items(json, "deferred_changes").next().is_some()
-        || actions.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
+    let has_deferred_changes = array_items(json, "deferred_changes").next().is_some();
+    let lacks_planned_values =
+        actions.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
+    let mut is_partial = json["complete"] == false || has_deferred_changes || lacks_planned_values;
 
-    // Without a list of changes, the planned values alone say what remains.
-    let lists_changes = is_partial || planned.is_empty() || !actions.is_empty();
+    // If a complete plan has planned values but no list of changes, those values alone say which resources remain.
+    let may_omit_existing = is_partial || planned.is_empty() || !actions.is_empty();
     let mut kept = Vec::new();
-    if lists_changes {
+    if may_omit_existing {
         for resource in prior.iter().filter(|resource| !planned.contains(resource.address.as_str())) {
             let action = actions.get(resource.address.as_str());
             // A resource that still exists and has no action was left out of the plan.

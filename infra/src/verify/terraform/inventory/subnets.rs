@@ -19,6 +19,7 @@ use crate::verify::terraform::routing::{DESTINATION_ATTRIBUTES, OTHER_TARGET_ATT
 
 pub(super) const SUBNETS: &[&str] = &["aws_subnet", "aws_default_subnet"];
 const VPCS: &[&str] = &["aws_vpc", "aws_default_vpc"];
+const ALL_PROTOCOLS: &str = "-1";
 /// The key of the rows that are not known, and the id of a list that is not known.
 const UNKNOWN: &str = "(unknown)";
 
@@ -106,7 +107,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
     for item in document.data.iter().chain(&document.items).filter(|item| SUBNETS.contains(&item.kind.as_str())) {
         let id = reader.id(item);
         let subnet = subnets.entry(id.clone()).or_default();
-        // A witness would show an address of the block.
+        // A sensitive block is left out, because a finding's example packet would show an address in it.
         if !item.is_sensitive(&["cidr_block"]) {
             subnet.block = item.text("cidr_block").and_then(|block| block.parse().ok());
         }
@@ -115,6 +116,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
             continue;
         }
 
+        // While a VPC's default table and ACL have no known ids, they are stored under the VPC's id.
         let vpc_id = reader.single_id(item, "vpc_id", VPCS).unwrap_or_else(|| UNKNOWN.to_owned());
         let vpc = vpcs.get(&vpc_id);
         let attribute = |name: &str| vpc.and_then(|vpc| vpc.text(name));
@@ -158,15 +160,15 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         items.into_iter().for_each(|item| lists.add_list(item));
         lists.add_separate_rows();
 
-        for link in of_type(&document.superseded, lists.schema.association_type) {
-            // Another ACL may take the subnet over through its `subnet_ids`.
-            let subnet = link.text("subnet_id").unwrap_or_default();
-            if lists.by_subnet.get(subnet).map(String::as_str) == link.text(lists.schema.list_id) {
+        // Drop the associations that the plan deletes or changes, unless another list has taken the subnet over.
+        for association in of_type(&document.superseded, lists.schema.association_type) {
+            let subnet = association.text("subnet_id").unwrap_or_default();
+            if lists.by_subnet.get(subnet).map(String::as_str) == association.text(lists.schema.list_id) {
                 lists.by_subnet.remove(subnet);
             }
         }
-        for link in of_type(&document.items, lists.schema.association_type) {
-            lists.associate(link, "subnet_id", &lists.named_by(link));
+        for association in of_type(&document.items, lists.schema.association_type) {
+            lists.associate(association, "subnet_id", &lists.named_by(association));
         }
 
         lists
@@ -247,13 +249,14 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
     }
 
     /// A row whose list is not known may belong to any list.
-    fn has_stray_row(&self) -> bool {
+    fn has_row_of_unknown_list(&self) -> bool {
         self.rows.contains_key(UNKNOWN)
     }
 }
 
 impl SubnetLists<'_, '_, RouteTarget> {
-    /// Routes that are not known appear as one with an unreadable destination, which may hold any sender.
+    /// Returns a table's label and its routes by destination. If routes may be missing, one with an unknown destination
+    /// stands for them, and may match any address.
     fn routes(&self, table: &str, fallback: IfUndescribed) -> (String, BTreeMap<String, RouteTarget>) {
         let unknown = || RouteTarget::Other(UNKNOWN.to_owned());
         let mut routes = BTreeMap::new();
@@ -266,10 +269,14 @@ impl SubnetLists<'_, '_, RouteTarget> {
         }
 
         let starts_empty = fallback == IfUndescribed::AwsDefault;
-        if self.has_stray_row() || !(starts_empty || self.described.contains(table)) {
+        let is_known = starts_empty || self.described.contains(table);
+        if !is_known || self.has_row_of_unknown_list() {
             routes.insert(UNKNOWN.to_owned(), unknown());
         }
-        (if starts_empty { format!("the main route table of {table}") } else { table.to_owned() }, routes)
+
+        // The main table of a new VPC has no id yet, so `table` is then the VPC's id.
+        let label = if starts_empty { format!("the main route table of {table}") } else { table.to_owned() };
+        (label, routes)
     }
 }
 
@@ -277,14 +284,15 @@ impl SubnetLists<'_, '_, SnapshotAclEntry> {
     /// The ACL's id and its inbound entries, if all of them are known.
     fn entries(&self, acl: &str, fallback: IfUndescribed) -> Option<(String, Vec<SnapshotAclEntry>)> {
         let is_described = self.described.contains(acl);
-        if self.has_stray_row() || (!is_described && fallback == IfUndescribed::Unknown) {
+        let is_known = is_described || fallback == IfUndescribed::AwsDefault;
+        if !is_known || self.has_row_of_unknown_list() {
             return None;
         }
         let mut rows = self.rows.get(acl).cloned().unwrap_or_default();
         if !is_described {
             // AWS allows all of IPv4 with rule 100, and all of IPv6 with rule 101.
             for (cidr, number) in all_addresses().into_iter().zip(100_u16..) {
-                let protocol = "-1".to_owned();
+                let protocol = ALL_PROTOCOLS.to_owned();
                 let entry =
                     SnapshotAclEntry { direction: Direction::In, number, allow: true, protocol, ports: None, cidr };
                 rows.entry(number.to_string()).or_insert(Some(entry));
@@ -306,10 +314,11 @@ fn read_route(values: &Value, document: &TerraformJson) -> Option<(String, Route
     let is_new_vpn = |item: &TerraformResource| item.kind == "aws_vpn_gateway" && item.text("id").is_none();
     let target = match id {
         Some(id) if id.starts_with("igw-") => RouteTarget::InternetGateway(reference),
-        // An egress-only gateway admits no connections either.
+        // An egress-only gateway is treated as a NAT gateway, because neither admits inbound connections.
         Some(id) if id.starts_with("nat-") || id.starts_with("eigw-") => RouteTarget::NatGateway(reference),
         Some(id) => RouteTarget::Other(id.to_owned()),
-        // The attribute that the plan omits says what kind of target it creates.
+        // The target does not exist yet, so the attribute that the plan omits shows its kind. `gateway_id` means an
+        // internet gateway only if the plan creates no VPN gateway, which uses the same attribute.
         None if values.get("gateway_id").is_none() && !document.items.iter().any(is_new_vpn) => {
             RouteTarget::InternetGateway(reference)
         }
@@ -321,12 +330,14 @@ fn read_route(values: &Value, document: &TerraformJson) -> Option<(String, Route
     Some((destination, target))
 }
 
+/// Reads an inbound ACL entry, keyed by its rule number. Returns `None` if a required value is unknown.
 fn read_acl_entry(values: &Value, _: &TerraformJson) -> Option<(String, SnapshotAclEntry)> {
     let number = read_number(values, "rule_no").or_else(|| read_number(values, "rule_number"))?;
     let protocol = normalize_protocol(first_text(values, &["protocol"])?);
     let range = |from, to| Some(PortRange { from: read_number(values, from)?, to: read_number(values, to)? });
     let ports = match protocol.as_str() {
         "tcp" | "udp" => Some(range("from_port", "to_port")?),
+        // The range holds the ICMP type and code, which are optional.
         "icmp" | "icmpv6" => range("icmp_type", "icmp_code"),
         _ => None,
     };

@@ -24,6 +24,8 @@ const MAX_DEPTH: usize = 96;
 /// The evaluation steps allowed for a plan, and for each of its resources. After that, everything is unknown.
 const BASE_STEPS: usize = 1_000_000;
 const STEPS_PER_RESOURCE: usize = 10_000;
+/// A position above that of every binding.
+const NO_BINDING_READ: usize = usize::MAX;
 /// String attributes that AWS assigns during the apply, and that are worth following.
 const ASSIGNED_ATTRIBUTES: [&str; 8] = [
     "id",
@@ -37,6 +39,17 @@ const ASSIGNED_ATTRIBUTES: [&str; 8] = [
 ];
 
 type Operators = [Decorated<TraversalOperator>];
+
+/// Splits the operators after a splat into those that apply to each element and those that apply to the resulting list.
+fn split_after_splat<'o>(splat: &TraversalOperator, rest: &'o Operators) -> (&'o Operators, &'o Operators) {
+    let has_brackets = |operator: &Decorated<TraversalOperator>| {
+        matches!(operator.value(), TraversalOperator::Index(_) | TraversalOperator::FullSplat(_))
+    };
+    // The legacy splat `.*` ends at the first brackets, while `[*]` takes all remaining operators.
+    let is_legacy = matches!(splat, TraversalOperator::AttrSplat(_));
+    let end = if is_legacy { rest.iter().position(has_brackets) } else { None };
+    rest.split_at(end.unwrap_or(rest.len()))
+}
 
 /// A module instance, and the names that `for`, `dynamic`, `count` and `for_each` bind.
 #[derive(Clone)]
@@ -96,7 +109,7 @@ impl<'a> Evaluator<'a> {
             source,
             instances,
             cache: RefCell::default(),
-            lowest_binding: Cell::new(usize::MAX),
+            lowest_binding: Cell::new(NO_BINDING_READ),
             depth: Cell::new(0),
             steps_left: Cell::new(BASE_STEPS + STEPS_PER_RESOURCE * document.items.len()),
         }
@@ -195,20 +208,31 @@ impl<'a> Evaluator<'a> {
                 let attribute_offsets = block.body.attributes().filter_map(position).collect();
                 blocks.push(NestedBlock { attribute_offsets, ..self.evaluate_block(&scope, block, &block.body) });
             } else if block.has_ident("dynamic") && block.labels.first()?.as_str() == name {
-                let iterator = expression_of(&block.body, "iterator").and_then(Expression::as_variable);
-                let iterator = iterator.map_or(name, hcl_edit::Ident::as_str);
-                let content = block.body.get_blocks("content").next()?;
-                let entries = self.evaluate(&scope, expression_of(&block.body, "for_each")?).entries();
-                // For an unknown collection, one instance that may not exist stands for all of them.
-                let exists = entries.is_some();
-                for (key, value) in entries.map_or_else(|| vec![(Unknown, Unknown)], |(entries, _)| entries) {
-                    let element_scope = scope.clone().with(iterator, key_and_value(key, value));
-                    blocks.push(NestedBlock { exists, ..self.evaluate_block(&element_scope, block, &content.body) });
-                }
+                blocks.extend(self.expand_dynamic_block(&scope, block, name)?);
             }
         }
 
         Some(blocks)
+    }
+
+    /// Evaluates a `dynamic` block with the label `name` once for each element of its `for_each`.
+    fn expand_dynamic_block(&self, scope: &EvaluationScope<'_>, block: &Block, name: &str) -> Option<Vec<NestedBlock>> {
+        let iterator = expression_of(&block.body, "iterator").and_then(Expression::as_variable);
+        let iterator = iterator.map_or(name, hcl_edit::Ident::as_str);
+        let content = block.body.get_blocks("content").next()?;
+        let collection = self.evaluate(scope, expression_of(&block.body, "for_each")?);
+        let (entries, exists) = match collection.entries() {
+            Some((entries, _)) => (entries, true),
+            // For an unknown collection, one instance that may not exist stands for all of them.
+            None => (vec![(Unknown, Unknown)], false),
+        };
+
+        let mut instances = Vec::new();
+        for (key, value) in entries {
+            let element_scope = scope.clone().with(iterator, key_and_value(key, value));
+            instances.push(NestedBlock { exists, ..self.evaluate_block(&element_scope, block, &content.body) });
+        }
+        Some(instances)
     }
 
     /// Evaluates one instance of a nested block. `content` is the block's body, or the `content` of a dynamic block.
@@ -228,11 +252,15 @@ impl<'a> Evaluator<'a> {
         let scope = EvaluationScope::of(path);
         let Some(key) = key else { return scope };
         let Some(for_each) = expression_of(&block.body, "for_each") else {
-            return scope
-                .with("count", PartialValue::map([("index".to_owned(), key.parse().map_or(Unknown, Number))].into()));
+            let index = key.parse().map_or(Unknown, Number);
+            return scope.with("count", PartialValue::map([("index".to_owned(), index)].into()));
         };
-        let value = match self.shared(path, format!("{for_each:p}"), || Some(self.evaluate(&scope, for_each))) {
-            Map(all) => all.get(key).cloned().unwrap_or(Unknown),
+
+        // All instances share the collection, so it is cached under its expression's address in memory.
+        let collection = self.shared(path, format!("{for_each:p}"), || Some(self.evaluate(&scope, for_each)));
+        let value = match collection {
+            Map(entries) => entries.get(key).cloned().unwrap_or(Unknown),
+            // In a set of strings, `each.value` equals `each.key`.
             List(..) => PartialValue::text(key),
             _ => Unknown,
         };
@@ -265,13 +293,16 @@ impl<'a> Evaluator<'a> {
         }
         self.steps_left.set(self.steps_left.get() - 1);
 
-        // Only an expression below a binding is evaluated repeatedly.
+        // Only an expression in the scope of a binding, such as `each`, is evaluated repeatedly and is worth caching.
+        // Its address in memory identifies it.
         let key = if scope.bindings.is_empty() { None } else { Some((scope.path.to_vec(), format!("{expression:p}"))) };
         if let Some(known) = key.as_ref().and_then(|key| self.cache.borrow().get(key).cloned()) {
             return known;
         }
 
-        let outer_lowest_binding = self.lowest_binding.replace(usize::MAX);
+        // `lowest_binding` records the index of the outermost binding that is read. It is reset for this expression,
+        // and merged into the enclosing expression's record at the end.
+        let outer_lowest_binding = self.lowest_binding.replace(NO_BINDING_READ);
         self.depth.set(self.depth.get() + 1);
         let value = self.compute(scope, expression).unwrap_or(Unknown);
         self.depth.set(self.depth.get() - 1);
@@ -338,6 +369,7 @@ impl<'a> Evaluator<'a> {
             Element::Directive(_) => Unknown,
         };
         match template.iter().map(part).collect::<Vec<_>>().as_slice() {
+            // A lone interpolation, as in `"${var.ports}"`, keeps the type of its value.
             [only] => Some(only.clone()),
             parts if parts.contains(&Error) => Some(Error),
             parts => parts.iter().map(PartialValue::to_text).collect::<Option<String>>().map(Text),
@@ -355,6 +387,7 @@ impl<'a> Evaluator<'a> {
 
     fn for_expression(&self, scope: &EvaluationScope<'_>, each: &ForExpr) -> Option<PartialValue> {
         let (entries, order) = self.evaluate(scope, &each.intro.collection_expr).entries()?;
+        // Grouping values by key with `...` is not supported, so the result is unknown.
         if each.grouping {
             return None;
         }
@@ -411,6 +444,7 @@ impl<'a> Evaluator<'a> {
         self.apply(scope, value, &operators[consumed_operators..])
     }
 
+    /// Applies attribute accesses, indexes and splats to a value, from left to right.
     fn apply(
         &self,
         scope: &EvaluationScope<'_>,
@@ -424,13 +458,7 @@ impl<'a> Evaluator<'a> {
                 TraversalOperator::Index(index) => self.member(&value, &self.evaluate(scope, index))?,
                 TraversalOperator::LegacyIndex(index) => self.member(&value, &Text(index.value().to_string()))?,
                 splat => {
-                    // After `.*`, an index in brackets applies to the resulting list.
-                    let is_legacy = matches!(splat, TraversalOperator::AttrSplat(_));
-                    let end = rest.iter().position(|next| {
-                        is_legacy
-                            && matches!(next.value(), TraversalOperator::Index(_) | TraversalOperator::FullSplat(_))
-                    });
-                    let (per_element, after) = rest.split_at(end.unwrap_or(rest.len()));
+                    let (per_element, after) = split_after_splat(splat, rest);
                     operators = after;
                     let apply_to_element =
                         |item: &PartialValue| self.apply(scope, item.clone(), per_element).unwrap_or(Unknown);
@@ -489,7 +517,8 @@ impl<'a> Evaluator<'a> {
         if is_sensitive(body) {
             return None;
         }
-        let constant = |expression: &Expression| self.evaluate(&EvaluationScope::of(path), expression);
+        let evaluate_default = |expression: &Expression| self.evaluate(&EvaluationScope::of(path), expression);
+        // The root module's variables come from the plan, and those of any other module from the arguments of its call.
         let given = match path.split_last() {
             None => Some(PartialValue::from_json(self.document.variables.get(name)?.get("value")?)),
             Some((own_segment, caller_path)) => {
@@ -502,9 +531,9 @@ impl<'a> Evaluator<'a> {
         let is_nullable = expression_of(body, "nullable").and_then(Expression::as_bool) != Some(false);
         let value = given
             .filter(|value| is_nullable || *value != Null)
-            .or_else(|| expression_of(body, "default").map(constant))?;
+            .or_else(|| expression_of(body, "default").map(evaluate_default))?;
         match expression_of(body, "type") {
-            Some(kind) => value.convert(kind, &constant),
+            Some(constraint) => value.convert(constraint, &evaluate_default),
             None => Some(value),
         }
     }
@@ -521,18 +550,19 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates a resource or data block: a list with `count`, a map with `for_each`, or else its one instance.
     fn resource_instances(&self, path: &[ModuleSegment], key: &str, body: &Body) -> Option<PartialValue> {
         let numbers = self.instances.get(&(path.to_vec(), key.to_owned())).map_or(&[][..], Vec::as_slice);
         let Some(repetition) = expression_of(body, "count").or_else(|| expression_of(body, "for_each")) else {
             return numbers.first().map(|number| Resource(*number));
         };
-        // Data sources are listed in the prior state, which a plan may lack.
-        if numbers.is_empty()
-            && key.starts_with("data.")
-            && self.evaluate(&EvaluationScope::of(path), repetition) != Number(0)
-        {
+
+        // A plan may lack the prior state, which lists data sources. Only `count = 0` proves that there are none.
+        let is_unlisted_data = numbers.is_empty() && key.starts_with("data.");
+        if is_unlisted_data && self.evaluate(&EvaluationScope::of(path), repetition) != Number(0) {
             return None;
         }
+
         let keyed = numbers.iter().map(|number| Some((self.resource(*number)?.key.clone()?, Resource(*number))));
         let keyed: BTreeMap<String, PartialValue> = keyed.collect::<Option<_>>()?;
         if body.has_attribute("for_each") {

@@ -32,13 +32,15 @@ fn select(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
         }
         ("element", [list, index]) => {
             let items = list.ordered()?;
-            index.parse::<usize>()?.checked_rem(items.len()).map_or(Error, |at| items[at].clone())
+            // The index wraps around, so only an empty list is an error.
+            let wrapped_index = index.parse::<usize>()?.checked_rem(items.len());
+            wrapped_index.map_or(Error, |at| items[at].clone())
         }
         ("one", [List(items, _)]) if items.len() <= 1 => items.first().cloned().unwrap_or(Null),
         ("coalesce", _) => coalesce(args)?,
         ("coalescelist", _) => coalesce_lists(args)?,
         ("length", [Map(entries)]) => Number(entries.len().try_into().ok()?),
-        // Terraform counts grapheme clusters.
+        // Terraform counts grapheme clusters. In ASCII each byte is one, except that CR LF counts once.
         ("length", [Text(text)]) if text.is_ascii() && !text.contains('\r') => Number(text.len().try_into().ok()?),
         ("length", [list]) => Number(list.ordered()?.len().try_into().ok()?),
         ("alltrue", [List(items, _)]) => all_true(items)?,
@@ -111,6 +113,7 @@ fn build_collection(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
             let kept = items.iter().filter(|item| **item != Null && **item != Text(String::new())).cloned().collect();
             PartialValue::list(kept, order.as_list())
         }
+        // Neither function is carried out: `Order::Unknown` says that elements may move or coincide.
         ("distinct" | "sort", [List(items, _)]) => {
             List(items.clone(), if items.len() > 1 { Order::Unknown } else { Order::Indexed })
         }
@@ -158,9 +161,10 @@ fn build_text(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
             let texts = list.ordered()?.iter().map(PartialValue::to_text).collect::<Option<Vec<_>>>()?;
             Text(texts.join(&separator.known_text()?))
         }
-        // No id or address contains a comma, but it may contain any other separator.
         ("split", [separator, input @ Text(text)]) => {
             let separator = separator.known_text()?;
+            // The text may hold placeholders for ids or addresses. Their final values contain no comma, but may contain
+            // any other separator.
             let can_split = separator == "," || (!separator.is_empty() && input.known_text().is_some());
             if !can_split {
                 return None;
@@ -178,6 +182,7 @@ fn build_text(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
     })
 }
 
+/// Evaluates Terraform's `format` for the plain verbs `%s`, `%v` and `%d`. Any other verb gives an unknown result.
 fn format(pattern: &PartialValue, values: &[PartialValue]) -> Option<PartialValue> {
     let pattern = pattern.known_text()?;
     let mut pieces = pattern.split('%');
@@ -209,6 +214,7 @@ pub(super) fn operate(operator: BinaryOperator, left: &PartialValue, right: &Par
         BinaryOperator::Minus => compute(i64::checked_sub),
         BinaryOperator::Mul => compute(i64::checked_mul),
         BinaryOperator::Mod => compute(i64::checked_rem),
+        // A quotient may be a fraction, and only integers are represented.
         BinaryOperator::Div => None,
     }
 }

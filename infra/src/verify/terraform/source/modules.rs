@@ -72,19 +72,16 @@ impl ParsedModule {
             let file = Rc::new(SourceFile { path, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() });
             for block in body.into_blocks() {
                 if is_override {
-                    module.has_overrides |= !block.has_ident("provider") && !block.has_ident("terraform");
+                    // Provider and Terraform settings are never evaluated, so overriding them does no harm.
+                    let is_settings = block.has_ident("provider") || block.has_ident("terraform");
+                    module.has_overrides |= !is_settings;
                 } else if block.has_ident("locals") {
-                    module.locals.extend(
-                        block
-                            .body
-                            .into_attributes()
-                            .map(|attribute| (attribute.key.as_str().to_owned(), attribute.value)),
-                    );
+                    for attribute in block.body.into_attributes() {
+                        module.locals.insert(attribute.key.as_str().to_owned(), attribute.value);
+                    }
                 } else {
-                    let key = block
-                        .labels
-                        .iter()
-                        .fold(block.ident.as_str().to_owned(), |key, label| key + "." + label.as_str());
+                    let block_type = block.ident.as_str().to_owned();
+                    let key = block.labels.iter().fold(block_type, |key, label| key + "." + label.as_str());
                     module.blocks.insert(key, (Rc::clone(&file), block));
                 }
             }
@@ -123,13 +120,15 @@ impl ParsedModule {
 
 /// The files that the tool reads. Terraform ignores `main.tofu`, and OpenTofu reads it instead of `main.tf`.
 fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Vec<(String, String)> {
+    // This maps `dir/main.tofu` to `main.tf`, keeps a `.json` suffix, and gives `None` for a `.tf` file.
     let shadowed_tf_name = |path: &str| {
         let (rest, json) = path.strip_suffix(".json").map_or((path, ""), |rest| (rest, ".json"));
         Some(format!("{}.tf{json}", rest.rsplit('/').next()?.strip_suffix(".tofu")?))
     };
     let shadowed: BTreeSet<String> = files.iter().filter_map(|(path, _)| shadowed_tf_name(path)).collect();
 
-    let has_tf_files = shadowed.len() < files.len();
+    let tofu_file_count = shadowed.len();
+    let has_tf_files = tofu_file_count < files.len();
     if is_from_terraform && has_tf_files {
         files.retain(|(path, _)| shadowed_tf_name(path).is_none());
     } else {
@@ -204,9 +203,9 @@ impl TerraformSource {
         let mut chosen = None;
         for files in candidates {
             let source = Self::load(*files, document);
-            let is_unrelated =
-                !document.items.is_empty() && !document.items.iter().any(|item| source.locate(item, None).is_some());
-            if is_unrelated {
+            let is_related =
+                document.items.is_empty() || document.items.iter().any(|item| source.locate(item, None).is_some());
+            if !is_related {
                 unparsed.extend(source.unparsed);
             } else if source.is_same_as(document) {
                 chosen = Some(source);
@@ -246,7 +245,8 @@ impl TerraformSource {
             configuration: document.configuration.as_ref(),
         }];
         while let Some(PendingModule { key, dir, remote_call, configuration }) = pending.pop() {
-            if source.modules.len() >= MAX_MODULE_CALLS || key.matches('.').count() > MAX_DEPTH {
+            let depth = key.matches('.').count();
+            if source.modules.len() >= MAX_MODULE_CALLS || depth > MAX_DEPTH {
                 break;
             }
 
@@ -260,7 +260,9 @@ impl TerraformSource {
                 let child = if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
                 let path =
                     block.body.get_attribute("source").and_then(|entry| entry.value.as_str()).unwrap_or_default();
-                let (dir, call) = if path.starts_with("./") || path.starts_with("../") {
+                let is_local = path.starts_with("./") || path.starts_with("../");
+                // Findings in a downloaded module point at the outermost remote call, which is in the user's files.
+                let (dir, call) = if is_local {
                     (dir.as_ref().map(|dir| dir.join(path)), None)
                 } else {
                     (downloaded.get(child.as_str()).map(PathBuf::from), parsed.locate(&format!("module.{name}"), None))
@@ -309,10 +311,13 @@ impl TerraformSource {
         item: &TerraformResource,
         offset: Option<usize>,
     ) -> Option<SourceLocation> {
-        let remote =
+        let outermost_remote_call =
             (1..=item.modules.len()).find_map(|depth| self.called(&item.modules[..depth])?.remote_call.clone());
-        remote.or_else(|| {
-            self.called(&item.modules)?.parsed.locate(&format!("resource.{}.{}", item.kind, item.name), offset)
-        })
+        if outermost_remote_call.is_some() {
+            return outermost_remote_call;
+        }
+
+        let module = self.called(&item.modules)?;
+        module.parsed.locate(&format!("resource.{}.{}", item.kind, item.name), offset)
     }
 }

@@ -129,12 +129,13 @@ impl PartialValue {
         let is_blank = |value: &Self| *value == Self::Null || value.known_text().is_some_and(|text| text.is_empty());
         match (self, other) {
             (Self::Unknown | Self::Error, _) | (_, Self::Unknown | Self::Error) => None,
+            // An id that AWS will assign is never null or empty. Nothing else is known about a placeholder.
             _ if (is_id(self) && is_blank(other)) || (is_blank(self) && is_id(other)) => Some(false),
             _ if self.as_placeholder().is_some() || other.as_placeholder().is_some() => None,
             (Self::Null, _) | (_, Self::Null) => Some(self == other),
             _ if self.known_text()? != other.known_text()? => Some(false),
             _ if self == other => Some(true),
-            // Terraform may have converted one of 1 and "1" to the other's type.
+            // Only the types differ, as in 1 and "1", and Terraform may have converted one to the other.
             _ => None,
         }
     }
@@ -160,31 +161,42 @@ impl PartialValue {
     }
 
     /// Converts the value to a type constraint. `default` evaluates the defaults of optional attributes.
-    pub(super) fn convert<'e>(&self, kind: &'e Expression, default: &dyn Fn(&'e Expression) -> Self) -> Option<Self> {
-        let (name, inner) = match kind {
+    pub(super) fn convert<'e>(
+        &self,
+        constraint: &'e Expression,
+        default: &dyn Fn(&'e Expression) -> Self,
+    ) -> Option<Self> {
+        let (name, inner_type) = match constraint {
             Expression::Variable(name) => (name.as_str(), None),
             Expression::FuncCall(call) => (call.name.name.as_str(), call.args.get(0)),
             _ => return None,
         };
 
-        let element = |item: &Self| inner.and_then(|inner| item.convert(inner, default)).unwrap_or(Self::Unknown);
+        let to_inner_type =
+            |item: &Self| inner_type.and_then(|inner_type| item.convert(inner_type, default)).unwrap_or(Self::Unknown);
         Some(match (name, self) {
-            ("optional", Self::Null) => element(&kind.as_func_call()?.args.get(1).map_or(Self::Null, default)),
-            ("optional", _) => element(self),
+            ("optional", Self::Null) => {
+                // The constraint is `optional(TYPE)` or `optional(TYPE, DEFAULT)`.
+                let default_value = constraint.as_func_call()?.args.get(1).map_or(Self::Null, default);
+                to_inner_type(&default_value)
+            }
+            ("optional", _) => to_inner_type(self),
             ("any", _) | (_, Self::Null) => self.clone(),
             ("string", _) => Self::Text(self.to_text()?),
             ("number", _) => Self::Number(self.parse()?),
             ("bool", _) => Self::Bool(self.parse()?),
-            ("list", Self::List(items, order)) => Self::list(items.iter().map(element).collect(), order.as_list()),
-            ("set", Self::List(items, _)) => Self::set(items.iter().map(element).collect()),
+            ("list", Self::List(items, order)) => {
+                Self::list(items.iter().map(to_inner_type).collect(), order.as_list())
+            }
+            ("set", Self::List(items, _)) => Self::set(items.iter().map(to_inner_type).collect()),
             ("map", Self::Map(entries)) => {
-                Self::map(entries.iter().map(|(key, entry)| (key.clone(), element(entry))).collect())
+                Self::map(entries.iter().map(|(key, entry)| (key.clone(), to_inner_type(entry))).collect())
             }
             ("object", Self::Map(entries)) => {
                 let mut converted = BTreeMap::new();
-                for (key, kind) in inner?.as_object()?.iter() {
+                for (key, constraint) in inner_type?.as_object()?.iter() {
                     let key = literal_key(key)?;
-                    let value = entries.get(key).unwrap_or(&Self::Null).convert(kind.expr(), default);
+                    let value = entries.get(key).unwrap_or(&Self::Null).convert(constraint.expr(), default);
                     converted.insert(key.to_owned(), value.unwrap_or(Self::Unknown));
                 }
                 Self::map(converted)
