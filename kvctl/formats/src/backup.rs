@@ -212,7 +212,8 @@ impl BackupVerifier {
 
         if !is_metadata_line(line) {
             let (entry, unknown_fields) = Line::read(line).map_err(|error| error.to_string())?;
-            self.skipped.extend(unknown_fields.into_iter().take(MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len())));
+            let room = MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len());
+            self.skipped.extend(unknown_fields.into_iter().take(room));
             self.position.keys += 1;
             self.position.last.clone_from(&entry.key);
             self.advance(raw, line);

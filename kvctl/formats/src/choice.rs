@@ -42,11 +42,13 @@ pub enum ChoiceError {
 pub fn choose<'a>(entries: &'a [BackupEntry], wanted: &BackupCriteria<'_>) -> Result<&'a BackupEntry, ChoiceError> {
     let mut candidates = filter_by_cluster(entries, wanted)?;
     let covering = covering_tags(wanted);
-    if candidates.iter().any(|entry| covering.contains(&entry.series.prefix)) {
-        candidates.retain(|entry| covering.contains(&entry.series.prefix));
+    let holds_wanted_keys = |entry: &&BackupEntry| covering.contains(&entry.series.prefix);
+    if candidates.iter().any(holds_wanted_keys) {
+        candidates.retain(holds_wanted_keys);
     } else if wanted.prefix.is_some() {
         return Err(ChoiceError::NoSuchPrefix);
     } else if candidates.iter().any(|entry| entry.series.prefix != candidates[0].series.prefix) {
+        // The user named no prefix and there is no full backup, so no prefix is more plausible than another.
         return Err(ChoiceError::SeveralPrefixes);
     }
     candidates.into_iter().max_by_key(|entry| (entry.micros, &entry.name)).ok_or(ChoiceError::NoSuchCluster)
@@ -103,6 +105,7 @@ pub fn find_restore_concerns<'a>(
         others.max_by_key(|entry| (!is_future_dated(entry, now_micros), entry.micros))
     };
     let is_same_cluster = |entry: &BackupEntry| entry.series.is_same_cluster(&chosen.series);
+    // A predecessor is a lost cluster of the same name. Its backups count only if the user named no cluster.
     let is_predecessor = |entry: &BackupEntry| {
         wanted.cluster.is_none() && entry.series.cluster == chosen.series.cluster && entry.series.id != chosen.series.id
     };
@@ -131,6 +134,7 @@ pub fn find_restore_concerns<'a>(
         concerns.push(RestoreConcern::AfterDrop(SharpDrop { before, after: chosen }));
     }
 
+    // A backup that was stored after the chosen one may hold newer data, although its name has an earlier time.
     let backdated =
         newest_other(&|entry| is_same_cluster(entry) && is_later(entry.modified_micros, chosen.modified_micros));
     concerns.extend(backdated.map(RestoreConcern::Backdated));
@@ -156,6 +160,7 @@ fn filter_by_cluster<'a>(
     let candidates = match (wanted.cluster, wanted.target) {
         (Some(cluster), _) => filter_series(&|series| matches_cluster(series, cluster)),
         (None, Some(target)) if has_backup_with_id(target) => {
+            // An id identifies one cluster, so the check for ambiguity below is not needed.
             return Ok(filter_series(&|series| series.is_same_cluster(target)));
         }
         // A cluster that was lost and created again has its old name and a new id.
@@ -165,10 +170,11 @@ fn filter_by_cluster<'a>(
         (None, _) => entries.iter().collect(),
     };
 
-    // A backup without an id matches any cluster of its name, so the reference needs an id to distinguish two.
+    // All candidates must be of one cluster. They are compared with one that has an id if possible, because a backup
+    // without an id matches every cluster of its name.
     let with_id = candidates.iter().find(|entry| entry.series.id.is_some());
-    let reference = &with_id.or(candidates.first()).ok_or(ChoiceError::NoSuchCluster)?.series;
-    if candidates.iter().all(|entry| entry.series.is_same_cluster(reference)) {
+    let representative = with_id.or(candidates.first()).ok_or(ChoiceError::NoSuchCluster)?;
+    if candidates.iter().all(|entry| entry.series.is_same_cluster(&representative.series)) {
         Ok(candidates)
     } else {
         Err(ChoiceError::SeveralClusters)

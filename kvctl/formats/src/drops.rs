@@ -5,6 +5,8 @@
 
 use crate::name::{BackupEntry, BackupSeries};
 
+/// A decline continues while each backup has less than this percentage of the keys of the one before.
+const DECLINE_PERCENT: u128 = 90;
 /// Below this size, the age header and the checksums can hide whether a file holds any keys.
 const MIN_COMPARABLE_BYTES: u64 = 16 * 1024;
 
@@ -28,14 +30,15 @@ pub(crate) fn is_comparable(entry: &BackupEntry) -> bool {
 
 /// Whether `new` has less than `percent` of the keys of `old`. Returns true if in doubt.
 fn is_below(percent: u128, old: &BackupEntry, new: &BackupEntry) -> bool {
-    let (old, new) = match (old.keys(), new.keys()) {
-        (Some(old), Some(new)) => (old, new),
-        (Some(0), _) => return false,
+    let (old_amount, new_amount) = match (old.keys(), new.keys()) {
+        (Some(old_keys), Some(new_keys)) => (old_keys, new_keys),
+        (Some(0), None) => return false,
+        _ if new.is_empty() => return true,
         // An uncompressed file can be larger than a compressed one and still hold fewer keys.
-        _ if new.is_empty() || (old.is_compressed() && !new.is_compressed()) => return true,
+        _ if old.is_compressed() && !new.is_compressed() => return true,
         _ => (old.bytes, new.bytes),
     };
-    u128::from(new) * 100 < u128::from(old) * percent
+    u128::from(new_amount) * 100 < u128::from(old_amount) * percent
 }
 
 /// Whether `new` has fewer than half of the keys of `old`.
@@ -49,7 +52,8 @@ pub fn find<'a>(entries: impl IntoIterator<Item = &'a BackupEntry>, series: &Bac
         |entry: &&BackupEntry| entry.series == *series && is_comparable(entry) && !entry.is_without_quorum();
     let mut history: Vec<&BackupEntry> = entries.into_iter().filter(is_reliable).collect();
     history.sort_by_key(|entry| entry.micros);
-    let declines = history.chunk_by(|old, new| is_below(90, old, new));
+
+    let declines = history.chunk_by(|old, new| is_below(DECLINE_PERCENT, old, new));
     let spans = declines.map(|decline| SharpDrop { before: decline[0], after: decline[decline.len() - 1] });
     spans.filter(|span| is_sharp(span.before, span.after)).collect()
 }

@@ -56,6 +56,7 @@ impl Recipients {
         match self.0.len() {
             count if count == count_before => Err("it contains no public key".to_owned()),
             count if count > MAX_RECIPIENTS => Err(format!("a backup can have at most {MAX_RECIPIENTS} public keys")),
+            // Building an encryptor checks that the keys can be used together.
             _ => self.encryptor().map(drop),
         }
     }
@@ -189,13 +190,15 @@ pub enum UnpackError {
 /// # Errors
 /// See [`UnpackError`]. Corruption further on is an error of the returned reader.
 pub fn unpack<'a>(mut source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Box<dyn Read + 'a>, UnpackError> {
+    const MAX_MAGIC_BYTES: u64 = 32;
+
     for _ in 0..=MAX_LAYERS {
-        let (start, layer) = peek(source, 32)?;
+        let (start, layer) = peek(source, MAX_MAGIC_BYTES)?;
         if let Some((_, kind, command)) = UNSUPPORTED_FORMATS.iter().find(|(magic, ..)| start.starts_with(magic)) {
             return Err(UnpackError::Foreign { kind, command });
         }
         source = match start[..] {
-            // The second is a skippable frame, with which pzstd starts.
+            // These are the magic numbers of a zstd frame and of a skippable frame, with which pzstd starts.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
                 Box::new(LayerReader { name: "zstd", reader: zstd::Decoder::new(layer)? })
             }
@@ -249,6 +252,7 @@ struct CorruptLayerError(&'static str, io::Error);
 impl<R: Read> Read for LayerReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.reader.read(buffer).map_err(|error| {
+            // An error of the OS, or of a layer that this one reads from, must not be blamed on this layer.
             let is_from_below = error.raw_os_error().is_some()
                 || error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<CorruptLayerError>);
             if is_from_below {

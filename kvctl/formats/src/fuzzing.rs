@@ -18,10 +18,16 @@ const MAX_KEYS: usize = 100;
 pub fn backup(data: &[u8]) -> bool {
     let Some((head, keys)) = read(data) else { return false };
     let (mut writer, mut text) = BackupWriter::begin(head.clone());
-    text.extend(writer.page(keys.iter().map(to_list_item).collect(), 0).expect("every item has a value"));
-    text.extend(writer.end(0).1);
-    assert_eq!(verify(&text).expect("a written backup verifies").1.keys, keys.len() as u64);
-    assert!(verify(&text[..data.len() % text.len()]).is_err(), "a truncated backup verifies");
+    let micros = 0;
+    text.extend(writer.page(keys.iter().map(to_list_item).collect(), micros).expect("every item has a value"));
+    let (_, trailer) = writer.end(micros);
+    text.extend(trailer);
+
+    let (_, checksum) = verify(&text).expect("a written backup verifies");
+    assert_eq!(checksum.keys, keys.len() as u64);
+    // The input's length lets the fuzzer choose where the backup is cut.
+    let truncated = &text[..data.len() % text.len()];
+    assert!(verify(truncated).is_err(), "a truncated backup verifies");
     assert_eq!(read(&text), Some((head, keys)));
     verify(data).is_ok()
 }

@@ -174,6 +174,7 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
         (tags, None)
     };
     let is_prefix = |tag: &str| tag.rsplit_once('-').is_some_and(|(_, hash)| is_id(hash));
+    // Each tag starts with `_`, so the first piece is empty.
     let (id, prefix) = match tags.split('_').collect::<Vec<_>>()[..] {
         [""] => (None, None),
         ["", id] if is_id(id) => (Some(id), None),

@@ -69,26 +69,25 @@ pub fn plan<'a: 'new, 'new>(
     plan.drops.extend(all_drops.into_iter().rev().take(MAX_DROPS));
 
     // A backup that is excluded, or whose amount of data is unknown, may stay but does not count toward `keep`.
-    let mut good = vec![new];
+    let mut reliable_kept = vec![new];
     let mut surplus = Vec::new();
     for entry in older {
-        if good.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry)) {
-            if exclusion_reason(entry).is_none() && drops::is_comparable(entry) {
-                good.push(entry);
-            }
-        } else {
+        let stays = reliable_kept.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry));
+        if !stays {
             surplus.push(entry);
+        } else if exclusion_reason(entry).is_none() && drops::is_comparable(entry) {
+            reliable_kept.push(entry);
         }
     }
 
     for entry in surplus {
         if !drops::is_comparable(entry) {
             plan.uncounted.push(entry);
-        } else if good.iter().all(|kept| drops::is_sharp(entry, kept)) {
-            // It has over twice the keys of every good backup that stays. This rule does not depend on the order, so it
-            // also holds with wrong clocks and after many drops.
+        } else if reliable_kept.iter().all(|kept| drops::is_sharp(entry, kept)) {
+            // This backup has over twice the keys of every reliable one that stays, so it stays too. This rule does not
+            // depend on the order, so it also holds with wrong clocks and after many drops.
             plan.drops.push(SharpDrop { before: entry, after: new });
-            good.push(entry);
+            reliable_kept.push(entry);
         } else {
             plan.expired.push(entry);
         }

@@ -104,6 +104,7 @@ impl<'a> EntryCollector<'a> {
             return Err("the value is too large; a cluster stores at most 1 MiB".to_owned());
         }
 
+        // A failed write is not the entry's fault, so `finish` reports it once for the whole import.
         if self.write_error.is_none() {
             self.write_error = self.out.write_all(&text).err();
         }

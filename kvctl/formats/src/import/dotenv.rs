@@ -54,6 +54,7 @@ pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> 
             (Ok(line), Some(unclosed)) => open = parse_quoted(unclosed, line, collector),
             (Ok(line), None) => open = parse_line(place, line, collector),
         }
+        // An unclosed quote must not pull the rest of the file into memory. It is reported below.
         if open.as_ref().is_some_and(|open| open.value.len() as u64 > MAX_ENTRY_BYTES) {
             break;
         }
@@ -96,13 +97,17 @@ fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'
 
 /// Warns about an unquoted value that other programs would read differently.
 fn warn_about_unquoted(place: InputPosition, value: &str, comment: &str, collector: &mut EntryCollector<'_>) {
-    if value.split('$').skip(1).any(starts_expansion) || value.contains("$$") {
+    let has_variable = value.split('$').skip(1).any(starts_expansion) || value.contains("$$");
+    if has_variable {
         collector.warn_at(place, UNEXPANDED);
     }
-    if value.starts_with('`') || value.starts_with("$'") {
+    let has_unsupported_quotes = value.starts_with('`') || value.starts_with("$'");
+    if has_unsupported_quotes {
         collector.warn_at(place, KEPT_QUOTES);
     }
-    if value.split('\\').skip(1).any(|after| after.is_empty() || after.starts_with([' ', '\'', '"', '#'])) {
+    let has_shell_escape =
+        value.split('\\').skip(1).any(|after| after.is_empty() || after.starts_with([' ', '\'', '"', '#']));
+    if has_shell_escape {
         collector.warn_at(place, KEPT_BACKSLASH);
     }
     let has_open_quote = value.matches('"').count() % 2 == 1;
@@ -184,8 +189,10 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
             Some('t') => value.push('\t'),
             Some(literal @ ('"' | '\\' | '$')) => value.push(literal),
             Some(other) => {
+                // A backslash that starts no known escape may separate the directories of a Windows path.
                 seems_path = true;
-                if "abfv0'`\n".contains(other) {
+                let is_escape_in_other_parsers = "abfv0'`\n".contains(other);
+                if is_escape_in_other_parsers {
                     warnings.insert(KEPT_BACKSLASH);
                 }
                 value.extend(['\\', other]);

@@ -39,7 +39,8 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         let place = InputPosition::Line(number);
         let line = text_file::line_content(raw);
         if line.starts_with(backup::HEADER_PREFIX) {
-            finish_backup_verification(checker.replace(BackupVerifier::default()), collector);
+            let previous_backup = checker.replace(BackupVerifier::default());
+            finish_backup_verification(previous_backup, collector);
         }
         if line.trim_ascii().is_empty() {
             continue;
@@ -54,6 +55,7 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         let checked = active.check_line(&[line, b"\n"].concat());
         match checked.map_err(|reason| Error::Damaged { line: number, reason, intact_lines })? {
             Some(line) => collector.record(place, decode_backup_line(line)),
+            // A line without an entry is a header or a checksum. A checksum proves the lines up to here intact.
             None if active.verified.keys > 0 => intact_lines = number,
             None => {}
         }
@@ -126,9 +128,9 @@ struct JsonObject {
 
 impl JsonObject {
     fn insert(&mut self, name: String, value: Value) {
-        if STORED_FIELDS.iter().any(|stored| name.eq_ignore_ascii_case(stored))
-            && self.fields.get(&name).is_some_and(|earlier| *earlier != value)
-        {
+        let is_stored = STORED_FIELDS.iter().any(|stored| name.eq_ignore_ascii_case(stored));
+        let overwrites_data = is_stored && self.fields.get(&name).is_some_and(|earlier| *earlier != value);
+        if overwrites_data {
             self.repeated.get_or_insert_with(|| name.clone());
         }
         self.fields.insert(name, value);
@@ -207,14 +209,20 @@ fn parse_native_entry(
 
 /// Whether valid base64 is more likely a number, a word or a path than an encoded value.
 fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
+    const MIN_CHARS_PER_CAPITAL: usize = 6;
+
     if written.is_empty() || written.len() > MAX_SUSPECT_TEXT_BYTES || written.ends_with('=') {
         return false;
     }
     let is_readable = |text: &str| text.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace());
+
+    // Base64 has about as many capitals as small letters. Text has few capitals after its first letter, or only
+    // capitals.
     let capitals = written.bytes().skip(1).filter(u8::is_ascii_uppercase).count();
-    // Encoded bytes have about as many capitals as small letters.
-    let has_one_case = capitals * 6 <= written.len() || !written.bytes().any(|byte| byte.is_ascii_lowercase());
-    has_one_case && !std::str::from_utf8(decoded).is_ok_and(is_readable)
+    let has_few_capitals = capitals * MIN_CHARS_PER_CAPITAL <= written.len();
+    let has_one_case = has_few_capitals || !written.bytes().any(|byte| byte.is_ascii_lowercase());
+    let decodes_to_text = || std::str::from_utf8(decoded).is_ok_and(is_readable);
+    has_one_case && !decodes_to_text()
 }
 
 /// An entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
@@ -226,6 +234,7 @@ fn parse_consul_entry(
     let mut fields: Fields =
         into_fields(value)?.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
     let key = take_string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?;
+    // The field must be present, but Consul writes an empty value as null.
     if !fields.contains_key("value") {
         return Err("the field \"value\" is missing".to_owned());
     }
@@ -260,7 +269,7 @@ pub(super) fn read_documents(source: impl Read, collector: &mut EntryCollector<'
     let mut json = serde_json::Deserializer::from_reader(allowance.guard(source, "an entry is longer than 8 MiB"));
     let mut visitor = DocumentVisitor { collector, allowance, entries: 0, non_empty_entries: 0, in_etcd_kvs: false };
     loop {
-        // Fails without consuming anything while another document follows.
+        // If another document follows, `end` fails without consuming any of it.
         let parsed = match json.end() {
             Ok(()) => return Ok(()),
             Err(error) if error.is_io() => Err(error),
@@ -299,6 +308,7 @@ impl DocumentVisitor<'_, '_> {
             _ => parse_native_entry(place, value, self.collector),
         };
 
+        // `end_etcd` warns about an export in which every value is empty.
         let has_empty_value = entry.as_ref().is_ok_and(|entry| entry.value.is_empty());
         if !has_empty_value {
             self.non_empty_entries += 1;

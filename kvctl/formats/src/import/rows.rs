@@ -69,6 +69,8 @@ impl CsvDialect {
                 Err(error) => return Ok(Some(CsvRow { error: Some(error), ..row })),
             }
         }
+
+        // The input has ended, which is an error only inside a quoted cell.
         Ok(open_cell.map(|text| CsvRow { error: Some(quote_error(&text, UNCLOSED)), ..row }))
     }
 
@@ -83,7 +85,8 @@ impl CsvDialect {
         let padding: &[u8] = if self.is_padded { b" " } else { b"" };
         loop {
             if open_cell.is_none() {
-                rest = &rest[rest.iter().take_while(|byte| padding.contains(byte)).count()..];
+                let leading_padding = rest.iter().take_while(|byte| padding.contains(byte)).count();
+                rest = &rest[leading_padding..];
                 if let Some(inside) = rest.strip_prefix(b"\"") {
                     open_cell = Some(Vec::new());
                     rest = inside;
@@ -101,14 +104,17 @@ impl CsvDialect {
 
             let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
             let unquoted = trim_end(&rest[..end], padding);
+            if unquoted.contains(&b'\r') {
+                return Err(STRAY_CR);
+            }
             cells.push(match open_cell.take() {
-                _ if unquoted.contains(&b'\r') => return Err(STRAY_CR),
                 Some(bytes) if unquoted.is_empty() => CsvCell { bytes, is_quoted: true },
                 Some(bytes) => return Err(quote_error(&bytes, TEXT_AFTER_QUOTE)),
                 None => CsvCell { bytes: unquoted.to_vec(), is_quoted: false },
             });
 
-            match rest.get(end + 1..) {
+            let after_separator = rest.get(end + 1..);
+            match after_separator {
                 Some(_) if cells.len() == MAX_COLUMNS => return Err("it has too many columns; quote the value"),
                 Some(after) => rest = after,
                 None => return Ok(None),

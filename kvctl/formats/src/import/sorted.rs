@@ -29,10 +29,14 @@ pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget
             let key = decode_key(&String::from_utf8_lossy(encoded_key(line)));
             let cost = key.len() + ENTRY_BYTES;
             let is_in_pass = key >= start && next_start.as_ref().is_none_or(|next_start| key < *next_start);
-            if is_in_pass && index.insert(key, (offset, line.len())).is_none() {
-                used_bytes += cost;
+            if is_in_pass {
+                let earlier_line = index.insert(key, (offset, line.len()));
+                if earlier_line.is_none() {
+                    used_bytes += cost;
+                }
             }
 
+            // One key always stays, so that every pass makes progress.
             while used_bytes > budget
                 && index.len() > 1
                 && let Some((largest, _)) = index.pop_last()

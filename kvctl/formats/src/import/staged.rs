@@ -88,10 +88,10 @@ impl SupersededLines {
             while let Some((number, line)) = lines.next()? {
                 let digest = Sha256::digest(encoded_key(line));
                 let (words, _) = digest.as_chunks();
+                // The first 128 bits of the digest stand for the key, so that long keys take no more memory.
                 let hash = [u64::from_le_bytes(words[0]), u64::from_le_bytes(words[1])];
-                if hash[0] % passes == pass
-                    && let Some(earlier) = last_line_by_hash.insert(hash, number)
-                {
+                let is_in_pass = hash[0] % passes == pass;
+                if is_in_pass && let Some(earlier) = last_line_by_hash.insert(hash, number) {
                     superseded.insert(earlier);
                 }
             }

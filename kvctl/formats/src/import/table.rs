@@ -16,6 +16,8 @@ use crate::input::BoundedLines;
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Number of leading lines that are searched for a header.
 const HEADER_SEARCH_LINES: usize = 20;
+/// The header's line number in a file without a header. Lines count from 1, so every row comes after it.
+const NO_HEADER: u64 = 0;
 const REQUIRED_COLUMNS: [&str; 2] = ["key", "value"];
 const COLUMNS: [&str; 5] = ["key", "value", "content_type", "content_encoding", "expires_at"];
 
@@ -29,7 +31,7 @@ const KEPT_BACKSLASHES: &str =
 /// The separator and the columns of a file.
 struct CsvLayout {
     separator: u8,
-    /// The line number of the CSV header; 0 if there is none.
+    /// The line number of the CSV header, or [`NO_HEADER`].
     header_line: u64,
     /// The columns' names in lower case.
     names: Vec<String>,
@@ -88,7 +90,8 @@ fn headerless_layout(sample: &str) -> Result<CsvLayout, Error> {
         _ if sample.trim().is_empty() => b',',
         _ => return Err(Error::Malformed("it has no header row with the columns key and value".to_owned())),
     };
-    Ok(CsvLayout { separator, header_line: 0, names: vec!["key".to_owned(), "value".to_owned()], is_padded: false })
+    let names = vec!["key".to_owned(), "value".to_owned()];
+    Ok(CsvLayout { separator, header_line: NO_HEADER, names, is_padded: false })
 }
 
 pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
@@ -109,6 +112,7 @@ pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryColl
                 collector.warn_at(place, "rows above the header are not imported");
             }
         } else if row.first_line < layout.header_line {
+            // The row starts above the header and runs into it, so a quoted cell has swallowed the header.
             collector.record(place, Err(QUOTED_HEADER.to_owned()));
         } else if let Some(error) = row.error {
             collector.record(place, Err(error.to_owned()));
@@ -143,13 +147,14 @@ fn keeps_quotes(cell: &CsvCell) -> bool {
 
 impl CsvLayout {
     fn check(&self, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
-        if self.header_line == 0 {
+        if self.header_line == NO_HEADER {
             collector.warn("there is no header row (key,value), so the first row is imported as data".to_owned());
         }
         for name in self.names.iter().filter(|name| !name.is_empty() && !COLUMNS.contains(&name.as_str())) {
             collector.unknown_field(name);
         }
-        match COLUMNS.iter().find(|column| self.names.iter().filter(|name| name == column).count() > 1) {
+        let repeated_column = COLUMNS.iter().find(|column| self.names.iter().filter(|name| name == column).count() > 1);
+        match repeated_column {
             Some(column) => {
                 Err(Error::Malformed(format!("line {}: the column {column} appears twice", self.header_line)))
             }
@@ -176,7 +181,7 @@ impl CsvLayout {
 
     /// Whether a row repeats the header, as in files that were concatenated.
     fn is_header(&self, cells: &[&str]) -> bool {
-        self.header_line > 0 && cells.iter().copied().map(column_name).eq(self.names.iter().cloned())
+        self.header_line != NO_HEADER && cells.iter().copied().map(column_name).eq(self.names.iter().cloned())
     }
 
     fn column_count_error(&self, found: usize) -> String {
@@ -191,7 +196,9 @@ impl CsvLayout {
         // Data under no heading is most likely the rest of a value whose separator was not quoted.
         let is_stray =
             |(index, cell): (usize, &&str)| !cell.is_empty() && self.names.get(index).is_none_or(String::is_empty);
-        let has_stray = cells.iter().enumerate().skip(position("key").unwrap_or(0)).any(is_stray);
+        // Cells to the left of the key, such as row numbers, need no heading.
+        let key_column = position("key").unwrap_or(0);
+        let has_stray = cells.iter().enumerate().skip(key_column).any(is_stray);
 
         let (key, value) = match (cell("key"), cell("value")) {
             (Some(key), Some(value)) if !has_stray => (key, value),

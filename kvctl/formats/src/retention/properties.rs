@@ -70,15 +70,20 @@ impl RetentionModel {
     }
 
     fn back_up(&mut self, kind: BackupKind, keep: usize) {
+        const OVERHEAD_BYTES: u64 = 2000;
+        const BYTES_PER_KEY: u64 = 100;
+
         let clock = self.now().saturating_add_signed(self.skew_hours * i64::try_from(HOUR).unwrap());
         let head = BackupHeader::new("prod", (kind != BackupKind::WithoutId).then(|| self.id()), b"", clock);
-        let mut name = name::for_new_backup(&head, true, true);
+        let (compressed, encrypted) = (true, true);
+        let mut name = name::for_new_backup(&head, compressed, encrypted);
         if kind != BackupKind::Uncounted {
             name = BackupContents { keys: self.keys, without_quorum: kind == BackupKind::WithoutQuorum }.add_to(&name);
         }
         self.taken.push(TakenBackup { name: name.clone(), cluster: self.cluster, keys: self.keys, kind });
+
         let name::ParsedBackupName { micros, series, contents } = name::parse(&name).unwrap();
-        let bytes = 2000 + 100 * self.keys;
+        let bytes = OVERHEAD_BYTES + BYTES_PER_KEY * self.keys;
         let new = BackupEntry { name, micros, series: series.unwrap(), contents, bytes, modified_micros: clock };
         self.stored.push(new.clone());
         if kind != BackupKind::Uncounted {
@@ -108,7 +113,11 @@ impl RetentionModel {
         let target = BackupSeries::new("prod", Some(&self.id()), b"");
         let wanted = BackupCriteria { target: Some(&target), ..BackupCriteria::default() };
         let Ok(chosen) = choice::choose(&self.stored, &wanted) else { return };
-        if chosen.micros > self.now() + HOUR / 2 || (self.taken_backup(chosen).keys == 0 && chosen.contents.is_some()) {
+
+        // Clocks are wrong by whole hours, so half an hour separates a fast clock from a correct one.
+        let is_future_dated = chosen.micros > self.now() + HOUR / 2;
+        let is_known_empty = self.taken_backup(chosen).keys == 0 && chosen.contents.is_some();
+        if is_future_dated || is_known_empty {
             assert!(!choice::find_restore_concerns(&self.stored, chosen, &wanted, self.now()).is_empty(), "{chosen:?}");
         }
     }

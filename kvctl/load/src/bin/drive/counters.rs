@@ -30,7 +30,10 @@ pub(crate) async fn rates(nodes: &mut [Connection], warmup: f64, seconds: f64) -
     let before = read_sums(nodes).await?;
     clock::sleep_until(end).await;
     let after = read_sums(nodes).await?;
-    Ok(after.into_iter().zip(before.values()).map(|((name, last), first)| (name, (last - first) / seconds)).collect())
+
+    // Both readings have the same counters in the same order.
+    let readings = after.into_iter().zip(before.values());
+    Ok(readings.map(|((name, at_end), at_start)| (name, (at_end - at_start) / seconds)).collect())
 }
 
 async fn read_sums(nodes: &mut [Connection]) -> Result<Counts, LoadFailure> {

@@ -34,6 +34,8 @@ impl DirectClient {
         Ok(self.replicas[key].and_then(|node| self.connections.get_mut(&node)).unwrap_or(&mut self.entry))
     }
 
+    /// Asks the entry node for a replica of the key, and connects to it. Returns the replica's index in [`NODES`], or
+    /// `None` if the entry node names no replica.
     async fn locate(&mut self, key: &str) -> Result<Option<usize>, LoadFailure> {
         let path = format!("/v1/kv/{key}");
         let header = (KV_LOCATE, HeaderValue::from_static("true"));
