@@ -117,7 +117,7 @@ impl Aws {
             desired.iter().find(|resource| resource.key.kind == Kind::Certificate && resource.key.role == "lb");
         let Some(resource) = imported else { return Ok(()) };
 
-        // `configure` reimports a certificate that ends soon.
+        // This made-up difference tells `configure` that the certificate expires soon, which makes it reimport.
         let changes = [FieldDifference {
             field: "ends soon".to_owned(),
             from: "true".to_owned(),
@@ -131,7 +131,8 @@ impl Aws {
         Ok(())
     }
 
-    /// Writes the continuation parameters of a long token list, before Terraform creates the first parameter.
+    /// Writes the part of the token list that does not fit in its first SSM parameter to further parameters.
+    /// Terraform creates the first one afterwards.
     ///
     /// # Errors
     /// See [`Aws::renew_parameter`].
@@ -180,6 +181,7 @@ impl Aws {
         bucket::release(&self.clients, name).await
     }
 
+    /// Runs the queries that `is_chosen` selects, without checking that their results are consistent.
     async fn observe_once(
         &self,
         cluster: &str,
@@ -189,22 +191,25 @@ impl Aws {
         let scope = ObservationScope::new(cluster, desired).with_former_roles(self.clients.region());
         let mut observed = ObservedCluster { cluster: cluster.to_owned(), ..ObservedCluster::default() };
         let is_desired = |kind: &Kind| scope.desired_of_kind(*kind).next().is_some();
-        let (alert_queries, needed): (Vec<_>, Vec<_>) = by_kind::queries(&self.clients, &scope)
-            .into_iter()
-            .filter(is_chosen)
-            .partition(|query| matches!(query.kinds, [kind @ (Kind::Topic | Kind::Alarm)] if !is_desired(kind)));
+        let is_for_unwanted_alerts = |query: &ObservationQuery<'_>| match query.kinds {
+            [kind @ (Kind::Topic | Kind::Alarm)] => !is_desired(kind),
+            _ => false,
+        };
+        let (leftover_alert_queries, required_queries): (Vec<_>, Vec<_>) =
+            by_kind::queries(&self.clients, &scope).into_iter().filter(is_chosen).partition(is_for_unwanted_alerts);
 
-        for query in try_join_all(needed.into_iter().map(ObservationQuery::run)).await? {
-            match query {
+        for result in try_join_all(required_queries.into_iter().map(ObservationQuery::run)).await? {
+            match result {
                 Ok(found) => observed.found.extend(found),
-                Err(unseen) => observed.unseen.push(unseen),
+                Err(denied_kinds) => observed.unseen.push(denied_kinds),
             }
         }
 
-        // Only a cluster that has had alerts can have leftovers. Its operators may have lost the permission to see them.
-        if observed.of(Kind::Bucket).any(|bucket| bucket.tags.contains_key(ALERTS_TAG)) {
-            let leftovers = try_join_all(alert_queries.into_iter().map(ObservationQuery::run)).await?;
-            observed.found.extend(leftovers.into_iter().flatten().flatten());
+        let has_had_alerts = observed.of(Kind::Bucket).any(|bucket| bucket.tags.contains_key(ALERTS_TAG));
+        if has_had_alerts {
+            let results = try_join_all(leftover_alert_queries.into_iter().map(ObservationQuery::run)).await?;
+            // A denied query is ignored: with alerts turned off, the operator may no longer be allowed to list them.
+            observed.found.extend(results.into_iter().filter_map(Result::ok).flatten());
         }
         Ok(observed)
     }

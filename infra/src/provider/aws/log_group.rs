@@ -25,7 +25,7 @@ const DESCRIBE: &str = "logs:DescribeLogGroups";
 const LIST_TAGS: &str = "logs:ListTagsForResource";
 const TAG: &str = "logs:TagResource";
 
-/// Returns the log groups with a desired name.
+/// Returns the log groups with a desired name, except any that is deleted before its tags are read.
 pub(super) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
@@ -73,7 +73,7 @@ fn to_tag_map(tags: &Tags) -> HashMap<String, String> {
     tags.clone().into_iter().collect()
 }
 
-/// Creates the log group. AWS rejects a duplicate name.
+/// Creates the log group. The call is safe to repeat, because AWS rejects a duplicate name.
 pub(super) async fn create(cx: ResourceContext<'_>, _spec: &LogGroup, _token: &str) -> Result<String, CloudFailure> {
     let call = cx
         .clients

@@ -54,9 +54,9 @@ where
     for _ in 0..MAX_PAGES {
         let (items, next) = page(token.take()).await?;
         all.extend(items);
-        match next.filter(|next| !next.is_empty()) {
-            None => return Ok(all),
-            next => token = next,
+        match next {
+            Some(next) if !next.is_empty() => token = Some(next),
+            _ => return Ok(all),
         }
     }
     Err(CloudFailure {

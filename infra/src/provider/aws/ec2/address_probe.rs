@@ -5,7 +5,7 @@
 
 use std::net::Ipv4Addr;
 
-use aws_sdk_ec2::types::{ResourceType, TagSpecification};
+use aws_sdk_ec2::types::{NetworkInterface, ResourceType, TagSpecification};
 
 use super::tags::{ec2_tags, filter, incomplete_response};
 use super::{existing_vpc, security_group};
@@ -38,29 +38,16 @@ pub async fn probe_addresses(
     // Interfaces that an interrupted probe left in the group are deleted with the new ones.
     let mut interfaces = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
     let mut addresses = Vec::new();
-    let mut outcome = Ok(());
+    let mut creation_failure = None;
     // No interface is deleted until all exist, so that EC2 cannot pick an address twice.
     for subnet in subnets {
-        let call = clients
-            .ec2
-            .create_network_interface()
-            .subnet_id(*subnet)
-            .groups(&group)
-            .tag_specifications(tag_specification(ResourceType::NetworkInterface, &tags));
-        let create = || async {
-            clients.call(CREATE, CallEffect::Create, call.clone().send()).await.map_err(classify_missing_group)
-        };
-        match with_retries(create).await {
-            Ok(response) => {
-                addresses.extend(
-                    response
-                        .network_interface()
-                        .and_then(|interface| interface.private_ip_address()?.parse::<Ipv4Addr>().ok()),
-                );
-                interfaces.extend(response.network_interface);
+        match create_interface(clients, subnet, &group, &tags).await {
+            Ok(created) => {
+                addresses.extend(created.as_ref().and_then(private_address));
+                interfaces.extend(created);
             }
             Err(failure) => {
-                outcome = Err(failure);
+                creation_failure = Some(failure);
                 break;
             }
         }
@@ -69,19 +56,41 @@ pub async fn probe_addresses(
     // A failed creation is reported only after this cleanup.
     for id in interfaces.iter().filter_map(|interface| interface.network_interface_id()) {
         let call = clients.ec2.delete_network_interface().network_interface_id(id);
-        none_if_not_found(
-            with_retries(|| clients.call("ec2:DeleteNetworkInterface", CallEffect::Idempotent, call.clone().send()))
-                .await,
-        )?;
+        let delete = || clients.call("ec2:DeleteNetworkInterface", CallEffect::Idempotent, call.clone().send());
+        none_if_not_found(with_retries(delete).await)?;
     }
     none_if_not_found(with_retries(|| security_group::delete(clients, &group)).await)?;
 
-    outcome?;
-    if addresses.len() == subnets.len() {
-        Ok(addresses)
-    } else {
-        Err(incomplete_response(CREATE, "address", FailureClass::Unknown))
+    if let Some(failure) = creation_failure {
+        return Err(failure);
     }
+    if addresses.len() != subnets.len() {
+        return Err(incomplete_response(CREATE, "address", FailureClass::Unknown));
+    }
+    Ok(addresses)
+}
+
+/// Creates a temporary interface. Returns `None` if EC2's response does not describe it.
+async fn create_interface(
+    clients: &AwsClients,
+    subnet: &str,
+    group: &str,
+    tags: &Tags,
+) -> Result<Option<NetworkInterface>, CloudFailure> {
+    let call = clients
+        .ec2
+        .create_network_interface()
+        .subnet_id(subnet)
+        .groups(group)
+        .tag_specifications(tag_specification(ResourceType::NetworkInterface, tags));
+    let create = || async {
+        clients.call(CREATE, CallEffect::Create, call.clone().send()).await.map_err(classify_missing_group)
+    };
+    Ok(with_retries(create).await?.network_interface)
+}
+
+fn private_address(interface: &NetworkInterface) -> Option<Ipv4Addr> {
+    interface.private_ip_address()?.parse().ok()
 }
 
 fn tag_specification(kind: ResourceType, tags: &Tags) -> TagSpecification {
@@ -122,6 +131,8 @@ fn classify_missing_group(failure: CloudFailure) -> CloudFailure {
     failure
 }
 
+/// Repeats `call` while EC2 throttles it or has not caught up with an earlier change. The last of the
+/// [`MAX_ATTEMPTS`] attempts follows the loop, and its result is final.
 async fn with_retries<T, F: Future<Output = Result<T, CloudFailure>>>(call: impl Fn() -> F) -> Result<T, CloudFailure> {
     for _ in 1..MAX_ATTEMPTS {
         match call().await {

@@ -30,13 +30,19 @@ pub(crate) async fn find_unlisted(
     if dangling.is_empty() {
         return Ok(Vec::new());
     }
-    let tagged = filter_tagged(clients, cluster, &dangling).await?;
-    // A VPC that kvctl created is needed even if it has lost its tag.
-    let own_vpcs =
-        dangling.iter().filter(|(kind, id)| *kind == Kind::Vpc && !tagged.contains(id) && is_own_vpc(id, found));
-    let own_vpcs: Vec<String> = own_vpcs.map(|(_, id)| id.clone()).collect();
-    let untagged_vpcs = vpc::filter_existing_ids(clients, &own_vpcs).await?;
-    let unlisted = dangling.into_iter().filter(|(_, id)| tagged.contains(id) || untagged_vpcs.contains(id));
+
+    let mut cluster_ids = filter_tagged(clients, cluster, &dangling).await?;
+
+    // A VPC that kvctl created still belongs to the cluster if someone has removed its tag.
+    let mut untagged_vpcs = Vec::new();
+    for (kind, id) in &dangling {
+        if *kind == Kind::Vpc && !cluster_ids.contains(id) && is_own_vpc(id, found) {
+            untagged_vpcs.push(id.clone());
+        }
+    }
+    cluster_ids.extend(vpc::filter_existing_ids(clients, &untagged_vpcs).await?);
+
+    let unlisted = dangling.into_iter().filter(|(_, id)| cluster_ids.contains(id));
     Ok(unlisted.collect())
 }
 
@@ -66,14 +72,16 @@ pub(crate) fn report_unlisted(cluster: &str, unlisted: &[UnlistedResource]) -> U
     }
 }
 
-/// Returns the unresolved references to resources that cannot be deleted while they are in use.
+/// Returns the resources that are missing from `found` but must exist, because a resource in `found` uses them and AWS
+/// refuses to delete them while it does.
 fn dangling_references(found: &[ObservedResource]) -> BTreeSet<UnlistedResource> {
     let listed: BTreeSet<(Kind, &str)> = found.iter().map(|resource| (resource.kind(), resource.id.as_str())).collect();
     let mut dangling = BTreeSet::new();
-    for resource in found.iter().filter(|resource| pins_its_references(resource)) {
+    for resource in found.iter().filter(|resource| blocks_deletion_of_references(resource)) {
         for (kind, reference) in resource.spec.typed_references() {
             let id = reference.to_string();
-            if can_be_pinned(kind) && !id.is_empty() && !listed.contains(&(kind, id.as_str())) {
+            let is_unlisted = !id.is_empty() && !listed.contains(&(kind, id.as_str()));
+            if is_unlisted && is_undeletable_while_in_use(kind) {
                 dangling.insert((kind, id));
             }
         }
@@ -81,8 +89,9 @@ fn dangling_references(found: &[ObservedResource]) -> BTreeSet<UnlistedResource>
     dangling
 }
 
-/// Returns whether `found` blocks the deletion of the resources that it refers to. Failed and deleting ones may not.
-const fn pins_its_references(found: &ObservedResource) -> bool {
+/// Returns whether AWS refuses to delete the resources that `found` refers to. A resource that has failed or is being
+/// deleted may have released them already.
+const fn blocks_deletion_of_references(found: &ObservedResource) -> bool {
     matches!(found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. })
         && matches!(
             found.spec,
@@ -98,7 +107,7 @@ const fn pins_its_references(found: &ObservedResource) -> bool {
         )
 }
 
-const fn can_be_pinned(kind: Kind) -> bool {
+const fn is_undeletable_while_in_use(kind: Kind) -> bool {
     matches!(kind, Kind::Vpc | Kind::Subnet | Kind::RouteTable | Kind::SecurityGroup | Kind::ElasticIp)
 }
 
@@ -111,8 +120,9 @@ async fn filter_tagged(
     let ids: Vec<String> = ids.iter().map(|(_, id)| id.clone()).collect();
     let mut tagged = BTreeSet::new();
     for chunk in ids.chunks(MAX_FILTER_VALUES) {
-        let chunk = aws_sdk_ec2::types::Filter::builder().name("resource-id").set_values(Some(chunk.to_vec())).build();
-        let filters = vec![filter("key", CLUSTER_TAG), filter("value", cluster), chunk];
+        let id_filter =
+            aws_sdk_ec2::types::Filter::builder().name("resource-id").set_values(Some(chunk.to_vec())).build();
+        let filters = vec![filter("key", CLUSTER_TAG), filter("value", cluster), id_filter];
         let page = |token| clients.ec2.describe_tags().set_filters(Some(filters.clone())).set_next_token(token).send();
         match clients.pages("ec2:DescribeTags", page, |response| (response.tags, response.next_token)).await {
             Ok(tags) => tagged.extend(tags.into_iter().filter_map(|tag| tag.resource_id)),

@@ -61,6 +61,7 @@ where
     classify_response(clients.read(action, call).await.map(|_| ()))
 }
 
+/// EC2 answers even a permitted dry run with an error. A success means that the endpoint ignored the dry-run flag.
 fn classify_response(response: Result<(), CloudFailure>) -> DryRunResult {
     match response {
         Ok(()) => DryRunResult::Executed,

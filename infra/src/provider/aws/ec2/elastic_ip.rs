@@ -14,7 +14,7 @@ use crate::observed::{ObservedResource, ResourceStatus};
 use crate::plan::FieldDifference;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
-use crate::provider::aws::client::pages::empty_if_not_found;
+use crate::provider::aws::client::pages::{convert_all, empty_if_not_found};
 use crate::provider::aws::operation::ResourceContext;
 use crate::provider::aws::scope::ObservationScope;
 use crate::provider::{CloudFailure, FailureClass};
@@ -37,11 +37,8 @@ pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
-    crate::provider::aws::client::pages::convert_all(
-        DESCRIBE,
-        &list(clients, &[cluster_filter(scope.cluster)]).await?,
-        to_observed,
-    )
+    let addresses = list(clients, &[cluster_filter(scope.cluster)]).await?;
+    convert_all(DESCRIBE, &addresses, to_observed)
 }
 
 fn to_observed(address: &types::Address) -> Option<ObservedResource> {

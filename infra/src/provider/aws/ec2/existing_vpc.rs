@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use aws_sdk_ec2::types::{NetworkInterface, RouteTable, VpcEndpoint};
+use aws_sdk_ec2::types::{NetworkAcl, NetworkInterface, RouteTable, VpcEndpoint};
 use ipnet::Ipv4Net;
 
 use super::tagged::observed_without_tags;
@@ -24,7 +24,10 @@ use crate::resource::{
     RouteTableAssociation, RouteTarget, SHARED_TAG, Spec,
 };
 
-/// The id of the existing VPC that desired resources are in.
+const ENDPOINT_ID_PREFIX: &str = "vpce-";
+
+/// The id of the existing VPC that the desired resources are in. Their security groups refer to such a VPC by id, and
+/// to one that kvctl creates by key.
 pub(crate) fn existing_vpc_id(desired: &[DesiredResource]) -> Option<&str> {
     desired.iter().find_map(|resource| match &resource.spec {
         Spec::SecurityGroup(group) => match &group.vpc {
@@ -63,8 +66,10 @@ pub async fn vpc_layout(
     let subnets = subnet::list(clients, &in_vpc).await?;
     let subnets = subnets.into_iter().filter_map(|subnet| subnet_layout(subnet, &tables)).collect();
 
-    let own = aws.observe_only(&[Kind::Instance, Kind::Parameter, Kind::LoadBalancer], cluster, desired).await?;
-    let balancers = own.found.iter().filter_map(|found| match &found.spec {
+    let observed = aws.observe_only(&[Kind::Instance, Kind::Parameter, Kind::LoadBalancer], cluster, desired).await?;
+    let is_shared = is_shared(clients, vpc.owner_id()).await?;
+    let interfaces = list_interfaces(clients, "vpc-id", id).await?;
+    let subnets_per_balancer = observed.found.iter().filter_map(|found| match &found.spec {
         Spec::LoadBalancer(balancer) => Some(&balancer.subnets),
         _ => None,
     });
@@ -72,20 +77,22 @@ pub async fn vpc_layout(
     Ok(Some(VpcLayout {
         id: id.to_owned(),
         cidr,
-        is_shared: is_shared(clients, vpc.owner_id()).await?,
+        is_shared,
         subnets,
-        taken: used_addresses(&list_interfaces(clients, "vpc-id", id).await?, &own, cluster),
-        nodes: node_addresses(&own, cluster),
-        balancer_subnets: balancers.flatten().map(ToString::to_string).collect(),
+        taken: used_addresses(&interfaces, &observed, cluster),
+        nodes: node_addresses(&observed, cluster),
+        balancer_subnets: subnets_per_balancer.flatten().map(ToString::to_string).collect(),
     }))
 }
 
 fn subnet_layout(subnet: aws_sdk_ec2::types::Subnet, tables: &[RouteTable]) -> Option<SubnetLayout> {
-    let routes = subnet_route_table(tables, subnet.subnet_id()?).map_or(&[][..], RouteTable::routes);
+    let routes = subnet_route_table(tables, subnet.subnet_id()?).map(RouteTable::routes).unwrap_or_default();
+    // Every route table has the VPC's local route, so no routes means that this account cannot see the table.
+    let is_table_visible = !routes.is_empty();
     let has_default_route = routes.iter().any(|route| route.destination_cidr_block() == Some("0.0.0.0/0"));
     Some(SubnetLayout {
         is_public: routes.iter().any(|route| matches!(route::route_target(route), RouteTarget::InternetGateway(_))),
-        is_isolated: !routes.is_empty() && !has_default_route,
+        is_isolated: is_table_visible && !has_default_route,
         cidr: subnet.cidr_block()?.parse().ok()?,
         free: u32::try_from(subnet.available_ip_address_count?).ok()?,
         id: subnet.subnet_id?,
@@ -94,20 +101,27 @@ fn subnet_layout(subnet: aws_sdk_ec2::types::Subnet, tables: &[RouteTable]) -> O
 }
 
 /// The addresses that the cluster's nodes already have, by node name.
-fn node_addresses(own: &ObservedCluster, cluster: &str) -> BTreeMap<String, Ipv4Addr> {
+fn node_addresses(observed: &ObservedCluster, cluster: &str) -> BTreeMap<String, Ipv4Addr> {
+    let is_in_cluster = |found: &&ObservedResource| found.cluster() == Some(cluster);
     let mut nodes = BTreeMap::new();
-    // The tag on a node's key outlives its instance.
-    for found in own.of(Kind::Parameter).chain(own.of(Kind::Instance)).filter(|found| found.cluster() == Some(cluster))
-    {
-        let (node, address) = match &found.spec {
-            Spec::Instance(instance) => (found.role(), Some(instance.address)),
-            // A parameter's role is `nodes/NAME/FILE`.
-            _ => (
-                found.role().and_then(|role| role.split('/').nth(1)),
-                found.tags.get(ADDRESS_TAG).and_then(|tag| tag.parse().ok()),
-            ),
-        };
-        nodes.extend(node.map(str::to_owned).zip(address));
+
+    // The SSM parameter with a node's private key is tagged with the node's address, and outlives the instance.
+    for parameter in observed.of(Kind::Parameter).filter(is_in_cluster) {
+        // The parameter's role is `nodes/NAME/FILE`.
+        if let Some(node) = parameter.role().and_then(|role| role.split('/').nth(1))
+            && let Some(address) = parameter.tags.get(ADDRESS_TAG).and_then(|tag| tag.parse().ok())
+        {
+            nodes.insert(node.to_owned(), address);
+        }
+    }
+
+    // The address of an existing instance overrides the tag.
+    for found in observed.of(Kind::Instance).filter(is_in_cluster) {
+        if let Some(node) = found.role()
+            && let Spec::Instance(instance) = &found.spec
+        {
+            nodes.insert(node.to_owned(), instance.address);
+        }
     }
     nodes
 }
@@ -121,20 +135,25 @@ fn used_addresses(interfaces: &[NetworkInterface], own: &ObservedCluster, cluste
     };
     let mut taken = BTreeMap::new();
     for interface in interfaces.iter().filter(|interface| !is_own(interface)) {
-        let assigned = interface
-            .private_ip_addresses()
-            .iter()
-            .filter_map(|address| address.private_ip_address())
-            .chain(interface.private_ip_address());
-        let prefixes =
-            interface.ipv4_prefixes().iter().filter_map(|prefix| prefix.ipv4_prefix()?.parse::<Ipv4Net>().ok());
-        let delegated = prefixes.flat_map(|prefix| ipnet::Ipv4AddrRange::new(prefix.network(), prefix.broadcast()));
-        let holder = interface.network_interface_id().unwrap_or_default();
-        taken.extend(
-            assigned.filter_map(|text| text.parse().ok()).chain(delegated).map(|address| (address, holder.to_owned())),
-        );
+        let interface_id = interface.network_interface_id().unwrap_or_default();
+        for address in interface_addresses(interface) {
+            taken.insert(address, interface_id.to_owned());
+        }
     }
     taken
+}
+
+/// Returns an interface's private addresses, and every address of the prefixes that are delegated to it.
+fn interface_addresses(interface: &NetworkInterface) -> Vec<Ipv4Addr> {
+    let primary = interface.private_ip_address();
+    let listed = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
+    let mut addresses: Vec<Ipv4Addr> = listed.chain(primary).filter_map(|text| text.parse().ok()).collect();
+
+    let prefixes = interface.ipv4_prefixes().iter().filter_map(|prefix| prefix.ipv4_prefix()?.parse::<Ipv4Net>().ok());
+    for prefix in prefixes {
+        addresses.extend(ipnet::Ipv4AddrRange::new(prefix.network(), prefix.broadcast()));
+    }
+    addresses
 }
 
 pub(crate) async fn list_interfaces(
@@ -155,7 +174,8 @@ async fn is_shared(clients: &AwsClients, owner: Option<&str>) -> Result<bool, Cl
     Ok(owner.is_some_and(|owner| owner != account))
 }
 
-/// The owner's resources in the form that [`crate::verify::owner`] describes.
+/// Returns the existing VPC `id`, followed by those of its resources that decide where packets can go.
+/// [`crate::verify::owner`] follows the cluster's traffic through them.
 pub(crate) async fn observe_owner_resources(
     clients: &AwsClients,
     id: &str,
@@ -167,41 +187,20 @@ pub(crate) async fn observe_owner_resources(
     let subnets: Vec<ObservedResource> =
         subnet::list(clients, &in_vpc).await?.iter().filter_map(subnet::to_observed).collect();
     let tables = route_table::list(clients, &in_vpc).await?;
-    let reference = |id: &str| Reference::Id(id.to_owned());
-    for subnet in &subnets {
-        let Some(table) = subnet_route_table(&tables, &subnet.id).and_then(RouteTable::route_table_id) else {
-            continue;
-        };
-        let spec = RouteTableAssociation { table: reference(table), subnet: reference(&subnet.id) };
-        all.push(observed_without_tags(
-            format!("{}/table", subnet.id),
-            Spec::RouteTableAssociation(spec),
-            ResourceStatus::Ready,
-        ));
-    }
+    all.extend(subnets.iter().filter_map(|subnet| effective_table_association(&tables, &subnet.id)));
     all.extend(subnets);
     all.extend(observe_routes(clients, id, &tables).await?);
 
     for acl in network_acl::describe(clients, &in_vpc).await? {
         all.extend(network_acl_entry::observed_entries(&acl));
-        for subnet in acl.associations().iter().filter_map(|link| link.subnet_id()) {
-            let spec = NetworkAclAssociation {
-                acl: reference(acl.network_acl_id().unwrap_or_default()),
-                subnet: reference(subnet),
-            };
-            all.push(observed_without_tags(
-                format!("{subnet}/acl"),
-                Spec::NetworkAclAssociation(spec),
-                ResourceStatus::Ready,
-            ));
-        }
+        all.extend(acl_associations(&acl));
     }
-
     all.extend(nat_gateway::list(clients, &in_vpc).await?.iter().filter_map(nat_gateway::to_observed));
+
     let endpoints = gateway_endpoint::list(clients, &in_vpc).await?;
-    let groups: BTreeSet<String> =
+    let endpoint_groups: BTreeSet<String> =
         endpoints.iter().flat_map(VpcEndpoint::groups).filter_map(|group| group.group_id.clone()).collect();
-    all.extend(security_group_rule::observe(clients, &Vec::from_iter(groups)).await?);
+    all.extend(security_group_rule::observe(clients, &Vec::from_iter(endpoint_groups)).await?);
     all.extend(
         endpoints
             .iter()
@@ -209,19 +208,39 @@ pub(crate) async fn observe_owner_resources(
             .filter(|found| found.condition == ResourceStatus::Ready),
     );
 
-    // Tags such as ManagedBy must not be taken for the cluster's.
-    all.iter_mut().for_each(|found| found.tags.clear());
-    // The VPC is the first resource.
+    // The owner's tags, such as `ManagedBy`, could make these resources look like the cluster's own.
+    for found in &mut all {
+        found.tags.clear();
+    }
+    // This tag exists only in the result. It tells the caller that another account owns the VPC.
     if is_shared(clients, vpc.owner_id()).await?
-        && let Some(first) = all.first_mut()
+        && let Some(observed_vpc) = all.first_mut()
     {
-        first.tags.insert(SHARED_TAG.to_owned(), String::new());
+        observed_vpc.tags.insert(SHARED_TAG.to_owned(), String::new());
     }
     Ok(all)
 }
 
-/// Returns all routes. A participant in a shared VPC sees only the route of an S3 gateway endpoint, so the endpoint is
-/// inferred from that.
+/// Returns an association between `subnet` and the route table that it uses, even if that is the VPC's main table.
+fn effective_table_association(tables: &[RouteTable], subnet: &str) -> Option<ObservedResource> {
+    let table = subnet_route_table(tables, subnet)?.route_table_id()?;
+    let spec =
+        RouteTableAssociation { table: Reference::Id(table.to_owned()), subnet: Reference::Id(subnet.to_owned()) };
+    Some(observed_without_tags(format!("{subnet}/table"), Spec::RouteTableAssociation(spec), ResourceStatus::Ready))
+}
+
+fn acl_associations(acl: &NetworkAcl) -> Vec<ObservedResource> {
+    let acl_id = acl.network_acl_id().unwrap_or_default();
+    let to_observed = |subnet: &str| {
+        let spec =
+            NetworkAclAssociation { acl: Reference::Id(acl_id.to_owned()), subnet: Reference::Id(subnet.to_owned()) };
+        observed_without_tags(format!("{subnet}/acl"), Spec::NetworkAclAssociation(spec), ResourceStatus::Ready)
+    };
+    acl.associations().iter().filter_map(|association| association.subnet_id()).map(to_observed).collect()
+}
+
+/// Returns the routes of `tables`, and each S3 gateway endpoint that they lead to. The endpoint is inferred from its
+/// route, because an account that uses another account's VPC cannot list the endpoint itself.
 async fn observe_routes(
     clients: &AwsClients,
     vpc: &str,
@@ -235,34 +254,34 @@ async fn observe_routes(
     let s3_list = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
 
     let mut all = Vec::new();
-    for (table, route) in tables.iter().flat_map(|table| table.routes().iter().map(move |route| (table, route))) {
-        let Some(table) = table.route_table_id() else { continue };
-        let Some(destination) = route::route_destination(route) else { continue };
-        let mut destinations = vec![destination.to_owned()];
-        let target = route::route_target(route);
-        if let Some(list) = s3_list
-            && list.prefix_list_id() == Some(destination)
-            && let RouteTarget::Other(endpoint) = &target
-            && endpoint.starts_with("vpce-")
-        {
-            // `verify::owner` follows packets by address, so the prefix list is expanded to its blocks.
-            destinations = list.cidrs().to_vec();
-            let spec = GatewayEndpoint {
-                vpc: Reference::Id(vpc.to_owned()),
-                service: service.clone(),
-                tables: BTreeSet::new(),
-            };
-            all.push(observed_without_tags(endpoint.clone(), Spec::GatewayEndpoint(spec), ResourceStatus::Ready));
-        }
-
-        for destination in destinations {
-            let id = format!("{table}/{destination}");
-            all.push(observed_without_tags(
-                id,
-                Spec::Route(Route { table: Reference::Id(table.to_owned()), destination, target: target.clone() }),
-                ResourceStatus::Ready,
-            ));
+    for table in tables {
+        let Some(table_id) = table.route_table_id() else { continue };
+        for route in table.routes() {
+            let Some(destination) = route::route_destination(route) else { continue };
+            let target = route::route_target(route);
+            if let Some(s3_list) = s3_list
+                && s3_list.prefix_list_id() == Some(destination)
+                && let RouteTarget::Other(target_id) = &target
+                && target_id.starts_with(ENDPOINT_ID_PREFIX)
+            {
+                all.push(inferred_gateway_endpoint(target_id, vpc, &service));
+                // Packets are followed by address, so each block of the prefix list gets a route of its own.
+                all.extend(s3_list.cidrs().iter().map(|cidr| observed_route(table_id, cidr, target.clone())));
+            } else {
+                all.push(observed_route(table_id, destination, target));
+            }
         }
     }
     Ok(all)
+}
+
+fn inferred_gateway_endpoint(id: &str, vpc: &str, service: &str) -> ObservedResource {
+    let spec =
+        GatewayEndpoint { vpc: Reference::Id(vpc.to_owned()), service: service.to_owned(), tables: BTreeSet::new() };
+    observed_without_tags(id.to_owned(), Spec::GatewayEndpoint(spec), ResourceStatus::Ready)
+}
+
+fn observed_route(table: &str, destination: &str, target: RouteTarget) -> ObservedResource {
+    let spec = Route { table: Reference::Id(table.to_owned()), destination: destination.to_owned(), target };
+    observed_without_tags(format!("{table}/{destination}"), Spec::Route(spec), ResourceStatus::Ready)
 }

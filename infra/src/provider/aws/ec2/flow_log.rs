@@ -47,10 +47,11 @@ async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<SdkFlo
 fn to_observed(log: &SdkFlowLog) -> Option<ObservedResource> {
     let id = |reported: Option<&str>| Reference::Id(reported.unwrap_or_default().to_owned());
     let seconds = log.max_aggregation_interval().and_then(|seconds| u32::try_from(seconds).ok());
+    let role_name = log.deliver_logs_permission_arn().and_then(|arn| arn.rsplit('/').next());
     let spec = FlowLog {
         vpc: id(log.resource_id()),
         log_group: id(log.log_group_name().or(log.log_destination().map(parse_log_group_name))),
-        role: id(log.deliver_logs_permission_arn().and_then(|arn| arn.rsplit('/').next())),
+        role: id(role_name),
         traffic: log.traffic_type().map_or("", TrafficType::as_str).to_owned(),
         aggregation_seconds: seconds.unwrap_or(DEFAULT_AGGREGATION_SECONDS),
     };
@@ -71,10 +72,11 @@ fn status_of(log: &SdkFlowLog) -> ResourceStatus {
 fn create_request(
     cx: ResourceContext<'_>,
     spec: &FlowLog,
-    role: String,
+    role_arn: String,
 ) -> Result<CreateFlowLogsFluentBuilder, CloudFailure> {
     let group = cx.resolve(CREATE, &spec.log_group)?;
-    let destination = log_group_arn(&role, cx.clients.region(), group)
+    // The log group is in the same account as the role, so its ARN is derived from the role's.
+    let destination = log_group_arn(&role_arn, cx.clients.region(), group)
         .ok_or_else(|| incomplete_response(CREATE, "account in the role's ARN", FailureClass::Invalid))?;
     Ok(cx
         .clients
@@ -85,7 +87,7 @@ fn create_request(
         .traffic_type(TrafficType::from(spec.traffic.as_str()))
         .log_destination_type(LogDestinationType::CloudWatchLogs)
         .log_destination(destination)
-        .deliver_logs_permission_arn(role)
+        .deliver_logs_permission_arn(role_arn)
         .max_aggregation_interval(i32::try_from(spec.aggregation_seconds).unwrap_or(i32::MAX))
         .tag_specifications(tag_specification(ResourceType::VpcFlowLog, cx.resource)))
 }
@@ -135,8 +137,9 @@ fn check_items(action: &str, effect: CallEffect, items: &[UnsuccessfulItem]) -> 
     let Some(error) = items.first().and_then(UnsuccessfulItem::error) else { return Ok(()) };
     let code = error.code().unwrap_or("unknown error");
     let message = error.message().unwrap_or("no message");
-    // The HTTP status was 200, but the item's error is classified like a 400.
-    let class = classify(code, message, 400, effect);
+    // An item has no HTTP status of its own. With this one, only its code and message decide the class.
+    const BAD_REQUEST: u16 = 400;
+    let class = classify(code, message, BAD_REQUEST, effect);
     Err(CloudFailure { action: action.to_owned(), code: code.to_owned(), message: message.to_owned(), class })
 }
 

@@ -49,10 +49,11 @@ pub(crate) async fn observe(
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut endpoints = list(clients, &[cluster_filter(scope.cluster)]).await?;
     endpoints.retain(|endpoint| status_of(endpoint) != ResourceStatus::Gone);
-    let interfaces: Vec<ObservedResource> =
-        endpoints.iter().filter_map(super::interface_endpoint::to_observed).collect();
-    endpoints.retain(is_gateway);
-    Ok([convert_all(DESCRIBE, &endpoints, to_observed)?, interfaces].concat())
+    let (gateway_endpoints, other_endpoints): (Vec<_>, Vec<_>) = endpoints.into_iter().partition(is_gateway);
+
+    let mut all = convert_all(DESCRIBE, &gateway_endpoints, to_observed)?;
+    all.extend(other_endpoints.iter().filter_map(super::interface_endpoint::to_observed));
+    Ok(all)
 }
 
 fn to_observed(endpoint: &types::VpcEndpoint) -> Option<ObservedResource> {
@@ -133,6 +134,7 @@ pub(crate) async fn configure(
     repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
+/// Adds and removes route tables, so that the endpoint has a route in exactly the `desired` ones.
 async fn repair_tables(clients: &AwsClients, id: &str, desired: &BTreeSet<String>) -> Result<(), CloudFailure> {
     let endpoint = find_by_id(clients, id)
         .await?
@@ -141,13 +143,14 @@ async fn repair_tables(clients: &AwsClients, id: &str, desired: &BTreeSet<String
     if current == *desired {
         return Ok(());
     }
-    let non_empty = |tables: Vec<String>| Some(tables).filter(|tables| !tables.is_empty());
+
+    let none_if_empty = |tables: Vec<String>| if tables.is_empty() { None } else { Some(tables) };
     let call = clients
         .ec2
         .modify_vpc_endpoint()
         .vpc_endpoint_id(id)
-        .set_add_route_table_ids(non_empty(desired.difference(&current).cloned().collect()))
-        .set_remove_route_table_ids(non_empty(current.difference(desired).cloned().collect()))
+        .set_add_route_table_ids(none_if_empty(desired.difference(&current).cloned().collect()))
+        .set_remove_route_table_ids(none_if_empty(current.difference(desired).cloned().collect()))
         .send();
     clients.call(MODIFY, CallEffect::Idempotent, call).await.map(drop)
 }

@@ -37,21 +37,23 @@ pub async fn describe_image(clients: &AwsClients, image: &str) -> Result<Option<
 
 /// Returns the image for an AMI id or public SSM parameter, if it exists.
 pub(crate) async fn look_up_image(clients: &AwsClients, image: &str) -> Result<Option<Image>, CloudFailure> {
-    let id = if image.starts_with('/') {
+    let is_parameter_name = image.starts_with('/');
+    let id = if is_parameter_name {
         let action = "ssm:GetParameter";
-        let response =
-            none_if_not_found(clients.read(action, || clients.ssm.get_parameter().name(image).send()).await)?;
-        let Some(response) = response else { return Ok(None) };
+        let call = || clients.ssm.get_parameter().name(image).send();
+        let Some(response) = none_if_not_found(clients.read(action, call).await)? else { return Ok(None) };
         let value = response.parameter.and_then(|parameter| parameter.value);
         value.ok_or_else(|| incomplete_response(action, "value", FailureClass::Invalid))?
     } else {
         image.to_owned()
     };
+
     let response = clients.read("ec2:DescribeImages", || clients.ec2.describe_images().image_ids(&id).send()).await;
-    let gone = |failure: &CloudFailure| failure.class == FailureClass::Gone || failure.code.starts_with("InvalidAMIID");
+    let is_no_such_image =
+        |failure: &CloudFailure| failure.class == FailureClass::Gone || failure.code.starts_with("InvalidAMIID");
     match response {
         Ok(response) => Ok(response.images.unwrap_or_default().into_iter().next()),
-        Err(failure) if gone(&failure) => Ok(None),
+        Err(failure) if is_no_such_image(&failure) => Ok(None),
         Err(failure) => Err(failure),
     }
 }

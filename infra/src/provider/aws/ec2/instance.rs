@@ -3,6 +3,8 @@
 //! The image, user data and root volume apply only at launch (`instance_launch`). Security groups, metadata options and
 //! the instance profile are changed in place. A stopped instance is started, but none is ever stopped.
 
+use std::net::Ipv4Addr;
+
 use aws_sdk_ec2::operation::terminate_instances::builders::TerminateInstancesFluentBuilder;
 use aws_sdk_ec2::types::{
     self, Filter, HttpTokensState, IamInstanceProfileSpecification, InstanceAttributeName, InstanceStateName,
@@ -62,20 +64,21 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
-/// Returns the settings that an instance was launched with. Its user data is read only if the digest matches no desired
-/// instance.
+/// Returns the settings in the user data that an instance was launched with, or `None` if they are unreadable. `digest`
+/// is the hash of that user data.
 async fn read_boot_settings(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
     id: &str,
     digest: &str,
 ) -> Result<Option<BootSettings>, CloudFailure> {
-    let known = scope.desired_of_kind(Kind::Instance).find_map(|resource| match &resource.spec {
+    // A desired instance with the same digest has the same user data, which saves reading it from EC2.
+    let settings_from_spec = scope.desired_of_kind(Kind::Instance).find_map(|resource| match &resource.spec {
         Spec::Instance(desired) if desired.user_data_digest == digest => desired.started_with,
         _ => None,
     });
-    if known.is_some() {
-        return Ok(known);
+    if settings_from_spec.is_some() {
+        return Ok(settings_from_spec);
     }
 
     let call = || {
@@ -88,8 +91,8 @@ async fn read_boot_settings(
         response => response?,
     };
 
-    let script = response.and_then(|response| response.user_data).and_then(|text| text.value);
-    let script = script.and_then(|text| aws_smithy_types::base64::decode(text).ok());
+    let encoded = response.and_then(|response| response.user_data).and_then(|attribute| attribute.value);
+    let script = encoded.and_then(|text| aws_smithy_types::base64::decode(text).ok());
     Ok(script.and_then(|bytes| BootSettings::of_script(&String::from_utf8_lossy(&bytes))))
 }
 
@@ -101,10 +104,16 @@ fn state_name(instance: &types::Instance) -> &str {
 fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
     let digest = instance.tags().iter().find(|tag| tag.key() == Some(USER_DATA_TAG)).and_then(|tag| tag.value());
     let tokens = instance.metadata_options().and_then(|options| options.http_tokens());
+    // A terminating instance may already have lost its subnet and address.
+    let subnet = instance.subnet_id().unwrap_or("none");
+    let address = match instance.private_ip_address() {
+        Some(text) => text.parse().ok()?,
+        None => Ipv4Addr::UNSPECIFIED,
+    };
+
     let spec = Instance {
-        // A terminating instance may already have lost its subnet and address.
-        subnet: Reference::Id(instance.subnet_id().unwrap_or("none").to_owned()),
-        address: instance.private_ip_address().map_or(Some([0, 0, 0, 0].into()), |text| text.parse().ok())?,
+        subnet: Reference::Id(subnet.to_owned()),
+        address,
         instance_type: instance.instance_type().map_or("none", InstanceType::as_str).to_owned(),
         image: instance.image_id().unwrap_or_default().to_owned(),
         groups: attached_security_groups(instance)
@@ -112,8 +121,9 @@ fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
             .filter_map(|group| Some(Reference::Id(group.group_id()?.to_owned())))
             .collect(),
         profile: profile_name(instance).map(|name| Reference::Id(name.to_owned())),
-        user_data: String::new(),
         user_data_digest: digest.unwrap_or_default().to_owned(),
+        // EC2's listing lacks the next three fields. `observe` fills in `started_with` afterwards.
+        user_data: String::new(),
         started_with: None,
         kms_key: None,
         metadata_tokens_required: tokens == Some(&HttpTokensState::Required),
@@ -225,13 +235,14 @@ async fn put_groups(clients: &AwsClients, id: &str, spec: &Instance, ids: &Resou
 
 /// Associates, replaces or removes the instance profile.
 async fn put_profile(clients: &AwsClients, id: &str, spec: &Instance, ids: &ResourceIds) -> Result<(), CloudFailure> {
-    let list = "ec2:DescribeIamInstanceProfileAssociations";
+    let describe_action = "ec2:DescribeIamInstanceProfileAssociations";
     let page = |token| {
         let call = clients.ec2.describe_iam_instance_profile_associations().filters(filter("instance-id", id));
         call.set_next_token(token).send()
     };
-    let associations =
-        clients.pages(list, page, |response| (response.iam_instance_profile_associations, response.next_token)).await?;
+    let associations = clients
+        .pages(describe_action, page, |response| (response.iam_instance_profile_associations, response.next_token))
+        .await?;
     let current =
         associations.into_iter().find(is_active_association).and_then(|association| association.association_id);
 
@@ -285,14 +296,20 @@ fn polled_status(instance: &types::Instance) -> Result<ResourceStatus, CloudFail
 /// Returns EC2's reason for shutting the instance down, unless a user requested it.
 fn termination_reason(instance: &types::Instance) -> Option<String> {
     let reason = instance.state_reason()?;
-    let code = reason.code().filter(|code| code.contains('.') && *code != "Client.UserInitiatedShutdown")?;
+    let code = reason.code()?;
+    // EC2's reasons for a shutdown have the form `Server.…` or `Client.…`.
+    let is_shutdown_code = code.contains('.');
+    if !is_shutdown_code || code == "Client.UserInitiatedShutdown" {
+        return None;
+    }
+
     let message = reason.message().unwrap_or_default();
     let text = if message.starts_with(code) { message.to_owned() } else { format!("{code}: {message}") };
     // EC2 also reports an unusable KMS key as an internal error.
-    let about_key = code.contains("KMS") || code == "Client.InternalError";
+    let may_be_key_problem = code.contains("KMS") || code == "Client.InternalError";
     let advice = "; check that the KMS key of the disks (`kms_key`, else the account's default EBS key) is enabled and \
                   that this identity may use it";
-    Some(if about_key { text + advice } else { text })
+    Some(if may_be_key_problem { text + advice } else { text })
 }
 
 fn delete_request(clients: &AwsClients, id: &str) -> TerminateInstancesFluentBuilder {

@@ -25,7 +25,8 @@ const METADATA_HOPS: i32 = 1;
 
 /// Returns the AMI id, resolving `image` if it is an SSM parameter.
 async fn image_id(clients: &AwsClients, image: &str) -> Result<String, CloudFailure> {
-    if !image.starts_with('/') {
+    let is_parameter_name = image.starts_with('/');
+    if !is_parameter_name {
         return Ok(image.to_owned());
     }
     let action = "ssm:GetParameter";

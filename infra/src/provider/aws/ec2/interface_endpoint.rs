@@ -70,8 +70,8 @@ pub(crate) async fn create(
     spec: &InterfaceEndpoint,
     token: &str,
 ) -> Result<String, CloudFailure> {
-    let response =
-        cx.clients.call(CREATE, CallEffect::Create, create_request(cx, spec)?.client_token(token).send()).await?;
+    let call = create_request(cx, spec)?.client_token(token).send();
+    let response = cx.clients.call(CREATE, CallEffect::Create, call).await?;
     response
         .vpc_endpoint
         .and_then(|endpoint| endpoint.vpc_endpoint_id)
@@ -100,6 +100,7 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     if ["subnets", "groups", "private dns"].iter().any(|field| field_differs(changes, field)) {
         let current = find_by_id(cx.clients, id).await?.ok_or_else(|| not_found(MODIFY, id))?;
+        // An empty difference is `None`, which leaves its parameter out of the request.
         let difference = |ids: &[String], excluded: &[String]| {
             let remaining: Vec<String> = ids.iter().filter(|id| !excluded.contains(id)).cloned().collect();
             if remaining.is_empty() { None } else { Some(remaining) }

@@ -64,12 +64,13 @@ fn attached_vpc_id(gateway: &types::InternetGateway) -> Option<&str> {
 }
 
 fn status_of(gateway: &types::InternetGateway) -> ResourceStatus {
-    let transition = attachments(gateway).filter_map(InternetGatewayAttachment::state).find_map(|state| match state {
-        AttachmentStatus::Attaching | AttachmentStatus::Detaching => Some(state.as_str().to_owned()),
-        // The documentation says `attached`, the service says `available`.
-        _ => None,
-    });
-    transition.map_or(ResourceStatus::Ready, |state| ResourceStatus::Pending { state })
+    // Only the transitional states are matched, because EC2 reports the documented state `attached` as `available`.
+    for state in attachments(gateway).filter_map(InternetGatewayAttachment::state) {
+        if matches!(state, AttachmentStatus::Attaching | AttachmentStatus::Detaching) {
+            return ResourceStatus::Pending { state: state.as_str().to_owned() };
+        }
+    }
+    ResourceStatus::Ready
 }
 
 fn create_request(cx: ResourceContext<'_>) -> CreateInternetGatewayFluentBuilder {
@@ -100,24 +101,32 @@ pub(crate) async fn configure(
     spec: &InternetGateway,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let desired = spec.vpc.as_ref().map(|vpc| cx.resolve(ATTACH, vpc)).transpose()?;
-    if field_differs(changes, "attached to") {
-        let current = find_by_id(cx.clients, id).await?;
-        let current = current.as_ref().and_then(attached_vpc_id);
-        if current != desired {
-            if let Some(vpc) = current {
-                detach(cx.clients, id, vpc).await?;
-            }
-            if let Some(vpc) = desired {
-                attach(cx.clients, id, vpc).await?;
-            }
-        }
-    } else if changes.is_none()
-        && let Some(vpc) = desired
-    {
+    let desired_vpc = spec.vpc.as_ref().map(|vpc| cx.resolve(ATTACH, vpc)).transpose()?;
+    let is_new = changes.is_none();
+    if is_new && let Some(vpc) = desired_vpc {
         attach(cx.clients, id, vpc).await?;
     }
+    if field_differs(changes, "attached to") {
+        repair_attachment(cx.clients, id, desired_vpc).await?;
+    }
     repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+/// Moves the gateway to `desired_vpc`, or only detaches it if that is `None`.
+async fn repair_attachment(clients: &AwsClients, id: &str, desired_vpc: Option<&str>) -> Result<(), CloudFailure> {
+    let gateway = find_by_id(clients, id).await?;
+    let current_vpc = gateway.as_ref().and_then(attached_vpc_id);
+    if current_vpc == desired_vpc {
+        return Ok(());
+    }
+
+    if let Some(vpc) = current_vpc {
+        detach(clients, id, vpc).await?;
+    }
+    if let Some(vpc) = desired_vpc {
+        attach(clients, id, vpc).await?;
+    }
+    Ok(())
 }
 
 fn attach_request(clients: &AwsClients, id: &str, vpc: &str) -> AttachInternetGatewayFluentBuilder {

@@ -107,6 +107,7 @@ pub(crate) async fn create(
     switch_acl(cx.clients, spec, cx.ids).await
 }
 
+/// Associates the subnet with the desired ACL, unless it already is. Returns the model's id of the association.
 async fn switch_acl(
     clients: &AwsClients,
     spec: &NetworkAclAssociation,
@@ -143,7 +144,7 @@ pub(crate) async fn configure(
     spec: &NetworkAclAssociation,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    if changes.is_none_or(<[_]>::is_empty) {
+    if changes.unwrap_or_default().is_empty() {
         return Ok(());
     }
     switch_acl(cx.clients, spec, cx.ids).await.map(|_| ())
@@ -160,6 +161,7 @@ pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFa
     clients.call(REPLACE, CallEffect::Idempotent, delete_request(clients, id).await?.send()).await.map(drop)
 }
 
+/// Builds the request that returns the subnet to the VPC's default ACL. Fails with "not found" if it already uses that.
 async fn delete_request(
     clients: &AwsClients,
     id: &str,
@@ -178,12 +180,13 @@ pub(crate) fn may_create<'a>(
 ) -> Result<Vec<DryRun<'a>>, CloudFailure> {
     let subnet = cx.resolve(REPLACE, &spec.subnet)?.to_owned();
     let acl = cx.resolve(REPLACE, &spec.acl)?.to_owned();
-    let call = async move {
+    // The request needs the id of the subnet's current association. A subnet that is only planned has none to look up.
+    let build_request = async move {
         let current = if is_placeholder(&subnet) { None } else { find_by_subnet(cx.clients, &subnet).await? };
         let association = current.map_or_else(|| placeholder_id("aclassoc"), |current| current.association);
         Ok(replace_request(cx.clients, &association, &acl))
     };
-    Ok(vec![probe!(cx.clients, REPLACE, lookup call)])
+    Ok(vec![probe!(cx.clients, REPLACE, lookup build_request)])
 }
 
 pub(crate) fn may_delete<'a>(clients: &'a AwsClients, id: &str, _spec: &NetworkAclAssociation) -> Vec<DryRun<'a>> {

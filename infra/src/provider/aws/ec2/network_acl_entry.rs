@@ -26,6 +26,7 @@ const REPLACE: &str = "ec2:ReplaceNetworkAclEntry";
 /// The highest assignable entry number. The implicit final deny is 32767.
 const MAX_ENTRY_NUMBER: i32 = 32766;
 // IP protocol numbers.
+const ALL_PROTOCOLS: &str = "-1";
 const ICMP: &str = "1";
 const TCP: &str = "6";
 const UDP: &str = "17";
@@ -56,20 +57,24 @@ fn to_spec(acl: &str, entry: &SdkAclEntry) -> Option<NetworkAclEntry> {
 }
 
 fn parse_entry(acl: &str, entry: &SdkAclEntry) -> Option<NetworkAclEntry> {
-    let protocol = normalize_protocol(entry.protocol().unwrap_or("-1"));
-    let ports = entry.port_range().and_then(|ports| Some(PortRange { from: ports.from()?, to: ports.to()? }));
-    let icmp = entry.icmp_type_code().and_then(|icmp| Some(PortRange { from: icmp.r#type()?, to: icmp.code()? }));
+    let protocol = normalize_protocol(entry.protocol().unwrap_or(ALL_PROTOCOLS));
+    let ports = match protocol {
+        TCP | UDP => entry.port_range().and_then(|ports| Some(PortRange { from: ports.from()?, to: ports.to()? })),
+        // ICMP has no ports, so the model stores the ICMP type in `from` and the code in `to`.
+        ICMP | ICMPV6 => {
+            let type_and_code =
+                entry.icmp_type_code().and_then(|icmp| Some(PortRange { from: icmp.r#type()?, to: icmp.code()? }));
+            Some(type_and_code.unwrap_or(ANY_ICMP))
+        }
+        _ => None,
+    };
+
     Some(NetworkAclEntry {
         acl: Reference::Id(acl.to_owned()),
         direction: if entry.egress().unwrap_or_default() { Direction::Out } else { Direction::In },
         number: u16::try_from(entry.rule_number()?).ok()?,
         allow: entry.rule_action() == Some(&RuleAction::Allow),
-        ports: match protocol {
-            TCP | UDP => ports,
-            // AWS always reports type and code. If they are missing, assume that all match.
-            ICMP | ICMPV6 => Some(icmp.unwrap_or(ANY_ICMP)),
-            _ => None,
-        },
+        ports,
         protocol: protocol.to_owned(),
         cidr: entry.cidr_block().or(entry.ipv6_cidr_block()).unwrap_or_default().to_owned(),
     })
@@ -82,7 +87,7 @@ fn normalize_protocol(reported: &str) -> &str {
         "udp" => UDP,
         "icmp" => ICMP,
         "icmpv6" => ICMPV6,
-        "all" => "-1",
+        "all" => ALL_PROTOCOLS,
         other => other,
     }
 }
@@ -155,11 +160,11 @@ pub(crate) async fn create(
 /// Finds the entry by direction and number. The cluster owns the ACL, so a differing entry is adopted and corrected.
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &NetworkAclEntry) -> Result<Vec<String>, CloudFailure> {
     let acl = cx.resolve(DESCRIBE, &spec.acl)?;
-    let list = network_acl::find_by_id(cx.clients, acl).await?;
+    let observed_acl = network_acl::find_by_id(cx.clients, acl).await?;
     let is_match = |entry: &SdkAclEntry| {
         to_spec(acl, entry).is_some_and(|seen| (seen.direction, seen.number) == (spec.direction, spec.number))
     };
-    let exists = list.is_some_and(|list| list.entries().iter().any(is_match));
+    let exists = observed_acl.is_some_and(|observed| observed.entries().iter().any(is_match));
     Ok(if exists { vec![format_id(acl, spec)] } else { Vec::new() })
 }
 
@@ -170,7 +175,8 @@ pub(crate) async fn configure(
     spec: &NetworkAclEntry,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    if changes.is_some_and(<[_]>::is_empty) {
+    let is_unchanged = matches!(changes, Some([]));
+    if is_unchanged {
         return Ok(());
     }
     let call =

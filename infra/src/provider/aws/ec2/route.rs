@@ -46,13 +46,11 @@ pub(crate) fn route_destination(route: &types::Route) -> Option<&str> {
 
 /// Returns a route's target, or `None` for routes that AWS manages.
 fn deletable_target(route: &types::Route) -> Option<RouteTarget> {
-    let local = route.gateway_id() == Some("local") || route.origin() == Some(&RouteOrigin::CreateRouteTable);
-    if local || route.origin() == Some(&RouteOrigin::EnableVgwRoutePropagation) {
-        return None;
-    }
-    // AWS creates and deletes a gateway endpoint's route with the endpoint.
-    let endpoint = route.gateway_id().is_some_and(|gateway| gateway.starts_with("vpce-"));
-    if endpoint && route.destination_prefix_list_id().is_some() {
+    let is_local = route.gateway_id() == Some("local") || route.origin() == Some(&RouteOrigin::CreateRouteTable);
+    let is_propagated_from_vpn = route.origin() == Some(&RouteOrigin::EnableVgwRoutePropagation);
+    let belongs_to_gateway_endpoint = route.gateway_id().is_some_and(|gateway| gateway.starts_with("vpce-"))
+        && route.destination_prefix_list_id().is_some();
+    if is_local || is_propagated_from_vpn || belongs_to_gateway_endpoint {
         return None;
     }
     Some(route_target(route))
@@ -104,11 +102,15 @@ fn parse_id<'a>(action: &str, id: &'a str) -> Result<(&'a str, &'a str), CloudFa
 
 /// Returns the IPv4, IPv6 and prefix list parameters for a destination. Exactly one is set.
 fn destination_params(destination: &str) -> [Option<String>; 3] {
-    let destination = Some(destination.to_owned());
-    match destination.as_deref() {
-        Some(text) if text.starts_with("pl-") => [None, None, destination],
-        Some(text) if text.contains(':') => [None, destination, None],
-        _ => [destination, None, None],
+    let is_prefix_list = destination.starts_with("pl-");
+    let is_ipv6 = destination.contains(':');
+    let value = Some(destination.to_owned());
+    if is_prefix_list {
+        [None, None, value]
+    } else if is_ipv6 {
+        [None, value, None]
+    } else {
+        [value, None, None]
     }
 }
 
@@ -121,20 +123,15 @@ struct RouteTargetParams {
     transit_gateway: Option<String>,
 }
 
-fn desired_target(action: &str, target: &RouteTarget, ids: &ResourceIds) -> Result<RouteTargetParams, CloudFailure> {
-    let none = RouteTargetParams::default();
-    Ok(match target {
-        RouteTarget::InternetGateway(id) => {
-            RouteTargetParams { gateway: Some(resolve_reference(action, id, ids)?.to_owned()), ..none }
-        }
-        RouteTarget::NatGateway(id) => {
-            RouteTargetParams { nat_gateway: Some(resolve_reference(action, id, ids)?.to_owned()), ..none }
-        }
-        RouteTarget::Other(id) if id.starts_with("pcx-") => RouteTargetParams { peering: Some(id.clone()), ..none },
-        RouteTarget::Other(id) if id.starts_with("tgw-") => {
-            RouteTargetParams { transit_gateway: Some(id.clone()), ..none }
-        }
-        RouteTarget::Other(id) if id.starts_with("vgw-") => RouteTargetParams { gateway: Some(id.clone()), ..none },
+/// Puts the target's id into the request parameter that EC2 has for its type.
+fn target_params(action: &str, target: &RouteTarget, ids: &ResourceIds) -> Result<RouteTargetParams, CloudFailure> {
+    let mut params = RouteTargetParams::default();
+    match target {
+        RouteTarget::InternetGateway(id) => params.gateway = Some(resolve_reference(action, id, ids)?.to_owned()),
+        RouteTarget::NatGateway(id) => params.nat_gateway = Some(resolve_reference(action, id, ids)?.to_owned()),
+        RouteTarget::Other(id) if id.starts_with("pcx-") => params.peering = Some(id.clone()),
+        RouteTarget::Other(id) if id.starts_with("tgw-") => params.transit_gateway = Some(id.clone()),
+        RouteTarget::Other(id) if id.starts_with("vgw-") => params.gateway = Some(id.clone()),
         RouteTarget::Other(id) => {
             return Err(CloudFailure {
                 action: action.to_owned(),
@@ -143,12 +140,13 @@ fn desired_target(action: &str, target: &RouteTarget, ids: &ResourceIds) -> Resu
                 class: FailureClass::Invalid,
             });
         }
-    })
+    }
+    Ok(params)
 }
 
 fn create_request(cx: ResourceContext<'_>, spec: &Route) -> Result<CreateRouteFluentBuilder, CloudFailure> {
     let table = cx.resolve(CREATE, &spec.table)?;
-    let target = desired_target(CREATE, &spec.target, cx.ids)?;
+    let target = target_params(CREATE, &spec.target, cx.ids)?;
     let [v4, v6, list] = destination_params(&spec.destination);
     Ok(cx
         .clients
@@ -183,7 +181,7 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     let (table, destination) = parse_id(REPLACE, id)?;
-    // An adopted route may have any target. The cluster owns the table, so the route is corrected.
+    // `changes` is `None` if the route turned out to exist already, so its target has not been compared yet.
     let is_correct = match changes {
         Some(_) => !field_differs(changes, "target"),
         None => has_desired_target(cx.clients, id, spec, cx.ids).await?,
@@ -192,7 +190,7 @@ pub(crate) async fn configure(
         return Ok(());
     }
 
-    let target = desired_target(REPLACE, &spec.target, cx.ids)?;
+    let target = target_params(REPLACE, &spec.target, cx.ids)?;
     let [v4, v6, list] = destination_params(destination);
     let call = cx
         .clients
@@ -224,12 +222,13 @@ async fn has_desired_target(
     ids: &ResourceIds,
 ) -> Result<bool, CloudFailure> {
     let (table, destination) = parse_id(DESCRIBE, id)?;
-    let intended = desired_target(DESCRIBE, &spec.target, ids)?;
+    let intended = target_params(DESCRIBE, &spec.target, ids)?;
     let table = route_table::find_by_id(clients, table).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
     let route = table.routes().iter().find(|route| route_destination(route) == Some(destination));
-    // An observed target is already an id, so resolving it needs no lookup.
-    let is_intended = |seen: RouteTarget| desired_target(DESCRIBE, &seen, ids).is_ok_and(|seen| seen == intended);
-    Ok(route.and_then(deletable_target).is_some_and(is_intended))
+    let Some(current_target) = route.and_then(deletable_target) else { return Ok(false) };
+
+    // The conversion fails only for a type of target that kvctl never creates, which cannot be the desired one.
+    Ok(target_params(DESCRIBE, &current_target, ids).is_ok_and(|current| current == intended))
 }
 
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {
@@ -310,7 +309,7 @@ mod tests {
     #[test]
     fn every_target_has_a_parameter_of_its_own() {
         let set = |id: &str| {
-            let target = desired_target(CREATE, &RouteTarget::Other(id.to_owned()), &ResourceIds::new()).ok()?;
+            let target = target_params(CREATE, &RouteTarget::Other(id.to_owned()), &ResourceIds::new()).ok()?;
             let RouteTargetParams { gateway, nat_gateway, peering, transit_gateway } = target;
             Some([gateway, nat_gateway, peering, transit_gateway].map(|one| one.is_some()))
         };

@@ -33,10 +33,14 @@ pub(crate) async fn observe_associations(
     let mut all = associations_of(tables);
     for chunk in subnets.chunks(MAX_FILTER_VALUES) {
         let filter = types::Filter::builder().name(BY_SUBNET).set_values(Some(chunk.to_vec())).build();
-        let others = route_table::list(clients, &[filter]).await?;
-        // These tables may also be associated with foreign subnets.
-        let is_requested = |found: &ObservedResource| subnets.iter().any(|subnet| parse_id(&found.id).0 == subnet);
-        all.extend(associations_of(&others).into_iter().filter(is_requested));
+        let tables_of_subnets = route_table::list(clients, &[filter]).await?;
+        // These tables may also be associated with subnets that the caller did not ask for.
+        for association in associations_of(&tables_of_subnets) {
+            let (subnet, _) = parse_id(&association.id);
+            if subnets.iter().any(|requested| requested == subnet) {
+                all.push(association);
+            }
+        }
     }
     all.sort_by(|a, b| a.id.cmp(&b.id));
     all.dedup_by(|a, b| a.id == b.id);
@@ -131,22 +135,27 @@ pub(crate) async fn configure(
     spec: &RouteTableAssociation,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    if changes.is_some() && !field_differs(changes, "table") {
-        return Ok(());
-    }
-    let table = cx.resolve(REPLACE, &spec.table)?;
-    let (subnet, _) = parse_id(id);
-    let current = list_by_subnet(cx.clients, subnet).await?;
-    let has_table = current.iter().any(|found| match &found.spec {
-        Spec::RouteTableAssociation(association) => association.table == Reference::Id(table.to_owned()),
-        _ => false,
-    });
-    if has_table {
+    // An adopted association existed before kvctl tried to create it, so it may be with any table.
+    let is_adopted = changes.is_none();
+    let may_have_wrong_table = is_adopted || field_differs(changes, "table");
+    if !may_have_wrong_table {
         return Ok(());
     }
 
-    // An earlier attempt may have succeeded without a response, which changes the association's id.
-    let (_, association_id) = parse_id(current.first().map_or(id, |found| found.id.as_str()));
+    let table = cx.resolve(REPLACE, &spec.table)?;
+    let (subnet, _) = parse_id(id);
+    let current = list_by_subnet(cx.clients, subnet).await?;
+    let has_desired_table = current.iter().any(|found| match &found.spec {
+        Spec::RouteTableAssociation(association) => association.table == Reference::Id(table.to_owned()),
+        _ => false,
+    });
+    if has_desired_table {
+        return Ok(());
+    }
+
+    // `id` may be out of date, because every replacement gives the association a new id.
+    let current_id = current.first().map_or(id, |found| found.id.as_str());
+    let (_, association_id) = parse_id(current_id);
     let call =
         cx.clients.ec2.replace_route_table_association().association_id(association_id).route_table_id(table).send();
     cx.clients.call(REPLACE, CallEffect::Idempotent, call).await.map(drop)

@@ -47,6 +47,8 @@ async fn list_cluster_groups(
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<SdkGroup>, CloudFailure> {
     let mut groups = describe(clients, &[cluster_filter(scope.cluster)]).await?;
+
+    // The tag misses a VPC's untagged default group, and any untagged group that occupies one of the cluster's names.
     let names = group_names(scope.cluster).into_iter().chain([DEFAULT_GROUP_NAME.to_owned()]).collect::<Vec<_>>();
     let named = Filter::builder().name("group-name").set_values(Some(names)).build();
     for vpcs in scope.vpc_ids(clients).await?.chunks(MAX_FILTER_VALUES) {
@@ -80,8 +82,13 @@ fn to_observed(group: &SdkGroup) -> Option<ObservedResource> {
         description: group.description().unwrap_or_default().to_owned(),
         default: name == DEFAULT_GROUP_NAME,
     };
-    let found = observed_with_tags(group.group_id()?, group.tags(), Spec::SecurityGroup(spec), ResourceStatus::Ready);
-    Some(if found.name.is_empty() { ObservedResource { name: name.to_owned(), ..found } } else { found })
+    let mut found =
+        observed_with_tags(group.group_id()?, group.tags(), Spec::SecurityGroup(spec), ResourceStatus::Ready);
+    let lacks_name_tag = found.name.is_empty();
+    if lacks_name_tag {
+        found.name = name.to_owned();
+    }
+    Some(found)
 }
 
 fn create_request(
@@ -129,7 +136,8 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     repair_tags(cx.clients, id, cx.resource, changes).await?;
-    if changes.is_some() {
+    let is_new = changes.is_none();
+    if !is_new {
         return Ok(());
     }
 
@@ -139,10 +147,13 @@ pub(crate) async fn configure(
     }
     let mut rules = security_group_rule::list_by_groups(cx.clients, &[id.to_owned()]).await?;
     if rules.is_empty() {
-        // The initial rules may not be visible yet.
+        // EC2 may not list a new group's rules yet, so the allow-all egress rule is revoked without its id.
         return revoke_initial_egress(cx.clients, id).await;
     }
-    rules.retain(|rule| spec.default || is_initial_egress_rule(rule));
+    // The default group loses all its rules. Any other group loses only the one that AWS added.
+    if !spec.default {
+        rules.retain(is_initial_egress_rule);
+    }
     revoke(cx.clients, id, &rules).await
 }
 

@@ -32,6 +32,7 @@ const DESCRIBE: &str = "ec2:DescribeSecurityGroupRules";
 const MODIFY: &str = "ec2:ModifySecurityGroupRules";
 const REVOKE_IN: &str = "ec2:RevokeSecurityGroupIngress";
 const REVOKE_OUT: &str = "ec2:RevokeSecurityGroupEgress";
+const ALL_PROTOCOLS: &str = "-1";
 /// A placeholder for a peer of an unrecognised type.
 const UNKNOWN_PEER: &str = "unknown";
 
@@ -66,7 +67,7 @@ fn to_observed(rule: &SdkRule) -> Option<ObservedResource> {
 }
 
 fn to_spec(rule: &SdkRule) -> SecurityGroupRule {
-    let protocol = normalize_protocol(rule.ip_protocol().unwrap_or("-1"));
+    let protocol = normalize_protocol(rule.ip_protocol().unwrap_or(ALL_PROTOCOLS));
     SecurityGroupRule {
         group: Reference::Id(rule.group_id().unwrap_or_default().to_owned()),
         direction: if rule.is_egress().unwrap_or_default() { Direction::Out } else { Direction::In },
@@ -111,12 +112,13 @@ fn resolve_references(
     spec: &SecurityGroupRule,
     ids: &ResourceIds,
 ) -> Result<SecurityGroupRule, CloudFailure> {
-    let id = |reference: &Reference| Ok(Reference::Id(resolve_reference(action, reference, ids)?.to_owned()));
+    let resolve = |reference: &Reference| Ok(Reference::Id(resolve_reference(action, reference, ids)?.to_owned()));
     let peer = match &spec.peer {
-        Peer::Group(group) => Peer::Group(id(group)?),
+        Peer::Group(group) => Peer::Group(resolve(group)?),
         other => other.clone(),
     };
-    Ok(SecurityGroupRule { group: id(&spec.group)?, peer, ..spec.clone() })
+    let group = resolve(&spec.group)?;
+    Ok(SecurityGroupRule { group, peer, ..spec.clone() })
 }
 
 /// Whether two rules let the same packets pass; descriptions do not matter.
@@ -132,7 +134,7 @@ fn to_ip_permission(spec: &SecurityGroupRule) -> IpPermission {
         .ip_protocol(&spec.protocol)
         .set_from_port(spec.ports.map(|ports| ports.from))
         .set_to_port(spec.ports.map(|ports| ports.to));
-    match &spec.peer {
+    let with_peer = match &spec.peer {
         Peer::Cidr(cidr) if cidr.contains(':') => {
             permission.ipv6_ranges(Ipv6Range::builder().cidr_ipv6(cidr).set_description(description).build())
         }
@@ -142,8 +144,8 @@ fn to_ip_permission(spec: &SecurityGroupRule) -> IpPermission {
         ),
         Peer::PrefixList(list) => permission
             .prefix_list_ids(PrefixListId::builder().prefix_list_id(list).set_description(description).build()),
-    }
-    .build()
+    };
+    with_peer.build()
 }
 
 fn ingress_request(
@@ -173,7 +175,7 @@ pub(crate) async fn create(
     _token: &str,
 ) -> Result<String, CloudFailure> {
     let rule = resolve_references(AUTHORIZE_IN, spec, cx.ids)?;
-    let (action, created) = match spec.direction {
+    let (action, created_rules) = match spec.direction {
         Direction::In => {
             let call = ingress_request(cx, spec)?.send();
             let response = cx.clients.call(AUTHORIZE_IN, CallEffect::Idempotent, call).await?;
@@ -186,13 +188,14 @@ pub(crate) async fn create(
         }
     };
 
-    let created = created.unwrap_or_default().into_iter().next();
+    let created = created_rules.unwrap_or_default().into_iter().next();
     let id = created.as_ref().and_then(|created| created.security_group_rule_id.clone());
     // The rule exists even if its id is missing, so `Unknown` makes the engine look it up.
     let id = id.ok_or_else(|| incomplete_response(action, "rule id", FailureClass::Unknown))?;
 
     // Some AWS-compatible endpoints drop the description of a rule that refers to a group.
-    if created.and_then(|created| created.description).unwrap_or_default() != rule.description {
+    let stored_description = created.and_then(|created| created.description).unwrap_or_default();
+    if stored_description != rule.description {
         set_description(cx.clients, &id, &rule).await?;
     }
     Ok(id)
@@ -215,29 +218,37 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &SecurityGroupRule) -> R
     Ok(same.filter_map(|rule| rule.security_group_rule_id).collect())
 }
 
-/// Sets the description and tags. Without `changes`, it reads the rule first, because an adopted rule may lack both.
+/// Repairs the rule's description and tags.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
     spec: &SecurityGroupRule,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let mut description_differs = field_differs(changes, "description");
-    let mut lacks_tags = false;
-    if changes.is_none() {
-        let rule = find_by_id(cx.clients, id).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
-        let tags = from_ec2_tags(rule.tags());
-        description_differs = rule.description().unwrap_or_default() != spec.description;
-        lacks_tags = cx.resource.tags.iter().any(|(key, value)| tags.get(key) != Some(value));
+    let is_adopted = changes.is_none();
+    if is_adopted {
+        return configure_adopted(cx, id, spec).await;
     }
 
-    if description_differs {
+    if field_differs(changes, "description") {
         set_description(cx.clients, id, &resolve_references(MODIFY, spec, cx.ids)?).await?;
     }
+    repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+/// Reads a rule that existed before kvctl tried to create it, and sets its description and tags if they differ.
+async fn configure_adopted(cx: ResourceContext<'_>, id: &str, spec: &SecurityGroupRule) -> Result<(), CloudFailure> {
+    let rule = find_by_id(cx.clients, id).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
+    if rule.description().unwrap_or_default() != spec.description {
+        set_description(cx.clients, id, &resolve_references(MODIFY, spec, cx.ids)?).await?;
+    }
+
+    let current_tags = from_ec2_tags(rule.tags());
+    let lacks_tags = cx.resource.tags.iter().any(|(key, value)| current_tags.get(key) != Some(value));
     if lacks_tags {
         set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
-    repair_tags(cx.clients, id, cx.resource, changes).await
+    Ok(())
 }
 
 /// Converts a resolved rule for `ModifySecurityGroupRules`, which needs all fields and -1 for missing ports.

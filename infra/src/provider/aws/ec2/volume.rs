@@ -80,8 +80,9 @@ fn size(spec: &Volume) -> i32 {
 }
 
 fn create_request(cx: ResourceContext<'_>, spec: &Volume) -> CreateVolumeFluentBuilder {
-    let mut new = cx.resource.clone();
-    new.tags.insert(FORMAT_TAG.to_owned(), FORMAT_PENDING.to_owned());
+    // This tag permits the node to format the volume. Only the creation sets it, so no repair can put data at risk.
+    let mut unformatted = cx.resource.clone();
+    unformatted.tags.insert(FORMAT_TAG.to_owned(), FORMAT_PENDING.to_owned());
     cx.clients
         .ec2
         .create_volume()
@@ -90,24 +91,22 @@ fn create_request(cx: ResourceContext<'_>, spec: &Volume) -> CreateVolumeFluentB
         .volume_type(VolumeType::from(spec.volume_type.as_str()))
         .encrypted(spec.encrypted)
         .set_kms_key_id(spec.kms_key.clone())
-        .tag_specifications(tag_specification(ResourceType::Volume, &new))
+        .tag_specifications(tag_specification(ResourceType::Volume, &unformatted))
 }
 
-/// Creates the volume. EC2 refuses the client token of a deleted volume, so the next token of a fixed sequence is tried
-/// then. A killed run and its successor stop at the same token, and never create two volumes.
+/// Creates the volume with the first idempotency token that EC2 accepts out of `token`, `token-1`, `token-2` and so on.
+/// The order is fixed, so a rerun after a crash reaches the same token and does not create a second volume.
 pub(crate) async fn create(cx: ResourceContext<'_>, spec: &Volume, token: &str) -> Result<String, CloudFailure> {
     let action = "ec2:CreateVolume";
     for position in 0..MAX_TOKENS {
         let token = if position == 0 { token.to_owned() } else { format!("{token}-{position}") };
         let call = create_request(cx, spec).client_token(token);
-        match cx.clients.call(action, CallEffect::Create, call.send()).await {
-            Err(failure) if failure.code == "IdempotentParameterMismatch" => {}
-            response => {
-                return response?
-                    .volume_id
-                    .ok_or_else(|| incomplete_response(action, "volume id", FailureClass::Unknown));
-            }
-        }
+        let response = match cx.clients.call(action, CallEffect::Create, call.send()).await {
+            // EC2 refuses a token whose volume has since been deleted.
+            Err(failure) if failure.code == "IdempotentParameterMismatch" => continue,
+            response => response?,
+        };
+        return response.volume_id.ok_or_else(|| incomplete_response(action, "volume id", FailureClass::Unknown));
     }
     Err(CloudFailure {
         action: action.to_owned(),

@@ -152,16 +152,17 @@ fn detach_request(clients: &AwsClients, volume: &str, instance: &str) -> DetachV
 pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFailure> {
     let (volume, instance) = parse_id(DETACH, id)?;
     let attached = find_current_attachment(clients, volume).await?;
-    match attached.filter(|attached| attached.instance_id() == Some(instance)) {
-        None => {
-            Err(failure(DETACH, "not attached", format!("{volume} is not attached to {instance}"), FailureClass::Gone))
-        }
-        Some(attached) if matches!(status_of(&attached), ResourceStatus::Deleting { .. }) => Ok(()),
-        Some(_) => {
-            let call = detach_request(clients, volume, instance).send();
-            clients.call(DETACH, CallEffect::Idempotent, call).await.map(drop)
-        }
+    let Some(attachment) = attached.filter(|attached| attached.instance_id() == Some(instance)) else {
+        let message = format!("{volume} is not attached to {instance}");
+        return Err(failure(DETACH, "not attached", message, FailureClass::Gone));
+    };
+    let is_already_detaching = matches!(status_of(&attachment), ResourceStatus::Deleting { .. });
+    if is_already_detaching {
+        return Ok(());
     }
+
+    let call = detach_request(clients, volume, instance).send();
+    clients.call(DETACH, CallEffect::Idempotent, call).await.map(drop)
 }
 
 pub(crate) fn may_create<'a>(

@@ -98,10 +98,19 @@ fn secondary_cidr_blocks(vpc: &types::Vpc) -> BTreeSet<String> {
         let state = state.and_then(types::VpcCidrBlockState::state);
         !matches!(state, Some(VpcCidrBlockStateCode::Disassociated | VpcCidrBlockStateCode::Failed))
     };
-    let v4 = vpc.cidr_block_association_set().iter().filter(|link| is_active(link.cidr_block_state()));
-    let v4 = v4.filter_map(|link| link.cidr_block()).filter(|block| vpc.cidr_block() != Some(*block));
-    let v6 = vpc.ipv6_cidr_block_association_set().iter().filter(|link| is_active(link.ipv6_cidr_block_state()));
-    v4.chain(v6.filter_map(|link| link.ipv6_cidr_block())).map(str::to_owned).collect()
+    let primary = vpc.cidr_block();
+    let secondary_ipv4 = vpc
+        .cidr_block_association_set()
+        .iter()
+        .filter(|association| is_active(association.cidr_block_state()))
+        .filter_map(|association| association.cidr_block())
+        .filter(|block| Some(*block) != primary);
+    let ipv6 = vpc
+        .ipv6_cidr_block_association_set()
+        .iter()
+        .filter(|association| is_active(association.ipv6_cidr_block_state()))
+        .filter_map(|association| association.ipv6_cidr_block());
+    secondary_ipv4.chain(ipv6).map(str::to_owned).collect()
 }
 
 fn status_of(vpc: &types::Vpc) -> ResourceStatus {
@@ -134,10 +143,11 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Vpc) -> Result<Vec<Stri
 
 /// Returns the attributes to set, in a valid order: DNS hostnames require DNS support.
 fn attributes_to_set(spec: &Vpc, changes: Option<&[FieldDifference]>) -> Vec<(VpcAttributeName, bool)> {
-    let must_set = |field: &str, desired: bool, initial: bool| match changes {
-        None => desired != initial,
-        Some(_) => field_differs(changes, field),
+    let is_new = changes.is_none();
+    let must_set = |field: &str, desired: bool, aws_default: bool| {
+        if is_new { desired != aws_default } else { field_differs(changes, field) }
     };
+
     let mut attributes = Vec::new();
     if must_set("dns support", spec.dns_support, DEFAULT_DNS_SUPPORT) {
         attributes.push((VpcAttributeName::EnableDnsSupport, spec.dns_support));
@@ -145,6 +155,7 @@ fn attributes_to_set(spec: &Vpc, changes: Option<&[FieldDifference]>) -> Vec<(Vp
     if must_set("dns hostnames", spec.dns_hostnames, DEFAULT_DNS_HOSTNAMES) {
         attributes.push((VpcAttributeName::EnableDnsHostnames, spec.dns_hostnames));
     }
+    // When DNS support is turned off, the hostnames must be turned off first.
     if !spec.dns_support {
         attributes.reverse();
     }

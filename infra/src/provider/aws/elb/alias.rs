@@ -82,45 +82,49 @@ pub(crate) async fn set(
 ) -> Result<(), CloudFailure> {
     let arn = balancer.load_balancer_arn().unwrap_or_default().to_owned();
     let tags = read_tags(clients, std::slice::from_ref(&arn)).await?.remove(&arn).unwrap_or_default();
-    let before = Alias::of_tags(&tags);
+    let previous = Alias::of_tags(&tags);
+    let alias_changes = previous.as_ref() != desired;
 
-    // Check the new name first, so that the old one is kept if the new one is taken.
-    let exists = match desired {
+    // This lookup fails if a foreign record has the new name. It comes first, so that the old record then survives.
+    let desired_record_exists = match desired {
         Some(alias) => own_record_exists(clients, balancer, alias).await?,
         None => false,
     };
 
-    if let Some(old) = before.as_ref().filter(|old| Some(*old) != desired)
-        && let Some(record) = find_owned_record(clients, balancer, old).await?
+    if alias_changes
+        && let Some(previous) = &previous
+        && let Some(record) = find_owned_record(clients, balancer, previous).await?
     {
-        change_record(clients, old, ChangeAction::Delete, record).await?;
+        change_record(clients, previous, ChangeAction::Delete, record).await?;
     }
+    if alias_changes {
+        set_or_remove_alias_tag(clients, &arn, desired).await?;
+    }
+    if let Some(alias) = desired
+        && !desired_record_exists
+    {
+        let record = build_alias_record(balancer, alias).map_err(build_failure)?;
+        change_record(clients, alias, ChangeAction::Create, record).await?;
+    }
+    Ok(())
+}
 
-    let Some(alias) = desired else {
-        if before.is_some() {
+async fn set_or_remove_alias_tag(clients: &AwsClients, arn: &str, alias: Option<&Alias>) -> Result<(), CloudFailure> {
+    match alias {
+        Some(alias) => set_tags(clients, arn, &Tags::from([(ALIAS_TAG.to_owned(), alias.to_string())])).await,
+        None => {
             let call = clients.elb.remove_tags().resource_arns(arn).tag_keys(ALIAS_TAG).send();
-            clients.call("elasticloadbalancing:RemoveTags", CallEffect::Idempotent, call).await?;
+            clients.call("elasticloadbalancing:RemoveTags", CallEffect::Idempotent, call).await.map(drop)
         }
-        return Ok(());
-    };
-
-    if before.as_ref() != desired {
-        set_tags(clients, &arn, &[(ALIAS_TAG.to_owned(), alias.to_string())].into()).await?;
     }
-    if exists {
-        return Ok(());
-    }
-    change_record(clients, alias, ChangeAction::Create, build_alias_record(balancer, alias).map_err(build_failure)?)
-        .await
 }
 
 /// Returns whether the cluster's record already exists. Fails if a foreign record has the name.
 async fn own_record_exists(clients: &AwsClients, balancer: &LoadBalancer, alias: &Alias) -> Result<bool, CloudFailure> {
     match find_record(clients, alias).await? {
-        Some(record) if !points_to(&record, balancer.dns_name()) => {
-            Err(invalid_failure("name taken", name_conflict_message(alias, &record)))
-        }
-        record => Ok(record.is_some()),
+        None => Ok(false),
+        Some(record) if points_to(&record, balancer.dns_name()) => Ok(true),
+        Some(foreign) => Err(invalid_failure("name taken", name_conflict_message(alias, &foreign))),
     }
 }
 

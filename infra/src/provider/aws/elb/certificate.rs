@@ -30,7 +30,7 @@ const IMPORT: &str = "acm:ImportCertificate";
 const RENEWAL_WINDOW_SECONDS: i64 = 30 * 24 * 3600;
 
 /// All key algorithms. Without this filter, ACM lists only RSA keys of up to 2048 bits.
-const ALGORITHMS: [KeyAlgorithm; 7] = [
+const ALL_KEY_ALGORITHMS: [KeyAlgorithm; 7] = [
     KeyAlgorithm::EcPrime256v1,
     KeyAlgorithm::EcSecp384r1,
     KeyAlgorithm::EcSecp521r1,
@@ -42,7 +42,7 @@ const ALGORITHMS: [KeyAlgorithm; 7] = [
 
 /// Returns the ARN and tags of each certificate that has the cluster's tag.
 async fn list_tagged(clients: &AwsClients, cluster: &str) -> Result<Vec<(String, Tags)>, CloudFailure> {
-    let filter = Filters::builder().set_key_types(Some(ALGORITHMS.to_vec())).build();
+    let filter = Filters::builder().set_key_types(Some(ALL_KEY_ALGORITHMS.to_vec())).build();
     let page = |token| clients.acm.list_certificates().includes(filter.clone()).set_next_token(token).send();
     let all = clients.pages(LIST, page, |response| (response.certificate_summary_list, response.next_token)).await?;
     let mut tagged = Vec::new();
@@ -61,14 +61,14 @@ async fn list_tagged(clients: &AwsClients, cluster: &str) -> Result<Vec<(String,
     Ok(tagged)
 }
 
-/// Reading tags takes one call for each certificate. Both engines request ECDSA keys, so the many certificates with
-/// ACM's default RSA key can be skipped.
+/// Rules out certificates by their summary, because reading the tags takes one call for each certificate.
 fn may_belong_to_cluster(summary: &CertificateSummary) -> bool {
+    let has_rsa_key = summary.key_algorithm().is_some_and(|algorithm| algorithm.as_str().starts_with("RSA"));
     match summary.r#type() {
-        Some(CertificateType::AmazonIssued) => {
-            summary.key_algorithm().is_none_or(|key| !key.as_str().starts_with("RSA"))
-        }
-        kind => kind.is_none_or(|kind| *kind == CertificateType::Imported),
+        // kvctl and its Terraform module request only ECDSA keys, while ACM's default is RSA.
+        Some(CertificateType::AmazonIssued) => !has_rsa_key,
+        Some(CertificateType::Imported) | None => true,
+        Some(_) => false,
     }
 }
 
@@ -118,23 +118,23 @@ pub(crate) async fn observe(
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut all = Vec::new();
     for (arn, tags) in list_tagged(clients, scope.cluster).await? {
-        if let Some(detail) = read_detail(clients, &arn).await? {
-            let role = tags.get(ROLE_TAG);
-            let desired = scope
-                .desired_of_kind(Kind::Certificate)
-                .find(|resource| Some(&resource.key.role) == role)
-                .and_then(desired_certificate);
-            let domain = desired.map(|desired| desired.domain.as_str());
+        let Some(detail) = read_detail(clients, &arn).await? else { continue };
+        let role = tags.get(ROLE_TAG);
+        let desired = scope
+            .desired_of_kind(Kind::Certificate)
+            .find(|resource| Some(&resource.key.role) == role)
+            .and_then(desired_certificate);
+        let domain = desired.map(|desired| desired.domain.as_str());
 
-            let mut found = to_observed(arn, tags, &detail, domain, unix_time_seconds());
-            if let Some(zone) = desired.and_then(|desired| desired.validation_zone.as_ref())
-                && certificate_validation::exists(clients, &detail, zone).await?
-                && let Spec::Certificate(spec) = &mut found.spec
-            {
-                spec.validation_zone = Some(zone.clone());
-            }
-            all.push(found);
+        let mut found = to_observed(arn, tags, &detail, domain, unix_time_seconds());
+        // The zone is reported only if it has ACM's validation record, so that a missing record shows as a difference.
+        if let Some(zone) = desired.and_then(|desired| desired.validation_zone.as_ref())
+            && certificate_validation::exists(clients, &detail, zone).await?
+            && let Spec::Certificate(spec) = &mut found.spec
+        {
+            spec.validation_zone = Some(zone.clone());
         }
+        all.push(found);
     }
     Ok(all)
 }
@@ -161,7 +161,8 @@ fn to_observed(
     let ends_soon = !is_requested(detail) && expires_soon(detail, now);
     let spec = Certificate { domain: domain.to_owned(), ends_soon, validation_zone: None };
     let name = tags.get("Name").cloned().unwrap_or_default();
-    // Report an expired certificate as ready, so that it is reimported in place.
+    // `status_of` maps an expired imported certificate to `Pending`. It is reported as ready instead, so that the plan
+    // reimports it rather than waiting for it.
     let condition = match status_of(detail) {
         ResourceStatus::Pending { .. } if spec.ends_soon => ResourceStatus::Ready,
         other => other,
@@ -230,11 +231,13 @@ pub(crate) async fn create(
     token: &str,
     material: &dyn MaterialSource,
 ) -> Result<String, CloudFailure> {
-    if spec.validation_zone.is_some() {
+    let is_issued_by_acm = spec.validation_zone.is_some();
+    if is_issued_by_acm {
         return request(cx, &spec.domain, token).await;
     }
     let tags = acm_tags(IMPORT, &cx.resource.tags)?;
-    let arn = import(cx.clients, &spec.domain, None, Some(tags), material).await?;
+    let existing_arn = None;
+    let arn = import(cx.clients, &spec.domain, existing_arn, Some(tags), material).await?;
     arn.ok_or_else(|| incomplete_response(IMPORT, "ARN", FailureClass::Unknown))
 }
 
@@ -257,13 +260,14 @@ pub(crate) async fn configure(
     if needs_setting(changes, "validation record")
         && let Some(zone) = &spec.validation_zone
     {
-        certificate_validation::write(cx.clients, read_detail(cx.clients, id).await?.as_ref(), zone).await?;
+        let detail = read_detail(cx.clients, id).await?;
+        certificate_validation::write(cx.clients, detail.as_ref(), zone).await?;
     }
 
     let mut tags = tags_to_repair(cx.resource, changes);
     if any_differs(changes, &["ends soon"]) {
         import(cx.clients, &spec.domain, Some(id), None, material).await?;
-        // Some AWS-compatible endpoints drop the tags on reimport.
+        // A reimport cannot carry tags, and some AWS-compatible endpoints drop the old ones, so all are written again.
         tags.clone_from(&cx.resource.tags);
     }
     if tags.is_empty() {

@@ -26,10 +26,9 @@ pub(super) async fn exists(
     certificate: &CertificateDetail,
     zone: &str,
 ) -> Result<bool, CloudFailure> {
-    let Some((name, value)) = required_record(certificate, zone) else { return Ok(false) };
-    let record = find_record(clients, &name).await?;
-    Ok(record
-        .is_some_and(|record| record.resource_records().iter().any(|entry| Alias::same_host(entry.value(), value))))
+    let Some((location, value)) = required_record(certificate, zone) else { return Ok(false) };
+    let Some(record) = find_record(clients, &location).await? else { return Ok(false) };
+    Ok(record.resource_records().iter().any(|entry| Alias::same_host(entry.value(), value)))
 }
 
 /// Writes the validation record. `certificate` is `None` while a new certificate is not visible.
@@ -38,11 +37,16 @@ pub(super) async fn write(
     certificate: Option<&CertificateDetail>,
     zone: &str,
 ) -> Result<(), CloudFailure> {
-    let Some((name, value)) = certificate.and_then(|certificate| required_record(certificate, zone)) else {
+    let Some((location, value)) = certificate.and_then(|certificate| required_record(certificate, zone)) else {
         return Err(not_visible_yet("acm:DescribeCertificate", "the certificate's validation record"));
     };
     let value = ResourceRecord::builder().value(value).build().map_err(build_failure)?;
-    let record =
-        ResourceRecordSet::builder().name(&name.name).r#type(RrType::Cname).ttl(TTL_SECONDS).resource_records(value);
-    change_record(clients, &name, ChangeAction::Upsert, record.build().map_err(build_failure)?).await
+    let record = ResourceRecordSet::builder()
+        .name(&location.name)
+        .r#type(RrType::Cname)
+        .ttl(TTL_SECONDS)
+        .resource_records(value)
+        .build()
+        .map_err(build_failure)?;
+    change_record(clients, &location, ChangeAction::Upsert, record).await
 }

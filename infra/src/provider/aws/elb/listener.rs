@@ -106,8 +106,9 @@ pub(crate) async fn configure(
     spec: &Listener,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    // An adopted listener may have any settings, so set them all.
-    if changes.is_none() || any_differs(changes, &["protocol", "tls policy", "certificate", "default status"]) {
+    // An adopted listener existed before kvctl tried to create it, so all its settings and tags are overwritten.
+    let is_adopted = changes.is_none();
+    if is_adopted || any_differs(changes, &["protocol", "tls policy", "certificate", "default status"]) {
         let action = "elasticloadbalancing:ModifyListener";
         let certificate = Certificate::builder().certificate_arn(cx.resolve(action, &spec.certificate)?).build();
         let call = cx
@@ -123,7 +124,7 @@ pub(crate) async fn configure(
         cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
     }
 
-    if changes.is_none() {
+    if is_adopted {
         return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await

@@ -28,8 +28,10 @@ async fn list_by_listener(clients: &AwsClients, listener: &str) -> Result<Vec<ty
 /// Returns a listener's rules except the default one, without their tags and names.
 pub(crate) async fn list(clients: &AwsClients, listener: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
     let rules = list_by_listener(clients, listener).await?;
-    let custom = rules.iter().filter(|rule| rule.is_default() != Some(true) && rule.priority() != Some("default"));
-    custom
+    let is_default = |rule: &types::Rule| rule.is_default() == Some(true) || rule.priority() == Some("default");
+    rules
+        .iter()
+        .filter(|rule| !is_default(rule))
         .map(|rule| {
             to_observed(rule, listener)
                 .ok_or_else(|| incomplete_response(DESCRIBE, "readable rule", FailureClass::Transient))
@@ -55,13 +57,15 @@ fn to_observed(rule: &types::Rule, listener: &str) -> Option<ObservedResource> {
 
 fn path_patterns(condition: &RuleCondition) -> Vec<String> {
     let field = condition.field().unwrap_or("unknown");
-    let patterns = condition.path_pattern_config().map(PathPatternConditionConfig::values).unwrap_or_default();
-    match (field, patterns.is_empty()) {
-        (PATH_PATTERN, false) => patterns.to_vec(),
-        (PATH_PATTERN, true) if !condition.values().is_empty() => condition.values().to_vec(),
-        // Regular expressions, hosts, headers, addresses.
-        (other, _) => vec![format!("(a condition on {other})")],
+    // ELB has two places for the patterns: the path pattern configuration, and the condition's plain values.
+    let configured = condition.path_pattern_config().map(PathPatternConditionConfig::values).unwrap_or_default();
+    let patterns = if configured.is_empty() { condition.values() } else { configured };
+    if field == PATH_PATTERN && !patterns.is_empty() {
+        return patterns.to_vec();
     }
+
+    // A condition on a regular expression, host, header or address gets a placeholder that equals no desired path.
+    vec![format!("(a condition on {field})")]
 }
 
 /// Returns the target group if the only action forwards to a single group.
@@ -70,10 +74,13 @@ fn forward_target(actions: &[Action]) -> Option<&str> {
     if only.r#type() != Some(&ActionTypeEnum::Forward) {
         return None;
     }
-    match only.forward_config().map(types::ForwardActionConfig::target_groups) {
-        Some([group]) => group.target_group_arn(),
-        Some([_, ..]) => None,
-        Some([]) | None => only.target_group_arn(),
+
+    // An action names its target either directly or in a list of weighted groups.
+    let weighted_groups = only.forward_config().map(types::ForwardActionConfig::target_groups).unwrap_or_default();
+    match weighted_groups {
+        [] => only.target_group_arn(),
+        [group] => group.target_group_arn(),
+        _ => None,
     }
 }
 
@@ -122,14 +129,15 @@ pub(crate) async fn configure(
     spec: &ListenerRule,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    // An adopted rule may have any settings, so set them all.
-    if changes.is_none() || any_differs(changes, &["paths", "target group"]) {
+    // An adopted rule already had this priority when kvctl tried to create one, so it may have any settings and tags.
+    let is_adopted = changes.is_none();
+    if is_adopted || any_differs(changes, &["paths", "target group"]) {
         let action = "elasticloadbalancing:ModifyRule";
         let target = forward_action(action, spec, cx.ids)?;
         let call = cx.clients.elb.modify_rule().rule_arn(id).conditions(path_condition(spec)).actions(target).send();
         cx.clients.call(action, CallEffect::Idempotent, call).await?;
     }
-    if changes.is_none() {
+    if is_adopted {
         return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await

@@ -162,7 +162,8 @@ pub(crate) async fn configure(
     spec: &LoadBalancer,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    if changes.is_none() || any_differs(changes, &["drop invalid headers", "idle timeout"]) {
+    let is_new = changes.is_none();
+    if is_new || any_differs(changes, &["drop invalid headers", "idle timeout"]) {
         let attribute = |key: &str, value: String| LoadBalancerAttribute::builder().key(key).value(value).build();
         let call = cx
             .clients
@@ -188,8 +189,10 @@ pub(crate) async fn configure(
         cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
     }
 
-    // This must precede the tag repair, because the old tag locates the old record.
-    if (changes.is_none() && spec.alias.is_some()) || any_differs(changes, &["alias", &format!("tag {ALIAS_TAG}")]) {
+    // The alias is set before the tags are repaired, because only the old alias tag names the DNS record to delete.
+    let needs_first_alias = is_new && spec.alias.is_some();
+    let alias_differs = any_differs(changes, &["alias", &format!("tag {ALIAS_TAG}")]);
+    if needs_first_alias || alias_differs {
         let balancer = find_by_arn(cx.clients, id).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
         alias::set(cx.clients, &balancer, spec.alias.as_ref()).await?;
     }

@@ -49,17 +49,17 @@ pub(crate) async fn observe(
     let groups: Vec<_> =
         groups.into_iter().filter(|group| has_cluster_name(group) || is_in_cluster_vpc(group)).collect();
     let arns: Vec<String> = groups.iter().filter_map(|group| group.target_group_arn.clone()).collect();
-    let mut tags = read_tags(clients, &arns).await?;
+    let mut tags_by_arn = read_tags(clients, &arns).await?;
 
     let mut all = Vec::new();
     for group in &groups {
         let unreadable = || incomplete_response(DESCRIBE, "readable target group", FailureClass::Transient);
         let arn = group.target_group_arn().ok_or_else(unreadable)?;
-        let tags = tags.remove(arn).unwrap_or_default();
-        let tagged = tags.get(CLUSTER_TAG).is_some_and(|cluster| cluster == scope.cluster);
-        if tagged || has_cluster_name(group) {
+        let tags = tags_by_arn.remove(arn).unwrap_or_default();
+        let is_owned = tags.get(CLUSTER_TAG).is_some_and(|cluster| cluster == scope.cluster);
+        if is_owned || has_cluster_name(group) {
             // A foreign group matters only as a name conflict, so its attributes are not read.
-            let delay = if tagged { read_deregistration_delay(clients, arn).await? } else { DEFAULT_DELAY };
+            let delay = if is_owned { read_deregistration_delay(clients, arn).await? } else { DEFAULT_DELAY };
             all.push(to_observed(group, delay, tags).ok_or_else(unreadable)?);
         }
     }
@@ -71,13 +71,14 @@ pub(crate) async fn read_owner_and_dependents(
     clients: &AwsClients,
     arn: &str,
 ) -> Result<(Option<String>, Vec<String>), CloudFailure> {
-    let arns = [arn.to_owned()];
-    let cluster = read_tags(clients, &arns).await?.remove(arn).and_then(|mut tags| tags.remove(CLUSTER_TAG));
+    let mut tags_by_arn = read_tags(clients, &[arn.to_owned()]).await?;
+    let cluster = tags_by_arn.remove(arn).and_then(|mut tags| tags.remove(CLUSTER_TAG));
+
     let call = || clients.elb.describe_target_groups().target_group_arns(arn).send();
-    let groups = empty_if_not_found(
-        clients.read(DESCRIBE, call).await.map(|response| response.target_groups.unwrap_or_default()),
-    );
-    Ok((cluster, groups?.into_iter().flat_map(|group| group.load_balancer_arns.unwrap_or_default()).collect()))
+    let response = clients.read(DESCRIBE, call).await;
+    let groups = empty_if_not_found(response.map(|response| response.target_groups.unwrap_or_default()))?;
+    let balancers = groups.into_iter().flat_map(|group| group.load_balancer_arns.unwrap_or_default()).collect();
+    Ok((cluster, balancers))
 }
 
 async fn read_deregistration_delay(clients: &AwsClients, arn: &str) -> Result<u32, CloudFailure> {
@@ -160,7 +161,9 @@ pub(crate) async fn configure(
     spec: &TargetGroup,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    if changes.is_none() || any_differs(changes, &["deregistration delay"]) {
+    // The create call sets the health check, but cannot set the deregistration delay.
+    let is_new = changes.is_none();
+    if is_new || any_differs(changes, &["deregistration delay"]) {
         let delay = spec.deregistration_delay_seconds.to_string();
         let attribute = TargetGroupAttribute::builder().key(DELAY_ATTRIBUTE).value(delay).build();
         let call = cx.clients.elb.modify_target_group_attributes().target_group_arn(id).attributes(attribute).send();

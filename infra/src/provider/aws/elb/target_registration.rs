@@ -31,8 +31,10 @@ fn format_id(group: &str, instance: &str, port: i32) -> String {
 fn parse_id<'a>(action: &str, id: &'a str) -> Result<RegistrationId<'a>, CloudFailure> {
     let mut pieces = id.rsplitn(3, '/');
     let port = pieces.next().and_then(|port| port.parse().ok());
-    match (pieces.next(), pieces.next(), port) {
-        (Some(instance), Some(group), Some(port)) => Ok((group, instance, port)),
+    let instance = pieces.next();
+    let group = pieces.next();
+    match (group, instance, port) {
+        (Some(group), Some(instance), Some(port)) => Ok((group, instance, port)),
         _ => Err(CloudFailure {
             action: action.to_owned(),
             code: "unreadable id".to_owned(),
@@ -45,6 +47,9 @@ fn parse_id<'a>(action: &str, id: &'a str) -> Result<RegistrationId<'a>, CloudFa
 fn target(instance: &str, port: i32) -> TargetDescription {
     TargetDescription::builder().id(instance).port(port).build()
 }
+
+/// Makes [`read_target_health`] read every target of the group.
+const ALL_TARGETS: Option<Vec<TargetDescription>> = None;
 
 async fn read_target_health(
     clients: &AwsClients,
@@ -62,19 +67,19 @@ pub(crate) async fn read_health_states(
     clients: &AwsClients,
     group: &str,
 ) -> Result<Vec<(String, String)>, CloudFailure> {
-    let state = |description: &TargetHealthDescription| {
+    let id_and_state = |description: &TargetHealthDescription| {
         let target = description.target()?;
         let state =
             description.target_health().and_then(|health| health.state()).map_or("unknown", |state| state.as_str());
         Some((format_id(group, target.id()?, target.port()?), state.to_owned()))
     };
-    Ok(read_target_health(clients, group, None).await?.iter().filter_map(state).collect())
+    Ok(read_target_health(clients, group, ALL_TARGETS).await?.iter().filter_map(id_and_state).collect())
 }
 
 /// The registrations of a target group.
 pub(crate) async fn list(clients: &AwsClients, group: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut all = Vec::new();
-    for description in read_target_health(clients, group, None).await? {
+    for description in read_target_health(clients, group, ALL_TARGETS).await? {
         let condition = status_of(description.target_health());
         if condition == ResourceStatus::Gone {
             continue;

@@ -43,21 +43,17 @@ pub(super) fn to_holder(interface: &NetworkInterface) -> RawHolder {
     }
 
     let description = interface.description().unwrap_or_default();
-    let known = DESCRIPTION_PREFIXES.iter().find_map(|(prefix, noun)| Some((*noun, description.strip_prefix(prefix)?)));
-    match known {
-        Some((noun @ "load balancer", rest)) => {
-            let name = balancer_name(rest);
-            RawHolder {
-                what: format!("{} of {noun} {}", holder.what, without_trailing_id(rest)),
-                balancer: Some(name.to_owned()),
-                ..holder
-            }
+    for (prefix, owner_kind) in DESCRIPTION_PREFIXES {
+        let Some(owner) = description.strip_prefix(prefix) else { continue };
+        // A load balancer appears as `app/NAME/ID` and is recognised by its name. Other owners appear as EC2 ids.
+        if owner_kind == "load balancer" {
+            let what = format!("{} of {owner_kind} {}", holder.what, without_trailing_id(owner));
+            return RawHolder { what, balancer: Some(balancer_name(owner).to_owned()), ..holder };
         }
-        Some((noun, id)) => {
-            RawHolder { what: format!("{} of {noun} {id}", holder.what), owners: vec![id.to_owned()], ..holder }
-        }
-        None => RawHolder { what: format!("{} ({})", holder.what, describe_unknown(interface)), ..holder },
+        let what = format!("{} of {owner_kind} {owner}", holder.what);
+        return RawHolder { what, owners: vec![owner.to_owned()], ..holder };
     }
+    RawHolder { what: format!("{} ({})", holder.what, describe_unknown(interface)), ..holder }
 }
 
 /// Extracts the name from `app/kvstore-dev-alb/50dc6c495c0c9188`. A classic load balancer has only the name.

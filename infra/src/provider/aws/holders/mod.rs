@@ -41,6 +41,17 @@ impl RawHolder {
             balancer: None,
         }
     }
+
+    /// The association of a route table or network ACL with `owner`, which is a subnet or gateway.
+    fn association(id: &str, owner: &str) -> Self {
+        Self {
+            id: id.to_owned(),
+            what: format!("association {id} with {owner}"),
+            state: "associated".to_owned(),
+            owners: vec![owner.to_owned()],
+            balancer: None,
+        }
+    }
 }
 
 /// Returns the resources that block a deletion. Empty if none can be identified.
@@ -63,21 +74,24 @@ pub(super) async fn find_holders(
     if holders.is_empty() {
         return Ok(Vec::new());
     }
-    let clusters = read_cluster_tags(clients, id, &holders).await?;
-    Ok(mark_ownership(holders, clusters.get(id).map(String::as_str), &clusters))
+
+    let cluster_by_id = read_cluster_tags(clients, id, &holders).await?;
+    let own_cluster = cluster_by_id.get(id).map(String::as_str);
+    Ok(mark_ownership(holders, own_cluster, &cluster_by_id))
 }
 
 /// Marks the holders that belong to `cluster`, the cluster of the blocked resource.
 fn mark_ownership(
     holders: Vec<RawHolder>,
     cluster: Option<&str>,
-    clusters: &BTreeMap<String, String>,
+    cluster_by_id: &BTreeMap<String, String>,
 ) -> Vec<ResourceHolder> {
     let is_owned = |holder: &RawHolder| {
         let Some(cluster) = cluster else { return false };
-        let has_tag = |id: &String| clusters.get(id).is_some_and(|tag| tag == cluster);
-        let has_name = holder.balancer.as_ref().is_some_and(|name| name.starts_with(&format!("{cluster}-")));
-        has_tag(&holder.id) || holder.owners.iter().any(has_tag) || has_name
+        let has_tag = |id: &String| cluster_by_id.get(id).is_some_and(|tag| tag == cluster);
+        let belongs_to_own_balancer =
+            holder.balancer.as_ref().is_some_and(|name| name.starts_with(&format!("{cluster}-")));
+        has_tag(&holder.id) || holder.owners.iter().any(has_tag) || belongs_to_own_balancer
     };
     let mark = |holder: RawHolder| {
         let ours = is_owned(&holder);
@@ -197,7 +211,7 @@ async fn internet_gateway_holders(clients: &AwsClients, id: &str) -> Result<Vec<
     Ok(holders)
 }
 
-/// Returns the network interface that uses an Elastic IP.
+/// Returns the network interface that uses an Elastic IP, or just the association if EC2 lists no such interface.
 async fn elastic_ip_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let Some(address) = elastic_ip::find_by_id(clients, id).await? else { return Ok(Vec::new()) };
     if let Some(interface) = address.network_interface_id().filter(|interface| !interface.is_empty()) {
@@ -206,11 +220,11 @@ async fn elastic_ip_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHol
             return Ok(holders);
         }
     }
-    let association = address.association_id().filter(|association| !association.is_empty());
-    Ok(association
-        .map(|association| RawHolder::new("association", Some(association), "associated"))
-        .into_iter()
-        .collect())
+
+    match address.association_id() {
+        None | Some("") => Ok(Vec::new()),
+        association_id => Ok(vec![RawHolder::new("association", association_id, "associated")]),
+    }
 }
 
 async fn route_table_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
@@ -218,9 +232,7 @@ async fn route_table_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHo
     let associations = table.iter().flat_map(types::RouteTable::associations);
     let to_holder = |association: &types::RouteTableAssociation| {
         let owner = association.subnet_id().or(association.gateway_id())?;
-        let what = format!("association {} with {owner}", association.route_table_association_id()?);
-        let holder = RawHolder::new("association", association.route_table_association_id(), "associated");
-        Some(RawHolder { what, owners: vec![owner.to_owned()], ..holder })
+        Some(RawHolder::association(association.route_table_association_id()?, owner))
     };
     Ok(associations.filter_map(to_holder).collect())
 }
@@ -229,9 +241,7 @@ async fn acl_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, C
     let acls = list_acls(clients, "network-acl-id", id).await?;
     let to_holder = |association: &types::NetworkAclAssociation| {
         let subnet = association.subnet_id()?;
-        let what = format!("association {} with {subnet}", association.network_acl_association_id()?);
-        let holder = RawHolder::new("association", association.network_acl_association_id(), "associated");
-        Some(RawHolder { what, owners: vec![subnet.to_owned()], ..holder })
+        Some(RawHolder::association(association.network_acl_association_id()?, subnet))
     };
     Ok(acls.iter().flat_map(types::NetworkAcl::associations).filter_map(to_holder).collect())
 }

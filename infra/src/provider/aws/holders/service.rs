@@ -21,15 +21,15 @@ pub(super) async fn find_holders(
         Kind::Role => role::read_owner_and_dependents(clients, id).await?,
         _ => return Ok(Vec::new()),
     };
-    // The other holders are ARNs, which `holder_label` describes.
-    let noun = if kind == Kind::Role { "instance profile " } else { "" };
-    Ok(holders.into_iter().map(|holder| to_holder(cluster.as_deref(), noun, holder)).collect())
+    // A role's holders are bare names, so their label must say what they are. All other holders are ARNs, which do.
+    let label_prefix = if kind == Kind::Role { "instance profile " } else { "" };
+    Ok(holders.into_iter().map(|holder| to_holder(cluster.as_deref(), label_prefix, holder)).collect())
 }
 
-fn to_holder(cluster: Option<&str>, noun: &str, id: String) -> ResourceHolder {
+fn to_holder(cluster: Option<&str>, label_prefix: &str, id: String) -> ResourceHolder {
     let rest = cluster.and_then(|cluster| name_from_arn(&id).strip_prefix(cluster));
     let ours = rest.is_some_and(|rest| rest.starts_with('-'));
-    ResourceHolder { what: format!("{noun}{}", holder_label(&id)), state: "uses it".to_owned(), ours, id }
+    ResourceHolder { what: format!("{label_prefix}{}", holder_label(&id)), state: "uses it".to_owned(), ours, id }
 }
 
 /// Extracts the name from `arn:…:loadbalancer/app/kvstore-dev-alb/50dc6c495c0c9188`. Other ids are returned unchanged.
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn ownership_follows_name_prefix() {
         let arn = "arn:aws:elasticloadbalancing:us-east-1:123456789012:loadbalancer/app";
-        for (cluster, noun, id, what, ours) in [
+        for (cluster, label_prefix, id, what, ours) in [
             (Some("kvstore-dev"), "", format!("{arn}/kvstore-dev-alb/50d"), "load balancer kvstore-dev-alb", true),
             (Some("kvstore-dev"), "", format!("{arn}/shop/50d"), "load balancer shop", false),
             (Some("kvstore-dev"), "", format!("{arn}/kvstore-dev2-alb/50d"), "load balancer kvstore-dev2-alb", false),
@@ -63,7 +63,7 @@ mod tests {
             (Some("kvstore-dev"), "instance profile ", "shop".to_owned(), "instance profile shop", false),
             (Some("kvstore-dev"), "", "arn:aws:apigateway:x".to_owned(), "arn:aws:apigateway:x", false),
         ] {
-            let holder = to_holder(cluster, noun, id);
+            let holder = to_holder(cluster, label_prefix, id);
             assert_eq!((holder.what.as_str(), holder.ours), (what, ours));
         }
     }

@@ -51,7 +51,7 @@ fn to_observed(name: &str, profile: &SdkProfile) -> ObservedResource {
     }
 }
 
-/// Creates the profile without its role. IAM rejects a duplicate name.
+/// Creates the profile without its role. The call is safe to repeat, because IAM rejects a duplicate name.
 pub(crate) async fn create(
     cx: ResourceContext<'_>,
     _spec: &InstanceProfile,

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 /// Returns the canonical form of a plain or percent-encoded document. Invalid JSON is only decoded.
 pub(crate) fn canonicalize(document: &str) -> String {
-    let text = if document.trim_start().starts_with('{') { document.to_owned() } else { decode(document) };
+    let is_plain_json = document.trim_start().starts_with('{');
+    let text = if is_plain_json { document.to_owned() } else { decode(document) };
     match serde_json::from_str::<Value>(&text) {
         // `Value` keeps its keys sorted.
         Ok(value) => value.to_string(),

@@ -63,6 +63,7 @@ fn to_observed(
 ) -> ObservedResource {
     let trust = role.assume_role_policy_document().map(canonicalize).unwrap_or_default();
     let boundary = role.permissions_boundary().and_then(|boundary| boundary.permissions_boundary_arn());
+    // In the model, `None` means that any boundary is acceptable, so a role without one gets an explicit value.
     let boundary = Some(boundary.unwrap_or(Role::UNBOUNDED).to_owned());
     ObservedResource {
         id: name.to_owned(),
@@ -122,7 +123,7 @@ async fn list_managed_policies(clients: &AwsClients, name: &str) -> Result<Vec<S
     Ok(policies.into_iter().filter_map(|policy| policy.policy_arn).collect())
 }
 
-/// Creates the role with its trust policy, boundary and tags. IAM rejects a duplicate name.
+/// Creates the role with its trust policy, boundary and tags. A retry is safe, as IAM rejects a duplicate name.
 pub(crate) async fn create(cx: ResourceContext<'_>, spec: &Role, _token: &str) -> Result<String, CloudFailure> {
     let call = cx
         .clients
@@ -151,7 +152,7 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     // `create` sets the boundary and the trust policy, so only a planned change writes them here. The boundary
-    // comes first, because the operator's policy allows the grants below only on a role that has it.
+    // comes first, because the operator's policy allows adding policies only to a role that has the boundary.
     if any_differs(changes, &["permissions boundary"])
         && let Some(boundary) = &spec.boundary
     {
@@ -164,22 +165,10 @@ pub(crate) async fn configure(
     }
 
     if needs_setting(changes, "policies") {
-        for (name, document) in &spec.policies {
-            put_inline_policy(cx.clients, id, name, document).await?;
-        }
-        let extra =
-            list_inline_policies(cx.clients, id).await?.into_iter().filter(|name| !spec.policies.contains_key(name));
-        remove_inline_policies(cx.clients, id, extra).await?;
+        set_inline_policies(cx.clients, id, spec).await?;
     }
-
     if needs_setting(changes, "managed policies") {
-        let attached = list_managed_policies(cx.clients, id).await?;
-        for arn in spec.managed_policies.iter().filter(|arn| !attached.contains(arn)) {
-            let call = cx.clients.iam.attach_role_policy().role_name(id).policy_arn(arn);
-            cx.clients.call("iam:AttachRolePolicy", CallEffect::Idempotent, call.send()).await?;
-        }
-        detach_policies(cx.clients, id, attached.into_iter().filter(|arn| !spec.managed_policies.contains(arn)))
-            .await?;
+        set_managed_policies(cx.clients, id, spec).await?;
     }
 
     if tags_differ(changes) {
@@ -200,6 +189,27 @@ pub async fn upgrade_role(clients: &AwsClients, upgrade: &RoleUpgrade<'_>) -> Re
 async fn put_inline_policy(clients: &AwsClients, id: &str, name: &str, document: &str) -> Result<(), CloudFailure> {
     let call = clients.iam.put_role_policy().role_name(id).policy_name(name).policy_document(document);
     clients.call("iam:PutRolePolicy", CallEffect::Idempotent, call.send()).await.map(drop)
+}
+
+/// Writes the desired inline policies, and removes all others.
+async fn set_inline_policies(clients: &AwsClients, id: &str, spec: &Role) -> Result<(), CloudFailure> {
+    for (name, document) in &spec.policies {
+        put_inline_policy(clients, id, name, document).await?;
+    }
+    let existing = list_inline_policies(clients, id).await?;
+    let undesired = existing.into_iter().filter(|name| !spec.policies.contains_key(name));
+    remove_inline_policies(clients, id, undesired).await
+}
+
+/// Attaches the desired managed policies, and detaches all others.
+async fn set_managed_policies(clients: &AwsClients, id: &str, spec: &Role) -> Result<(), CloudFailure> {
+    let attached = list_managed_policies(clients, id).await?;
+    for arn in spec.managed_policies.iter().filter(|arn| !attached.contains(arn)) {
+        let call = clients.iam.attach_role_policy().role_name(id).policy_arn(arn);
+        clients.call("iam:AttachRolePolicy", CallEffect::Idempotent, call.send()).await?;
+    }
+    let undesired = attached.into_iter().filter(|arn| !spec.managed_policies.contains(arn));
+    detach_policies(clients, id, undesired).await
 }
 
 async fn remove_inline_policies(

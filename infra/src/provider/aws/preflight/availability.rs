@@ -61,21 +61,20 @@ fn evaluate_zones(desired: &BTreeSet<String>, existing: &[AvailabilityZone]) -> 
 
     let mut report = PreflightReport::default();
     for name in desired {
-        let zone = existing.iter().find(|zone| zone.zone_name() == Some(name));
-        let state = zone.map(|zone| zone.state().map_or("available", |state| state.as_str()));
-        report.add(match (zone, state) {
-            (Some(zone), Some("available")) => {
-                PreflightReport::fact(format!("{name} is {}", zone.zone_id().unwrap_or("without an id")))
-            }
-            (_, Some(state)) => PreflightReport::problem(
-                PreflightTopic::Missing,
-                format!("zone {name} is {state}"),
-                "wait, or choose another zone in cluster.yaml",
-            ),
-            (_, None) => PreflightReport::problem(
+        let Some(zone) = existing.iter().find(|zone| zone.zone_name() == Some(name)) else {
+            report.add(PreflightReport::problem(
                 PreflightTopic::Missing,
                 format!("zone {name} is not one of this account's zones"),
                 format!("choose from {names} in cluster.yaml"),
+            ));
+            continue;
+        };
+        report.add(match zone.state().map_or("available", |state| state.as_str()) {
+            "available" => PreflightReport::fact(format!("{name} is {}", zone.zone_id().unwrap_or("without an id"))),
+            state => PreflightReport::problem(
+                PreflightTopic::Missing,
+                format!("zone {name} is {state}"),
+                "wait, or choose another zone in cluster.yaml",
             ),
         });
     }
@@ -87,26 +86,27 @@ async fn check_instance_types(
     clients: &AwsClients,
     instances: &BTreeSet<(String, PlannedLocation)>,
 ) -> PreflightReport {
-    let mut report = PreflightReport::default();
-    let mut desired: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    let zones = if instances.iter().any(|(_, place)| matches!(place, PlannedLocation::Subnet(_))) {
+    let uses_existing_subnet = instances.iter().any(|(_, place)| matches!(place, PlannedLocation::Subnet(_)));
+    let zone_by_subnet = if uses_existing_subnet {
         // If the lookup fails, the zones of existing subnets are not checked.
         zones_of_subnets(clients).await.unwrap_or_default()
     } else {
         BTreeMap::new()
     };
 
+    let mut needed_zones_by_type: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for (instance_type, place) in instances {
         let zone = match place {
             PlannedLocation::Zone(zone) => Some(zone),
-            PlannedLocation::Subnet(id) => zones.get(id),
+            PlannedLocation::Subnet(id) => zone_by_subnet.get(id),
         };
-        desired.entry(instance_type).or_default().extend(zone.cloned());
+        needed_zones_by_type.entry(instance_type).or_default().extend(zone.cloned());
     }
 
-    for (instance_type, desired) in desired {
+    let mut report = PreflightReport::default();
+    for (instance_type, needed_zones) in needed_zones_by_type {
         report.add(match zones_offering_instance_type(clients, instance_type).await {
-            Ok(existing) => evaluate_offerings(instance_type, &desired, &existing),
+            Ok(offering_zones) => evaluate_offerings(instance_type, &needed_zones, &offering_zones),
             Err(failure) => PreflightReport::inconclusive(&format!("where {instance_type} is offered"), &failure),
         });
     }

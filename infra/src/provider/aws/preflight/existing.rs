@@ -62,6 +62,8 @@ pub async fn preflight_existing(clients: &AwsClients, named: &ExistingReferences
     report
 }
 
+/// Checks that the existing VPC's routes and rules let the cluster's traffic through, and that this account may create
+/// the flow log.
 async fn check_vpc(
     clients: &AwsClients,
     named: &ExistingReferences<'_>,
@@ -74,8 +76,8 @@ async fn check_vpc(
         report.add(PreflightReport::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
     }
 
-    for (is_blocked, obstacle) in obstacles {
-        report.add(match is_blocked {
+    for (certainly_blocks_traffic, obstacle) in obstacles {
+        report.add(match certainly_blocks_traffic {
             true => PreflightReport::problem(
                 PreflightTopic::Missing,
                 obstacle,
@@ -85,7 +87,8 @@ async fn check_vpc(
         });
     }
 
-    if named.has_flow_log && owner_resources.iter().any(|found| found.tags.contains_key(SHARED_TAG)) {
+    let belongs_to_other_account = owner_resources.iter().any(|found| found.tags.contains_key(SHARED_TAG));
+    if named.has_flow_log && belongs_to_other_account {
         report.add(PreflightReport::problem(
             PreflightTopic::Missing,
             format!("only the owner of {id} can create its flow log"),
@@ -110,11 +113,14 @@ async fn check_flow_log_role(clients: &AwsClients, name: &str) -> Result<Preflig
     Ok(check_trust(&format!("flow log role {name}"), role.as_ref(), "vpc-flow-logs.amazonaws.com", "flow-logs"))
 }
 
+/// Checks that `role` exists and that the AWS `service` may assume it. `what` names the role in messages, and `purpose`
+/// is its `--role` value for `kvctl aws policy`.
 fn check_trust(what: &str, role: Option<&Role>, service: &str, purpose: &str) -> PreflightReport {
     let problem = match role {
+        // The nodes' role is found through their instance profile, which can exist without a role.
         None if purpose == "nodes" => format!("{what} does not exist or has no role"),
         None => format!("{what} does not exist"),
-        // The document is URL-encoded, which leaves host names as they are.
+        // The document is URL-encoded, but that does not alter a service's host name, so a text search finds it.
         Some(role) if role.assume_role_policy_document().is_some_and(|trust| !trust.contains(service)) => {
             format!("the trust policy of {what} does not admit {service}")
         }
@@ -132,8 +138,8 @@ async fn check_architecture(
 ) -> Result<PreflightReport, CloudFailure> {
     let needed = if named.is_arm { ArchitectureValues::Arm64 } else { ArchitectureValues::X8664 };
     let image = look_up_image(clients, named.image).await?;
-    Ok(match image.and_then(|image| image.architecture).filter(|actual| *actual != needed) {
-        Some(actual) => PreflightReport::problem(
+    Ok(match image.and_then(|image| image.architecture) {
+        Some(actual) if actual != needed => PreflightReport::problem(
             PreflightTopic::Missing,
             format!(
                 "image {} is for {}, but {} needs {}",
@@ -144,6 +150,7 @@ async fn check_architecture(
             ),
             "set another image in cluster.yaml, or remove `image` to use the default",
         ),
-        None => PreflightReport::default(),
+        // The availability check reports a missing image.
+        _ => PreflightReport::default(),
     })
 }

@@ -110,7 +110,7 @@ pub async fn run_preflight(clients: &AwsClients, plan: &Plan, account: Option<&s
 #[doc(hidden)]
 pub async fn preflight_resources(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let needs = PlanRequirements::of(plan);
-    let (quotas, processors, places, references, default_key) = tokio::join!(
+    let (quotas, vcpus, availability, references, default_key) = tokio::join!(
         quotas::check(clients, &needs),
         vcpus::check(clients, &needs),
         availability::check(clients, &needs, &plan.cluster),
@@ -118,21 +118,22 @@ pub async fn preflight_resources(clients: &AwsClients, plan: &Plan) -> Preflight
         default_key::check(clients, plan),
     );
     let mut report = PreflightReport::default();
-    for part in [quotas, processors, places, references, default_key] {
+    for part in [quotas, vcpus, availability, references, default_key] {
         report.add(part);
     }
     report
 }
 
+/// Checks that AWS accepts the credentials, and that they are for the account that the cluster is `pinned` to, if any.
 async fn check_identity(clients: &AwsClients, pinned: Option<&str>) -> PreflightReport {
     match clients.caller().await {
-        Ok(caller) => match pinned.filter(|pinned| *pinned != caller.account) {
-            Some(pinned) => PreflightReport::problem(
+        Ok(caller) => match pinned {
+            Some(pinned) if pinned != caller.account => PreflightReport::problem(
                 PreflightTopic::Credentials,
                 format!("the credentials are for account {}, but the cluster is in account {pinned}", caller.account),
                 "use the profile of that account (`profile` in cluster.yaml, or AWS_PROFILE)",
             ),
-            None => PreflightReport::fact(format!("account {} as {}", caller.account, caller.arn)),
+            _ => PreflightReport::fact(format!("account {} as {}", caller.account, caller.arn)),
         },
         Err(failure) if matches!(failure.class, FailureClass::Credentials | FailureClass::Denied) => {
             PreflightReport::problem(

@@ -19,35 +19,42 @@ use crate::provider::aws::ec2::tagged::tag_request;
 use crate::resource::{Kind, Reference, ResourceKey};
 
 pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport {
-    let ids: ResourceIds = plan.ids.iter().cloned().collect();
+    let existing_ids: ResourceIds = plan.ids.iter().cloned().collect();
+    let request_ids = ids_for_requests(plan, &existing_ids);
+
+    // Only the first dry run of each action is kept. Those on existing resources go first, as they are conclusive.
+    let (on_existing, on_placeholders): (Vec<&PlanStep>, Vec<&PlanStep>) =
+        plan.steps.iter().partition(|step| needs_no_placeholder(step, &existing_ids));
+    let mut dry_run_by_action = BTreeMap::new();
+    for (action, dry_run) in on_existing.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
+        dry_run_by_action.entry(action).or_insert(dry_run);
+    }
+    for unmarked in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
+        let (action, dry_run) = mark_uses_placeholder(unmarked);
+        dry_run_by_action.entry(action).or_insert(dry_run);
+    }
+
+    let mut unsent = dry_run_by_action.into_iter().map(|(action, dry_run)| async move { (action, dry_run.await) });
+    let Some(first) = unsent.next() else { return PreflightReport::default() };
+    // Send the first one alone, so that an endpoint that ignores the dry-run flag executes at most one call.
+    let (first_action, first_verdict) = first.await;
+    let supports_dry_runs = first_verdict != DryRunResult::Executed;
+    let mut verdicts = vec![(first_action, first_verdict)];
+    if supports_dry_runs {
+        verdicts.extend(join_all(unsent).await);
+    }
+
+    summarize(&verdicts)
+}
+
+/// Returns an id for everything that the plan's new resources refer to: the real id if known, otherwise a placeholder.
+fn ids_for_requests(plan: &Plan, existing_ids: &ResourceIds) -> ResourceIds {
     let references = plan.steps.iter().filter_map(|step| match &step.action {
         StepAction::Create { resource } => Some(resource.spec.references()),
         _ => None,
     });
-    let known_ids: ResourceIds = planned_names(plan).chain(ids.clone()).collect();
-    let all_ids = ids_with_placeholders(&references.flatten().collect(), &known_ids);
-
-    // Prefer dry runs on existing resources, whose results are conclusive.
-    let (on_existing, on_placeholders): (Vec<&PlanStep>, Vec<&PlanStep>) =
-        plan.steps.iter().partition(|step| needs_no_placeholder(step, &ids));
-    let mut probes = BTreeMap::new();
-    for (action, verdict) in on_existing.into_iter().flat_map(|step| step_dry_runs(clients, step, &all_ids)) {
-        probes.entry(action).or_insert(verdict);
-    }
-    for probe in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, &all_ids)) {
-        let (action, verdict) = mark_uses_placeholder(probe);
-        probes.entry(action).or_insert(verdict);
-    }
-
-    let mut probes = probes.into_iter().map(|(action, verdict)| async move { (action, verdict.await) });
-    let Some(first) = probes.next() else { return PreflightReport::default() };
-    // Send the first one alone, so that an endpoint that ignores the dry-run flag executes at most one call.
-    let mut verdicts = vec![first.await];
-    if verdicts[0].1 != DryRunResult::Executed {
-        verdicts.extend(join_all(probes).await);
-    }
-
-    summarize(&verdicts)
+    let known_ids: ResourceIds = planned_names(plan).chain(existing_ids.clone()).collect();
+    ids_with_placeholders(&references.flatten().collect(), &known_ids)
 }
 
 /// Returns whether a step's dry run needs no placeholder id.
@@ -59,6 +66,7 @@ fn needs_no_placeholder(step: &PlanStep, ids: &ResourceIds) -> bool {
     }
 }
 
+/// Returns the dry runs of a step's EC2 calls. Of an update, only the tagging call is checked.
 fn step_dry_runs<'a>(clients: &'a AwsClients, step: &'a PlanStep, ids: &'a ResourceIds) -> Vec<DryRun<'a>> {
     match &step.action {
         // A request that cannot be built is never sent, and so needs no permission.
@@ -68,10 +76,8 @@ fn step_dry_runs<'a>(clients: &'a AwsClients, step: &'a PlanStep, ids: &'a Resou
         StepAction::Update { id, changes, resource }
             if changes.iter().any(|change| change.field.starts_with("tag ")) =>
         {
-            // EC2 ids look like `vpc-…`. ARNs and names belong to other services, which have their own tagging calls.
-            let is_ec2_id = id.contains('-') && !id.contains([':', '/', '.']) && !id_is_name(step.kind());
             match tag_request(clients, id, resource, Some(changes)) {
-                Some(call) if is_ec2_id => vec![probe!(clients, "ec2:CreateTags", call)],
+                Some(call) if is_ec2_id(step.kind(), id) => vec![probe!(clients, "ec2:CreateTags", call)],
                 _ => Vec::new(),
             }
         }
@@ -105,8 +111,18 @@ fn ids_with_placeholders(references: &BTreeSet<Reference>, ids: &ResourceIds) ->
         Kind::Instance => "i",
         _ => "name",
     };
-    let keys = references.iter().filter_map(Reference::key);
-    keys.map(|key| (key.clone(), ids.get(key).cloned().unwrap_or_else(|| placeholder_id(prefix(key.kind))))).collect()
+
+    let mut resolved = ResourceIds::new();
+    for key in references.iter().filter_map(Reference::key) {
+        let id = ids.get(key).cloned().unwrap_or_else(|| placeholder_id(prefix(key.kind)));
+        resolved.insert(key.clone(), id);
+    }
+    resolved
+}
+
+/// EC2 ids look like `vpc-…`. ARNs and names belong to other services, which have their own tagging calls.
+fn is_ec2_id(kind: Kind, id: &str) -> bool {
+    id.contains('-') && !id.contains([':', '/', '.']) && !id_is_name(kind)
 }
 
 /// Whether the id of such a resource is its name.

@@ -16,6 +16,9 @@ use crate::resource::Kind;
 
 const GET_QUOTA: &str = "servicequotas:GetServiceQuota";
 
+/// The `zone_suffix` of [`evaluate_quota`] for a quota that applies to the whole region.
+pub(super) const REGION_WIDE: &str = "";
+
 /// Identifies a quota in Service Quotas.
 pub(super) struct ServiceQuota {
     pub(super) service: &'static str,
@@ -28,16 +31,12 @@ const VPC_QUOTA: ServiceQuota = ServiceQuota { service: "vpc", code: "L-F678F1CE
 const NAT_GATEWAY_QUOTA: ServiceQuota = ServiceQuota { service: "vpc", code: "L-FE5A380F", noun: "NAT gateways" };
 
 pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> PreflightReport {
-    let mut report = PreflightReport::default();
-    let addresses = needs.count(Kind::ElasticIp);
-    let vpcs = needs.count(Kind::Vpc);
     let (address_report, vpc_report, gateway_report) = tokio::join!(
-        async { if addresses == 0 { PreflightReport::default() } else { check_addresses(clients, addresses).await } },
-        async { if vpcs == 0 { PreflightReport::default() } else { check_networks(clients, vpcs).await } },
-        async {
-            if needs.gateways.is_empty() { PreflightReport::default() } else { check_gateways(clients, needs).await }
-        },
+        check_addresses(clients, needs.count(Kind::ElasticIp)),
+        check_networks(clients, needs.count(Kind::Vpc)),
+        check_gateways(clients, needs),
     );
+    let mut report = PreflightReport::default();
     for part in [address_report, vpc_report, gateway_report] {
         report.add(part);
     }
@@ -45,30 +44,43 @@ pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> Pre
 }
 
 async fn check_addresses(clients: &AwsClients, needed: usize) -> PreflightReport {
+    if needed == 0 {
+        return PreflightReport::default();
+    }
+
     let used = async {
         let call = || clients.ec2.describe_addresses().send();
         Ok(clients.read("ec2:DescribeAddresses", call).await?.addresses.unwrap_or_default().len())
     };
     let limit = async {
         match read_quota(clients, &ELASTIC_IP_QUOTA).await {
+            Ok(limit) => Ok(limit),
+            // If the fallback fails too, the warning names the failure of the primary source.
             Err(quota_failure) => read_elastic_ip_limit(clients).await.map_err(|_| quota_failure),
-            quota => quota,
         }
     };
     let (used, limit) = tokio::join!(used, limit);
-    evaluate_quota(&ELASTIC_IP_QUOTA, "", needed, used, limit)
+    evaluate_quota(&ELASTIC_IP_QUOTA, REGION_WIDE, needed, used, limit)
 }
 
 async fn check_networks(clients: &AwsClients, needed: usize) -> PreflightReport {
+    if needed == 0 {
+        return PreflightReport::default();
+    }
+
     let used = async {
         let page = |token| clients.ec2.describe_vpcs().set_next_token(token).send();
         Ok(clients.pages("ec2:DescribeVpcs", page, |response| (response.vpcs, response.next_token)).await?.len())
     };
     let (used, limit) = tokio::join!(used, read_quota(clients, &VPC_QUOTA));
-    evaluate_quota(&VPC_QUOTA, "", needed, used, limit)
+    evaluate_quota(&VPC_QUOTA, REGION_WIDE, needed, used, limit)
 }
 
 async fn check_gateways(clients: &AwsClients, needs: &PlanRequirements) -> PreflightReport {
+    if needs.gateways.is_empty() {
+        return PreflightReport::default();
+    }
+
     let (existing, zones, limit) = tokio::join!(
         existing_gateway_subnets(clients),
         zones_of_subnets(clients),
@@ -149,15 +161,17 @@ async fn read_elastic_ip_limit(clients: &AwsClients) -> Result<usize, CloudFailu
     value.ok_or_else(|| incomplete_response(action, "value", FailureClass::Invalid))
 }
 
+/// Reports whether `needed` more resources fit in the quota. `zone_suffix`, such as " in us-east-1a", follows the
+/// resources' name in messages.
 pub(super) fn evaluate_quota(
     quota: &ServiceQuota,
-    place: &str,
+    zone_suffix: &str,
     needed: usize,
     used: Result<usize, CloudFailure>,
     limit: Result<usize, CloudFailure>,
 ) -> PreflightReport {
-    let singular = |noun: &'static str| noun.strip_suffix('s').unwrap_or(noun);
-    let noun = format!("{}{place}", if needed == 1 { singular(quota.noun) } else { quota.noun });
+    let singular = quota.noun.strip_suffix('s').unwrap_or(quota.noun);
+    let noun = format!("{}{zone_suffix}", if needed == 1 { singular } else { quota.noun });
     match (used, limit) {
         (Ok(used), Ok(limit)) if used + needed > limit => PreflightReport::problem(
             PreflightTopic::Quota,
@@ -166,7 +180,7 @@ pub(super) fn evaluate_quota(
         ),
         (Ok(used), Ok(limit)) => PreflightReport::fact(format!("needs {needed} {noun} (quota {limit}, used {used})")),
         (Err(failure), _) => {
-            PreflightReport::inconclusive(&format!("how many {}{place} there are", quota.noun), &failure)
+            PreflightReport::inconclusive(&format!("how many {}{zone_suffix} there are", quota.noun), &failure)
         }
         (_, Err(failure)) => PreflightReport::inconclusive(&format!("the quota of {noun}"), &failure),
     }

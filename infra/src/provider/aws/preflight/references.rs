@@ -40,16 +40,19 @@ pub(super) fn external_reference(step: &PlanStep) -> Option<ExternalReference<'_
 
 pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let mut report = PreflightReport::default();
-    let cluster_vpc = plan.ids.iter().find(|(key, _)| key.kind == Kind::Vpc).map(|(_, id)| id.as_str());
-    let is_in_existing_vpc = cluster_vpc.is_none() && plan.steps.iter().all(|step| step.kind() != Kind::Vpc);
+    let managed_vpc = plan.ids.iter().find(|(key, _)| key.kind == Kind::Vpc).map(|(_, id)| id.as_str());
+    let kvctl_manages_vpc = managed_vpc.is_some() || plan.steps.iter().any(|step| step.kind() == Kind::Vpc);
+
     for step in &plan.steps {
         let (what, response) = match external_reference(step) {
             Some(ExternalReference::Alias { alias, balancer }) => {
                 (alias.name.as_str(), check_alias(clients, alias, balancer).await)
             }
-            // In an existing VPC the group may belong to another account, and EC2 checks it.
-            Some(ExternalReference::Group(_)) if is_in_existing_vpc => continue,
-            Some(ExternalReference::Group(id)) => (id, check_peer_group(clients, id, cluster_vpc).await),
+            Some(ExternalReference::Group(id)) if kvctl_manages_vpc => {
+                (id, check_peer_group(clients, id, managed_vpc).await)
+            }
+            // In a VPC that the user supplied, the group may belong to another account, so the check is left to EC2.
+            Some(ExternalReference::Group(_)) => continue,
             None => continue,
         };
 

@@ -47,8 +47,9 @@ impl PlanRequirements {
         for step in &plan.steps {
             match &step.action {
                 StepAction::Create { resource } => needs.add_creation(plan, resource),
-                StepAction::Update { resource, .. } => needs.add_certificate(&resource.spec),
+                StepAction::Update { resource, .. } => needs.add_certificate_if_listener(&resource.spec),
                 StepAction::Delete { found } => {
+                    // Deleting an instance frees vCPU quota only if the instance is running.
                     if let Spec::Instance(instance) = &found.spec
                         && instance.running
                     {
@@ -85,11 +86,11 @@ impl PlanRequirements {
                 self.images.insert(instance.image.clone());
                 *self.created_instances.entry(instance.instance_type.clone()).or_default() += 1;
             }
-            other => self.add_certificate(other),
+            other => self.add_certificate_if_listener(other),
         }
     }
 
-    fn add_certificate(&mut self, spec: &Spec) {
+    fn add_certificate_if_listener(&mut self, spec: &Spec) {
         if let Spec::Listener(listener) = spec
             && let Reference::Id(arn) = &listener.certificate
         {
@@ -112,17 +113,20 @@ fn subnet_location(plan: &Plan, subnet: &Reference) -> Option<PlannedLocation> {
 }
 
 fn planned_subnet_zone(plan: &Plan, key: &ResourceKey) -> Option<String> {
-    plan.steps.iter().find_map(|step| match &step.action {
-        StepAction::Create { resource } | StepAction::Update { resource, .. } | StepAction::Await { resource, .. }
-            if resource.key == *key =>
+    for step in &plan.steps {
+        let resource = match &step.action {
+            StepAction::Create { resource }
+            | StepAction::Update { resource, .. }
+            | StepAction::Await { resource, .. } => resource,
+            StepAction::Delete { .. } => continue,
+        };
+        if resource.key == *key
+            && let Spec::Subnet(subnet) = &resource.spec
         {
-            match &resource.spec {
-                Spec::Subnet(subnet) => Some(subnet.zone.clone()),
-                _ => None,
-            }
+            return Some(subnet.zone.clone());
         }
-        _ => None,
-    })
+    }
+    None
 }
 
 #[cfg(test)]

@@ -70,7 +70,8 @@ async fn check_endpoint_service(
 
 async fn check_public_zone(clients: &AwsClients, zone: &str) -> Result<PreflightReport, CloudFailure> {
     let response = clients.read("route53:GetHostedZone", || clients.route53.get_hosted_zone().id(zone).send()).await?;
-    if !response.hosted_zone.and_then(|hosted| hosted.config).is_some_and(|config| config.private_zone) {
+    let is_private = response.hosted_zone.and_then(|hosted| hosted.config).is_some_and(|config| config.private_zone);
+    if !is_private {
         return Ok(PreflightReport::default());
     }
     Ok(PreflightReport::problem(

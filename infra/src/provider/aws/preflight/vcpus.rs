@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aws_sdk_ec2::types::{Filter, InstanceLifecycleType, InstanceType};
 
 use super::PreflightReport;
-use super::quotas::{ServiceQuota, evaluate_quota, read_quota};
+use super::quotas::{REGION_WIDE, ServiceQuota, evaluate_quota, read_quota};
 use super::requirements::PlanRequirements;
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
@@ -36,14 +36,15 @@ pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> Pre
         Err(failure) => return PreflightReport::inconclusive(question, &failure),
     };
     let types: BTreeSet<&String> = running.keys().chain(created.keys()).collect();
-    let sizes = match vcpus_by_type(clients, &types).await {
-        Ok(sizes) => sizes,
+    let vcpus_per_type = match vcpus_by_type(clients, &types).await {
+        Ok(vcpus_per_type) => vcpus_per_type,
         Err(failure) => return PreflightReport::inconclusive(question, &failure),
     };
 
-    let freed = total_vcpus(&filter_standard_families(&needs.deleted_instances), &sizes);
-    let used = total_vcpus(&running, &sizes).saturating_sub(freed);
-    evaluate_quota(&VCPU_QUOTA, "", total_vcpus(&created, &sizes), Ok(used), limit)
+    let freed = total_vcpus(&filter_standard_families(&needs.deleted_instances), &vcpus_per_type);
+    let used = total_vcpus(&running, &vcpus_per_type).saturating_sub(freed);
+    let needed = total_vcpus(&created, &vcpus_per_type);
+    evaluate_quota(&VCPU_QUOTA, REGION_WIDE, needed, Ok(used), limit)
 }
 
 fn filter_standard_families(instances: &CountByType) -> CountByType {
@@ -54,11 +55,11 @@ fn filter_standard_families(instances: &CountByType) -> CountByType {
     instances.iter().filter(|(kind, _)| is_standard(kind)).map(|(kind, count)| (kind.clone(), *count)).collect()
 }
 
-fn total_vcpus(instances: &CountByType, sizes: &CountByType) -> usize {
-    instances.iter().map(|(kind, count)| count * sizes.get(kind).copied().unwrap_or_default()).sum()
+fn total_vcpus(instances: &CountByType, vcpus_per_type: &CountByType) -> usize {
+    instances.iter().map(|(kind, count)| count * vcpus_per_type.get(kind).copied().unwrap_or_default()).sum()
 }
 
-/// Counts the region's instances that the quota applies to.
+/// Counts the region's instances that the quota applies to. Spot instances have a separate quota.
 async fn count_running(clients: &AwsClients) -> Result<CountByType, CloudFailure> {
     let states = Filter::builder().name("instance-state-name").values("pending").values("running").build();
     let mut count = CountByType::new();
@@ -75,16 +76,20 @@ async fn count_running(clients: &AwsClients) -> Result<CountByType, CloudFailure
 /// Returns the number of vCPUs of each instance type.
 async fn vcpus_by_type(clients: &AwsClients, types: &BTreeSet<&String>) -> Result<CountByType, CloudFailure> {
     let types: Vec<InstanceType> = types.iter().map(|kind| InstanceType::from(kind.as_str())).collect();
-    let mut sizes = CountByType::new();
+    let mut vcpus_per_type = CountByType::new();
     for chunk in types.chunks(MAX_TYPES_PER_CALL) {
         let call = || clients.ec2.describe_instance_types().set_instance_types(Some(chunk.to_vec())).send();
         let response = clients.read("ec2:DescribeInstanceTypes", call).await?;
         for description in response.instance_types() {
-            let size = description.v_cpu_info().and_then(|info| usize::try_from(info.default_v_cpus()?).ok());
-            sizes.extend(description.instance_type().map(|kind| kind.as_str().to_owned()).zip(size));
+            let vcpus = description.v_cpu_info().and_then(|info| usize::try_from(info.default_v_cpus()?).ok());
+            if let Some(instance_type) = description.instance_type()
+                && let Some(vcpus) = vcpus
+            {
+                vcpus_per_type.insert(instance_type.as_str().to_owned(), vcpus);
+            }
         }
     }
-    Ok(sizes)
+    Ok(vcpus_per_type)
 }
 
 #[cfg(test)]
@@ -99,12 +104,12 @@ mod tests {
     fn counts_vcpus_of_standard_families() {
         let instances =
             count(&[("m6i.large", 3), ("t3.micro", 1), ("im4gn.large", 1), ("p4d.24xlarge", 1), ("trn1.2xlarge", 1)]);
-        let sizes = count(&[("m6i.large", 2), ("t3.micro", 2), ("im4gn.large", 2), ("p4d.24xlarge", 96)]);
+        let vcpus_per_type = count(&[("m6i.large", 2), ("t3.micro", 2), ("im4gn.large", 2), ("p4d.24xlarge", 96)]);
         assert_eq!(
             filter_standard_families(&instances),
             count(&[("im4gn.large", 1), ("m6i.large", 3), ("t3.micro", 1)])
         );
-        assert_eq!(total_vcpus(&filter_standard_families(&instances), &sizes), 10);
+        assert_eq!(total_vcpus(&filter_standard_families(&instances), &vcpus_per_type), 10);
         let found = evaluate_quota(&VCPU_QUOTA, "", 6, Ok(0), Ok(5));
         assert_eq!(found.problems[0].what, "needs 6 vCPUs (quota 5, used 0: ONE TOO MANY)");
         assert!(found.problems[0].fix.contains("L-1216C47A"));

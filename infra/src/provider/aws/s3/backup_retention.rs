@@ -17,7 +17,11 @@ use crate::resource::Bucket;
 /// Longer than the time limit of a backup.
 const INCOMPLETE_UPLOAD_DAYS: i32 = 2;
 
-/// Returns the retention in days, or 0 if the rules that delete are not those of [`put_days`].
+/// The prefix of a rule that applies to every object.
+const WHOLE_BUCKET: &str = "";
+
+/// Returns how many days backups are kept. Returns 0 unless the bucket has exactly the two expirations that
+/// [`put_days`] writes: one for daily backups and one for old versions, with the same number of days.
 pub(super) async fn read_days(clients: &AwsClients, bucket: &str) -> Result<u32, CloudFailure> {
     let call = || clients.s3.get_bucket_lifecycle_configuration().bucket(bucket).send();
     let response = none_if_not_found(clients.read("s3:GetLifecycleConfiguration", call).await)?;
@@ -30,10 +34,10 @@ pub(super) async fn read_days(clients: &AwsClients, bucket: &str) -> Result<u32,
         .iter()
         .filter_map(|rule| Some((rule_prefix(rule), rule.noncurrent_version_expiration()?.noncurrent_days?)))
         .collect();
-    Ok(match (&expirations[..], &old_version_expirations[..]) {
-        ([(Bucket::DAILY_PREFIX, days)], [("", old_days)]) if days == old_days => days.unsigned_abs(),
-        _ => 0,
-    })
+
+    let [(Bucket::DAILY_PREFIX, backup_days)] = expirations[..] else { return Ok(0) };
+    let [(WHOLE_BUCKET, old_version_days)] = old_version_expirations[..] else { return Ok(0) };
+    Ok(if backup_days == old_version_days { backup_days.unsigned_abs() } else { 0 })
 }
 
 fn rule_prefix(rule: &LifecycleRule) -> &str {
@@ -50,11 +54,12 @@ pub(super) async fn put_days(clients: &AwsClients, bucket: &str, days: u32) -> R
     let uploads = AbortIncompleteMultipartUpload::builder().days_after_initiation(INCOMPLETE_UPLOAD_DAYS).build();
     let rules = [
         rule("daily", Bucket::DAILY_PREFIX).expiration(LifecycleExpiration::builder().days(days).build()),
-        rule("old-versions", "")
+        rule("old-versions", WHOLE_BUCKET)
             .noncurrent_version_expiration(NoncurrentVersionExpiration::builder().noncurrent_days(days).build())
             .abort_incomplete_multipart_upload(uploads),
     ];
     let rules = rules.map(|rule| rule.build().expect("invariant: the status is set")).to_vec();
+
     let lifecycle = BucketLifecycleConfiguration::builder().set_rules(Some(rules)).build();
     let call = clients.s3.put_bucket_lifecycle_configuration().bucket(bucket);
     let call = call.lifecycle_configuration(lifecycle.expect("invariant: the rules are set")).send();

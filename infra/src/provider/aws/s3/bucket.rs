@@ -55,9 +55,10 @@ pub(crate) async fn read_ownership(clients: &AwsClients, name: &str) -> Result<B
         Err(failure) if matches!(failure.code.as_str(), "PermanentRedirect" | "AuthorizationHeaderMalformed") => {
             Ok(BucketOwnership::Foreign)
         }
+        // Either another account owns the bucket, or only the permission to read tags is missing. `HeadBucket` is
+        // denied too in the first case.
         Err(failure) if failure.class == FailureClass::Denied => match head(clients, name).await {
-            Err(head) if head.class == FailureClass::Denied => Ok(BucketOwnership::Foreign),
-            // The bucket is accessible; only the permission to read tags is missing.
+            Err(head_failure) if head_failure.class == FailureClass::Denied => Ok(BucketOwnership::Foreign),
             _ => Err(failure),
         },
         Err(failure) => Err(failure),
@@ -103,7 +104,9 @@ pub(crate) async fn observe(
                 if resource.key.role == Bucket::BACKUPS_ROLE {
                     settings.backup_days = Some(backup_retention::read_days(clients, name).await?);
                 }
-                (adopt_if_empty(clients, resource, tags).await?, settings)
+                // A killed run can leave an empty bucket without tags, which is then reported as the cluster's.
+                let reported_tags = adopt_if_empty(clients, resource, tags).await?;
+                (reported_tags, settings)
             }
         };
 
@@ -114,6 +117,7 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
+/// Reads the settings that all buckets have. The caller fills in `backup_days` for the backup bucket.
 pub(crate) async fn read_settings(clients: &AwsClients, name: &str) -> Result<Bucket, CloudFailure> {
     let call = || clients.s3.get_bucket_versioning().bucket(name).send();
     let versioned = clients.read("s3:GetBucketVersioning", call).await?.status == Some(BucketVersioningStatus::Enabled);
@@ -159,6 +163,7 @@ fn s3_tags(action: &str, tags: &Tags) -> Result<Vec<Tag>, CloudFailure> {
 
 pub(crate) async fn create(cx: ResourceContext<'_>, _spec: &Bucket, _token: &str) -> Result<String, CloudFailure> {
     let action = "s3:CreateBucket";
+    // S3 rejects a location constraint in its default region, and requires one everywhere else.
     let location =
         (cx.clients.region() != DEFAULT_S3_REGION).then(|| BucketLocationConstraint::from(cx.clients.region()));
     let tags = s3_tags(action, &cx.resource.tags)?;
@@ -188,13 +193,15 @@ pub(crate) async fn configure(
         put_tags(cx.clients, id, &cx.resource.tags).await?;
     }
 
-    if (is_new && spec.private) || any_differs(changes, &["private"]) {
+    // A new bucket needs a call only for the settings that are to be turned on.
+    let must_set = |field: &str, is_on: bool| if is_new { is_on } else { any_differs(changes, &[field]) };
+    if must_set("private", spec.private) {
         put_public_access_block(cx.clients, id, spec.private).await?;
     }
-    if (is_new && spec.encrypted) || any_differs(changes, &["encrypted"]) {
+    if must_set("encrypted", spec.encrypted) {
         put_encryption(cx.clients, id, spec.encrypted).await?;
     }
-    if (is_new && spec.versioned) || any_differs(changes, &["versioned"]) {
+    if must_set("versioned", spec.versioned) {
         put_versioning(cx.clients, id, spec.versioned).await?;
     }
 
