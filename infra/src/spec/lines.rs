@@ -12,8 +12,8 @@ const MAX_PATH_BYTES: usize = 512;
 
 /// The 1-based line number and source text of each value, by path, for example `zones[1].name`.
 pub(super) struct LineIndex {
-    numbers: BTreeMap<String, usize>,
-    written: BTreeMap<String, String>,
+    line_numbers: BTreeMap<String, usize>,
+    source_texts: BTreeMap<String, String>,
 }
 
 /// A YAML collection whose end has not been reached.
@@ -34,12 +34,14 @@ enum Position {
 impl Collection {
     /// Returns the path of the node that `event` starts. A key and its value have the same path.
     fn advance(&mut self, event: &Event<'_>) -> String {
+        // A mapping alternates between keys and values, so a key comes next unless an arm below says otherwise.
         match std::mem::replace(&mut self.next, Position::Key) {
             Position::Item(index) => {
                 self.next = Position::Item(index + 1);
                 format!("{}[{index}]", self.path)
             }
             Position::Key => {
+                // YAML also allows a collection or an alias as a key. Such a key has no name, and appears as `?`.
                 let key: &str = if let Event::Scalar(key, ..) = event { key } else { "?" };
                 let path = if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) };
                 self.next = Position::Value { path: path.clone() };
@@ -51,52 +53,56 @@ impl Collection {
 }
 
 impl LineIndex {
+    /// Records the line of every value, and the source text of each scalar value in a block mapping.
     pub(super) fn of(text: &str) -> Self {
-        let mut numbers = BTreeMap::new();
-        let mut written = BTreeMap::new();
-        let mut open: Vec<Collection> = Vec::new();
+        let mut line_numbers = BTreeMap::new();
+        let mut source_texts = BTreeMap::new();
+        let mut open_collections: Vec<Collection> = Vec::new();
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
             if matches!(event, Event::MappingEnd | Event::SequenceEnd) {
-                open.pop();
+                open_collections.pop();
                 continue;
             }
 
             let mut path = String::new();
-            if let Some(parent) = open.last_mut() {
+            if let Some(parent) = open_collections.last_mut() {
                 if !parent.is_flow
                     && let Position::Value { path } = &parent.next
                     && let Event::Scalar(value, ..) = &event
                 {
-                    written.insert(path.clone(), value.to_string());
+                    source_texts.insert(path.clone(), value.to_string());
                 }
                 path = parent.advance(&event);
                 path.truncate(path.floor_char_boundary(MAX_PATH_BYTES));
                 // A key and its value have the same path, and the key's line is the one to keep.
-                numbers.entry(path.clone()).or_insert(span.start.line());
+                line_numbers.entry(path.clone()).or_insert(span.start.line());
             }
 
             match event {
-                // Only a brace gives the start of a mapping a length.
                 Event::MappingStart(..) => {
-                    open.push(Collection { path, next: Position::Key, is_flow: !span.is_empty() });
+                    // The event of a flow mapping spans its `{`. That of a block mapping spans no text.
+                    let is_flow = !span.is_empty();
+                    open_collections.push(Collection { path, next: Position::Key, is_flow });
                 }
-                Event::SequenceStart(..) => open.push(Collection { path, next: Position::Item(0), is_flow: false }),
+                Event::SequenceStart(..) => {
+                    open_collections.push(Collection { path, next: Position::Item(0), is_flow: false });
+                }
                 _ => {}
             }
         }
-        Self { numbers, written }
+        Self { line_numbers, source_texts }
     }
 
     /// Returns the source text of a scalar in a block mapping.
     pub(super) fn source_text(&self, path: &str) -> Option<&String> {
-        self.written.get(path)
+        self.source_texts.get(path)
     }
 
     /// The line of a value, or of its nearest ancestor; 0 if there is none.
     pub(super) fn line(&self, path: &str) -> usize {
         let mut path = path;
         loop {
-            if let Some(line) = self.numbers.get(path) {
+            if let Some(line) = self.line_numbers.get(path) {
                 return *line;
             }
             match path.rfind(['.', '[']) {

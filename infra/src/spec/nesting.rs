@@ -26,11 +26,11 @@ pub(super) fn check_limits(text: &str) -> Option<SpecProblem> {
 
     // A text without `*` has no alias.
     let first_alias_index = text.lines().position(|line| line.contains('*'))?;
-    let size = Cell::new(0);
-    // The real parse reports every other error.
-    drop(SizeCounter(&size).deserialize(serde_yaml::Deserializer::from_str(text)));
+    let expanded_size = Cell::new(0);
+    // This pass only measures the expanded size. Its errors are ignored, because the real parse reports them.
+    drop(SizeCounter(&expanded_size).deserialize(serde_yaml::Deserializer::from_str(text)));
     let reason = format!("aliases expand to more than {MAX_EXPANDED_SIZE} bytes");
-    (size.get() > MAX_EXPANDED_SIZE).then(|| problem(first_alias_index + 1, reason, "use fewer aliases"))
+    (expanded_size.get() > MAX_EXPANDED_SIZE).then(|| problem(first_alias_index + 1, reason, "use fewer aliases"))
 }
 
 /// The greatest depth that the scanner can have in each of its states; none where it cannot be in that state.
@@ -45,21 +45,22 @@ struct ScannerDepths {
 }
 
 impl ScannerDepths {
-    /// Returns the depths after the scanner has read `letter`.
+    /// Advances every possible scanner state by `letter`, and returns the greatest bracket depth for each state.
     fn after(self, letter: char, previous: char) -> Self {
         let Self { plain, single_quoted, double_quoted, escaped, comment, tag } = self;
-        // Anywhere else the character is part of a scalar, or a syntax error that ends the parse.
-        let may_start = match letter {
+        // A quote, `#` or `!` opens a string, comment or tag only at the start of a token. Elsewhere it is part of a
+        // scalar, or a syntax error. U+FEFF is the byte order mark.
+        let may_start_token = match letter {
             '"' | '\'' => previous.is_whitespace() || "[{,:?'\u{feff}".contains(previous),
             _ => !previous.is_ascii_alphanumeric(),
         };
-        let is_break = matches!(letter, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
-        let ends_tag = letter.is_whitespace() || letter == ',';
+        let is_line_break = matches!(letter, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
+        let may_end_tag = letter.is_whitespace() || letter == ',';
 
         // Each transition carries the depth of its old state. `None` is less than any depth, so `max` keeps the deepest
         // reading that is still possible.
         let carry_if = |depth: Option<usize>, condition: bool| if condition { depth } else { None };
-        let opened_by = |opener: char| carry_if(Some(plain), letter == opener && may_start);
+        let opened_by = |opener: char| carry_if(Some(plain), letter == opener && may_start_token);
 
         let still_plain = match letter {
             '[' | '{' => plain + 1,
@@ -67,13 +68,14 @@ impl ScannerDepths {
             _ => plain,
         };
         let after_quote = carry_if(single_quoted, letter == '\'').max(carry_if(double_quoted, letter == '"'));
-        let plain_again = after_quote.max(carry_if(comment, is_break)).max(carry_if(tag, ends_tag));
+        let plain_again = after_quote.max(carry_if(comment, is_line_break)).max(carry_if(tag, may_end_tag));
         Self {
             plain: still_plain.max(plain_again.unwrap_or(0)),
             single_quoted: carry_if(single_quoted, letter != '\'').max(opened_by('\'')),
             double_quoted: carry_if(double_quoted, letter != '"' && letter != '\\').max(escaped).max(opened_by('"')),
             escaped: carry_if(double_quoted, letter == '\\'),
-            comment: carry_if(comment, !is_break).max(opened_by('#')),
+            comment: carry_if(comment, !is_line_break).max(opened_by('#')),
+            // A comma may end a tag or be part of it, so both readings continue.
             tag: carry_if(tag, !letter.is_whitespace()).max(opened_by('!')),
         }
     }
@@ -89,6 +91,7 @@ fn first_too_deep_line(text: &str) -> Option<usize> {
     let mut previous = ' ';
     for letter in text.chars() {
         depths = depths.after(letter, previous);
+        // Brackets nest only in plain text, outside strings and comments, so only that depth can grow.
         if depths.plain > MAX_DEPTH {
             return Some(line);
         }

@@ -11,13 +11,13 @@ pub(super) fn explain(text: &str, line: usize, reason: &str) -> SpecProblem {
     let problem =
         |line: usize, reason: String, fix: &str| SpecProblem { line, path: String::new(), reason, fix: fix.to_owned() };
     let first_line_where = |is_wrong: fn(&str) -> bool| text.lines().position(is_wrong).map(|index| index + 1);
-    if let Some((key, lines)) = find_duplicate_key(text, reason) {
-        let [earlier, later] = lines;
+    let is_indented_with_tab =
+        |line: &str| line.chars().take_while(|letter| letter.is_whitespace()).any(|letter| letter == '\t');
+
+    if let Some((key, [earlier, later])) = find_duplicate_key(text, reason) {
         return problem(later, format!("{key} is already set on line {earlier}"), "use only one of them");
     }
-    if let Some(line) =
-        first_line_where(|line| line.chars().take_while(|letter| letter.is_whitespace()).any(|letter| letter == '\t'))
-    {
+    if let Some(line) = first_line_where(is_indented_with_tab) {
         return problem(line, "the line begins with a tab, which YAML does not allow".to_owned(), "indent with spaces");
     }
     if let Some(line) = first_line_where(|line| line.contains(is_non_ascii_space)) {
@@ -42,22 +42,25 @@ fn find_duplicate_key(text: &str, reason: &str) -> Option<(String, [usize; 2])> 
     let (_, rest) = reason.split_once("duplicate entry with key \"")?;
     let key = rest.split('"').next()?;
     let lines: Vec<&str> = text.lines().collect();
-    // A key may follow the dash of a list item.
+
+    // Returns the column at which a line sets this key, after any indentation and list dashes.
     let key_column = |line: &str| {
-        let start = line.find(|letter| !matches!(letter, ' ' | '-'))?;
-        let name = line[start..].split_once(':')?.0.trim().trim_matches(['"', '\'']);
-        (name == key).then_some(start)
+        let column = line.find(|letter| !matches!(letter, ' ' | '-'))?;
+        let (before_colon, _) = line[column..].split_once(':')?;
+        let name = before_colon.trim().trim_matches(['"', '\'']);
+        (name == key).then_some(column)
     };
 
+    // Two occurrences are duplicates only within one mapping: in the same column, with no shallower line between them.
     for (earlier, line) in lines.iter().enumerate() {
-        let Some(start) = key_column(line) else { continue };
+        let Some(column) = key_column(line) else { continue };
         for (later, line) in lines.iter().enumerate().skip(earlier + 1) {
             let indent = line.len() - line.trim_start_matches(' ').len();
-            let ends_mapping = !line.trim().is_empty() && indent < start;
+            let ends_mapping = !line.trim().is_empty() && indent < column;
             if ends_mapping {
                 break;
             }
-            if key_column(line) == Some(start) {
+            if key_column(line) == Some(column) {
                 return Some((key.to_owned(), [earlier + 1, later + 1]));
             }
         }
@@ -67,14 +70,17 @@ fn find_duplicate_key(text: &str, reason: &str) -> Option<(String, [usize; 2])> 
 
 /// Returns the error and the suggested fix for a string that should be an integer.
 pub(super) fn explain_invalid_number(text: &str) -> (String, String) {
-    let stripped: String =
+    let without_separators: String =
         text.chars().filter(|letter| !matches!(letter, '_' | '\'' | ',') && !letter.is_whitespace()).collect();
-    let digits = stripped.bytes().take_while(u8::is_ascii_digit).count();
-    let fix = match (digits, stripped.len() - digits) {
-        (0, _) => String::new(),
-        (_, 0) if stripped == text => format!("write {stripped} without quotes"),
-        (_, 0) => format!("write {stripped}"),
-        _ => "write the number alone, without a unit".to_owned(),
+    let leading_digits = without_separators.bytes().take_while(u8::is_ascii_digit).count();
+    let fix = if leading_digits == 0 {
+        String::new()
+    } else if leading_digits < without_separators.len() {
+        "write the number alone, without a unit".to_owned()
+    } else if without_separators == text {
+        format!("write {without_separators} without quotes")
+    } else {
+        format!("write {without_separators}")
     };
     (format!("{text:?} is not a whole number"), fix)
 }

@@ -13,6 +13,9 @@ use super::syntax_errors;
 use super::{SpecError, SpecProblem};
 use crate::topology::ValidationError;
 
+/// The line number of a problem whose value is not in the file, or whose position is unknown.
+const NO_LINE: usize = 0;
+
 /// A YAML mapping and its path. A null value counts as an empty mapping.
 pub(super) struct YamlSection {
     path: String,
@@ -70,7 +73,7 @@ impl YamlReader {
             return Err(SpecError { problems: vec![problem] });
         }
         let root: Value = serde_yaml::from_str(text).map_err(|error| {
-            let line = error.location().map_or(0, |place| place.line());
+            let line = error.location().map_or(NO_LINE, |place| place.line());
             SpecError { problems: vec![syntax_errors::explain(text, line, &error.to_string())] }
         })?;
         Ok(Self { lines: LineIndex::of(text), root, problems: Vec::new(), problem_paths: BTreeSet::new() })
@@ -107,8 +110,10 @@ impl YamlReader {
             Err(errors) => {
                 let has_parse_errors = !self.problems.is_empty();
                 for error in errors {
-                    // Unreadable values were replaced by defaults. Suppress errors that only follow from those.
-                    let is_follow_up = has_parse_errors && (error.path == "zones" || self.lines.line(&error.path) == 0);
+                    // Unreadable values were replaced by defaults. That can cause false errors about the zones as a
+                    // whole, or about a key that the file does not set.
+                    let is_unset = self.lines.line(&error.path) == NO_LINE;
+                    let is_follow_up = has_parse_errors && (error.path == "zones" || is_unset);
                     if !is_follow_up && !self.has_problem_at(&error.path) {
                         self.add_problem(&error.path, error.reason, error.fix);
                     }
@@ -274,7 +279,7 @@ impl YamlReader {
             Some(words) if !words.is_empty() => Some(words.join(",")),
             _ => {
                 self.add_problem(&join_path(&section.path, key), "the list is empty or has an invalid item", fix);
-                // An empty text would cause further errors, as if the key were absent.
+                // This placeholder keeps the key from looking absent, which would cause further errors.
                 Some("?".to_owned())
             }
         }

@@ -139,6 +139,7 @@ pub fn terraform_addresses(resource: &DesiredResource) -> Vec<TerraformAddress> 
     all.map(|(address, import)| TerraformAddress { key: resource.key.clone(), address, import }).collect()
 }
 
+/// Returns the address and import id format of the resource itself, without the parts that Terraform models separately.
 fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
     let vpc = |rest: &str| format!("module.vpc.{rest}");
     let alb = |rest: &str| format!("module.alb[\"main\"].{rest}");
@@ -174,7 +175,7 @@ fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
         Spec::Certificate(_) => alb(&keyed_address("aws_acm_certificate.lb", role)),
         Spec::TargetGroup(_) => alb("aws_lb_target_group.nodes"),
         Spec::LoadBalancer(_) => alb("aws_lb.main"),
-        // One listener for each port, and one rule for each listener.
+        // Both roles start with `BALANCER/PORT`. The port is a unique key, because each listener has one rule.
         Spec::Listener(_) => alb(&keyed_address("aws_lb_listener.main", role_segment(role, 1))),
         Spec::ListenerRule(_) => alb(&keyed_address("aws_lb_listener_rule.main", role_segment(role, 1))),
         Spec::Topic(_) => format!("{ALERTS_MODULE}.aws_sns_topic.alerts[0]"),
@@ -201,10 +202,8 @@ fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
             return (nodes(&keyed_address("aws_volume_attachment.data", role)), ImportIdFormat::Attachment);
         }
         Spec::TargetRegistration(_) => {
-            return (
-                nodes(&keyed_address("aws_lb_target_group_attachment.node", role_segment(role, 1))),
-                ImportIdFormat::Never,
-            );
+            let node = role_segment(role, 1);
+            return (nodes(&keyed_address("aws_lb_target_group_attachment.node", node)), ImportIdFormat::Never);
         }
     };
     (address, ImportIdFormat::Id)
@@ -230,11 +229,8 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
                     ImportIdFormat::ManagedPolicy(arn.clone()),
                 )
             });
-            spec.policies
-                .keys()
-                .map(|policy| (address(policy), ImportIdFormat::Policy(policy.clone())))
-                .chain(managed)
-                .collect()
+            let inline = spec.policies.keys().map(|policy| (address(policy), ImportIdFormat::Policy(policy.clone())));
+            inline.chain(managed).collect()
         }
         Spec::LoadBalancer(balancer) => {
             let address = |name: &str| keyed_address("module.alb[\"main\"].aws_route53_record.alias", name);
@@ -261,6 +257,7 @@ fn alarm_address(role: &str, alarm: &Alarm) -> String {
     // The alarm of a node or its instance has a role such as `a1-reboot`.
     let (node, name) = role.split_once('-').unwrap_or_default();
     let (module, key) = match alarm.watched {
+        // An alarm that watches no AWS resource is about the whole cluster, unless its dimensions select a node.
         None if alarm.dimensions.is_empty() => ("cluster".to_owned(), role),
         None => (keyed_address("node", node), name),
         Some((Kind::LoadBalancer, _)) => ("load_balancer".to_owned(), role),
@@ -291,12 +288,16 @@ fn zonal_address(resource: &str, role: &str) -> String {
 
 /// Returns a route's address. Private default routes are in the NAT module, and all others in the VPC module.
 fn route_address(role: &str) -> String {
+    // The role is `public/DESTINATION` or `private-ZONE/DESTINATION`.
     let (table, destination) = role.split_once('/').unwrap_or((role, ""));
-    match (table.split_once('-'), destination) {
+    let private_zone = table.split_once('-').map(|(_, zone)| zone);
+    match (private_zone, destination) {
         (None, "0.0.0.0/0") => "module.vpc.aws_route.public[0]".to_owned(),
-        (None, joined) => keyed_address("module.vpc.aws_route.joined_public", joined),
+        (None, other_network) => keyed_address("module.vpc.aws_route.joined_public", other_network),
         (Some(_), "0.0.0.0/0") => zonal_address("module.nat.aws_route", table),
-        (Some((_, zone)), joined) => keyed_address("module.vpc.aws_route.joined_private", &format!("{zone}/{joined}")),
+        (Some(zone), other_network) => {
+            keyed_address("module.vpc.aws_route.joined_private", &format!("{zone}/{other_network}"))
+        }
     }
 }
 

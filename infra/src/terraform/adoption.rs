@@ -76,12 +76,13 @@ pub enum AdoptionRefusal {
 /// # Errors
 /// See [`AdoptionRefusal`].
 pub fn plan_move_to_terraform(inputs: &AdoptionInputs<'_>) -> Result<Vec<ResourceImport>, AdoptionRefusal> {
-    let _tags = plan_retagging(inputs)?;
-    let imports = resource_imports(&ResourceComparison::of(inputs.desired, inputs.observed), inputs.lists);
-    Ok(imports
-        .into_iter()
-        .filter(|import| !is_in_state(&import.address, |address| inputs.known.contains(address)))
-        .collect())
+    // Both directions have the same preconditions. The plan itself is not needed, because Terraform changes the tags.
+    let _retagging = plan_retagging(inputs)?;
+
+    let AdoptionInputs { desired, observed, lists: acl_associations, known: addresses_in_state, .. } = *inputs;
+    let mut imports = resource_imports(&ResourceComparison::of(desired, observed), acl_associations);
+    imports.retain(|import| !is_in_state(&import.address, |address| addresses_in_state.contains(address)));
+    Ok(imports)
 }
 
 /// Returns the remaining steps to make kvctl's own engine the manager.
@@ -90,12 +91,14 @@ pub fn plan_move_to_terraform(inputs: &AdoptionInputs<'_>) -> Result<Vec<Resourc
 /// See [`AdoptionRefusal`].
 pub fn plan_move_to_kvctl(inputs: &AdoptionInputs<'_>) -> Result<Vec<Step>, AdoptionRefusal> {
     let mut steps = Vec::new();
-    let tags = plan_retagging(inputs)?;
-    if !tags.is_empty() {
-        steps.push(Step::Tag { plan: Box::new(order_vpc_last(tags)) });
+    let retagging = plan_retagging(inputs)?;
+    if !retagging.is_empty() {
+        steps.push(Step::Tag { plan: Box::new(order_vpc_last(retagging)) });
     }
-    if !inputs.known.is_empty() {
-        steps.push(Step::Forget { addresses: inputs.known.iter().cloned().collect() });
+
+    let addresses_in_state = inputs.known;
+    if !addresses_in_state.is_empty() {
+        steps.push(Step::Forget { addresses: addresses_in_state.iter().cloned().collect() });
     }
     Ok(steps)
 }
@@ -118,6 +121,7 @@ fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> 
         }
     }
 
+    // A cluster that has only the resources that `cluster down` leaves behind counts as absent.
     if plan.ids.iter().all(|(key, _)| is_retained_by_down(key)) {
         return Err(AdoptionRefusal::Absent);
     }

@@ -27,9 +27,12 @@ impl PlanStep {
             return format!("Terraform did not remove this; if nothing needs it, delete {} in AWS", found.id);
         };
 
-        let profile =
-            network.draft().profile.as_ref().map(|name| format!(" --profile '{}'", name.replace('\'', r"'\''")));
-        format!("to remove it: aws ec2 {command} --region {}{}", network.region(), profile.unwrap_or_default())
+        let shell_quote = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+        let profile_option = match &network.draft().profile {
+            Some(name) => format!(" --profile {}", shell_quote(name)),
+            None => String::new(),
+        };
+        format!("to remove it: aws ec2 {command} --region {}{profile_option}", network.region())
     }
 }
 

@@ -24,12 +24,15 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
             continue;
         }
         for target in terraform_addresses(kept.resource) {
-            if is_in_state(&target.address, |address| in_state.contains(address))
-                || !part_exists(&target.address, &kept.found.spec)
-            {
+            let is_tracked = is_in_state(&target.address, |address| in_state.contains(address));
+            if is_tracked {
                 continue;
             }
-            orphans.extend(target.import_id(kept.found, &no_acl_associations).map(|id| (target.address, id)));
+            if part_exists(&target.address, &kept.found.spec)
+                && let Some(id) = target.import_id(kept.found, &no_acl_associations)
+            {
+                orphans.push((target.address, id));
+            }
         }
     }
     orphans.sort_unstable();
@@ -43,25 +46,31 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
 #[doc(hidden)]
 #[must_use]
 pub fn find_replaced_by_hand(compared: &ResourceComparison<'_>, planned: &TerraformChanges) -> Vec<String> {
-    const TYPES: [&str; 3] =
+    const AFFECTED_TYPES: [&str; 3] =
         ["aws_route_table_association", "aws_vpc_security_group_ingress_rule", "aws_vpc_security_group_egress_rule"];
+
+    // Compared with an empty state, every existing resource is an orphan.
     let existing: BTreeSet<String> = find_orphans(compared, &[]).into_iter().map(|(address, _)| address).collect();
     let created = planned
         .changes
         .iter()
-        .filter(|change| change.deed == ChangeAction::Create && TYPES.contains(&change.kind.as_str()));
+        .filter(|change| change.deed == ChangeAction::Create && AFFECTED_TYPES.contains(&change.kind.as_str()));
     created.map(|change| change.address.clone()).filter(|address| existing.contains(address)).collect()
 }
 
-/// Whether a part of a resource exists. Importing a missing part would fail the whole plan.
+/// Whether the bucket setting or role policy at `address` exists; true for any other address. Importing a missing one
+/// would fail the whole plan.
 fn part_exists(address: &str, spec: &Spec) -> bool {
     let has_type = |kind: &str| address.contains(&format!(".{kind}."));
     match spec {
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_versioning") => bucket.versioned,
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_public_access_block") => bucket.private,
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_server_side_encryption_configuration") => bucket.encrypted,
-        Spec::Bucket(bucket) if has_type("aws_s3_bucket_lifecycle_configuration") => bucket.backup_days > Some(0),
+        Spec::Bucket(bucket) if has_type("aws_s3_bucket_lifecycle_configuration") => {
+            bucket.backup_days.is_some_and(|days| days > 0)
+        }
         Spec::Role(role) if has_type("aws_iam_role_policy") => {
+            // A policy's address has its name as the key. The flow log role's only policy has the index 0 instead.
             role.policies.keys().any(|policy| address.contains(&format!("[\"{policy}\"]")))
                 || (address.ends_with("[0]") && !role.policies.is_empty())
         }

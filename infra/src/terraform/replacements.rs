@@ -14,14 +14,18 @@ const PORTS_FIELD: &str = "ports";
 /// Returns the addresses of instances that have wrong ports or are in `outdated`, if the state contains them.
 #[must_use]
 pub fn instances_to_replace(compared: &ResourceComparison<'_>, state: &[String], outdated: &[NodeName]) -> Vec<String> {
-    let instances = compared.kept.values().filter(|kept| kept.resource.key.kind == Kind::Instance);
-    let outdated = instances.filter(|kept| {
-        outdated.iter().any(|node| node.as_str() == kept.resource.key.role)
-            || kept.differences.iter().any(|difference| difference.field == PORTS_FIELD)
-    });
-    let addresses =
-        outdated.filter_map(|kept| terraform_addresses(kept.resource).into_iter().next()).map(|place| place.address);
-    addresses.filter(|address| state.contains(address)).collect()
+    let mut addresses: Vec<String> = Vec::new();
+    for instance in compared.kept.values().filter(|kept| kept.resource.key.kind == Kind::Instance) {
+        let is_outdated = outdated.iter().any(|node| node.as_str() == instance.resource.key.role);
+        let has_wrong_ports = instance.differences.iter().any(|difference| difference.field == PORTS_FIELD);
+        if is_outdated || has_wrong_ports {
+            // An instance maps to exactly one Terraform resource.
+            let target = terraform_addresses(instance.resource).into_iter().next();
+            addresses.extend(target.map(|target| target.address));
+        }
+    }
+    addresses.retain(|address| state.contains(address));
+    addresses
 }
 
 /// Whether `address` is the instance, volume or volume attachment of `node`.

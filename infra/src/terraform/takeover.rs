@@ -113,12 +113,14 @@ impl Takeover {
         if flag("errored") == Some(true) || flag("complete") == Some(false) {
             return Err(TakeoverError::Incomplete);
         }
-        // An empty plan omits `resource_changes`.
-        let planned = document.get("planned_values").is_some();
+
+        // A plan without changes omits `resource_changes`, but still has `planned_values`.
         let changes = document.get("resource_changes").and_then(Value::as_array);
-        if changes.is_none() && !planned {
+        let is_plan = changes.is_some() || document.get("planned_values").is_some();
+        if !is_plan {
             return Err(TakeoverError::NoPlan);
         }
+
         let mut takeover = Self::default();
         for change in changes.into_iter().flatten() {
             takeover.add_change(change, manager);
@@ -148,11 +150,11 @@ impl Takeover {
         let actions = change.pointer("/change/actions").and_then(Value::as_array);
         let actions: Vec<&str> =
             actions.into_iter().flatten().map(|action| action.as_str().unwrap_or_default()).collect();
+        let cannot_be_imported =
+            NOT_IMPORTED.iter().any(|(resource_type, _)| *resource_type == kind) || is_certificate_validation(address);
         let violation = match actions.as_slice() {
             ["no-op" | "read"] => None,
-            ["create"]
-                if NOT_IMPORTED.iter().any(|(known, _)| *known == kind) || is_certificate_validation(address) =>
-            {
+            ["create"] if cannot_be_imported => {
                 self.made.push(address.to_owned());
                 None
             }
@@ -214,7 +216,9 @@ impl<'a> AttributeChange<'a> {
         path: &mut Vec<String>,
         harmful_paths: &mut BTreeSet<String>,
     ) {
-        if self.before == self.after && is_blank(self.unknown) {
+        // `unknown` is Terraform's mask of the values that are known only after the apply. `true` covers all children.
+        let is_unchanged = self.before == self.after && is_blank(self.unknown);
+        if is_unchanged {
             return;
         }
         if self.is_harmless(kind, manager, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
@@ -222,7 +226,8 @@ impl<'a> AttributeChange<'a> {
         }
 
         let is_container = |value: &Value| value.is_object() || value.is_array();
-        if !is_container(self.before) || !is_container(self.after) || path.len() >= MAX_DEPTH {
+        let can_descend = is_container(self.before) && is_container(self.after) && path.len() < MAX_DEPTH;
+        if !can_descend {
             harmful_paths.insert(path.join("."));
             return;
         }
@@ -240,15 +245,16 @@ impl<'a> AttributeChange<'a> {
         }
     }
 
+    /// Whether an import may make this change to the attribute at `path` of a resource of type `kind`.
     fn is_harmless(self, kind: &str, manager: &str, path: &[&str]) -> bool {
         if let [.., "tags" | "tags_all", MANAGED_BY] = path {
             return self.after.as_str() == Some(manager) && is_blank(self.unknown);
         }
-        // The SDK engine leaves this tag behind when alerts are switched off.
+        // kvctl's own engine leaves this tag behind when alerts are switched off.
         if let ["tags" | "tags_all", ALERTS_TAG] = path {
             return true;
         }
-        // An import lists the provider's default tag only in `tags_all`, where a real change would show.
+        // An import puts this default tag only in `tags_all`. Adding it to `tags` therefore changes nothing in AWS.
         if let [.., "tags", CLUSTER_TAG] = path {
             return is_blank(self.before);
         }
@@ -256,11 +262,14 @@ impl<'a> AttributeChange<'a> {
         if let ["override_provider", ..] = path {
             return is_blank(self.before);
         }
+
         let [attribute] = path else { return false };
         HARMLESS_ATTRIBUTES.iter().any(|(resource_type, condition, attributes)| {
-            *resource_type == kind
-                && attributes.contains(attribute)
-                && (*condition == HarmlessIf::Rewritten || is_blank(self.before))
+            let condition_holds = match condition {
+                HarmlessIf::Rewritten => true,
+                HarmlessIf::PreviouslyUnset => is_blank(self.before),
+            };
+            *resource_type == kind && attributes.contains(attribute) && condition_holds
         })
     }
 }

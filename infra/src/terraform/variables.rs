@@ -100,6 +100,8 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
     variables["request_certificate"] = json!(network.requests_certificate());
     variables["node_policies"] = json!(draft.node_policies);
     variables["session_kms_key"] = json!(draft.session_kms_key);
+
+    // The remaining variables are omitted when unset, so that Terraform's defaults apply.
     if let Some(days) = draft.backup_days {
         variables["backup_days"] = json!(days);
     }

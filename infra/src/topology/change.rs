@@ -24,14 +24,15 @@ impl LocalSpec {
         }
     }
 
-    /// Adapts this draft to succeed `known`: existing zones keep their address slots, and new zones take free ones.
+    /// Adapts this draft to succeed `current`: existing zones keep their address slots, and new zones take free ones.
     #[must_use]
-    pub fn after(mut self, known: &Self) -> Self {
-        let mut taken: BTreeSet<usize> = (0..known.zones.len()).map(|index| known.address_slot(index)).collect();
+    pub fn after(mut self, current: &Self) -> Self {
+        let mut taken: BTreeSet<usize> = (0..current.zones.len()).map(|index| current.address_slot(index)).collect();
         self.places.clear();
         for index in 0..self.zones.len() {
-            let current_slot = self.zones.get(index).and_then(|zone| known.address_slot_of(&zone.name));
-            let slot = current_slot.unwrap_or_else(|| (0..).find(|slot| !taken.contains(slot)).unwrap_or(index));
+            let current_slot = self.zones.get(index).and_then(|zone| current.address_slot_of(&zone.name));
+            let lowest_free_slot = || (0..).find(|slot| !taken.contains(slot)).unwrap_or(index);
+            let slot = current_slot.unwrap_or_else(lowest_free_slot);
             taken.insert(slot);
             self.set_address_slot(index, slot);
         }
@@ -41,9 +42,14 @@ impl LocalSpec {
     /// Returns the transitional layout with the nodes of both drafts. `next` must come from [`LocalSpec::after`].
     #[must_use]
     pub fn with(&self, next: &Self) -> Self {
-        let mut combined = Self { ports: next.ports, engine: next.engine, ..self.clone() };
-        combined.certificate_days = next.certificate_days;
-        combined.api_certificate.clone_from(&next.api_certificate);
+        let mut combined = Self {
+            ports: next.ports,
+            engine: next.engine,
+            certificate_days: next.certificate_days,
+            api_certificate: next.api_certificate.clone(),
+            ..self.clone()
+        };
+
         for (index, zone) in next.zones.iter().enumerate() {
             if let Some(known) = combined.zones.iter_mut().find(|known| known.name == zone.name) {
                 known.nodes = known.nodes.max(zone.nodes);
@@ -52,7 +58,8 @@ impl LocalSpec {
             combined.zones.push(zone.clone());
             combined.set_address_slot(combined.zones.len() - 1, next.address_slot(index));
         }
-        // Both layouts passed the zone outage check. The transitional one may fail it even so, and is exempt.
+
+        // Two layouts that each survive a zone loss may not do so when combined. That must not block the change.
         combined.accept_zone_outage = next.accept_zone_outage || !layout::survives_zone_loss(&combined);
         combined
     }

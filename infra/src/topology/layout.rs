@@ -21,6 +21,8 @@ pub(crate) fn check(draft: &LocalSpec) -> Result<(), Vec<ValidationError>> {
     check_address_slots(draft, &mut problems);
     check_replication(draft, &mut problems);
     check_ports(draft.ports, &mut problems);
+
+    // The effect of a zone loss is meaningful only for a layout that is otherwise valid.
     if problems.is_empty() && !draft.accept_zone_outage && !survives_zone_loss(draft) {
         problems.push(zone_outage_error(draft));
     }

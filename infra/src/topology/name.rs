@@ -35,9 +35,9 @@ fn check(text: &str, what: &'static str, max: usize) -> Result<(), NameError> {
         return Err(NameError::Length { what, max, length });
     }
     for (position, found) in text.chars().enumerate() {
-        let edge = position == 0 || position + 1 == length;
-        let plain = found.is_ascii_lowercase() || found.is_ascii_digit();
-        if !(plain || (found == '-' && !edge)) {
+        let is_inner = position > 0 && position + 1 < length;
+        let is_allowed = found.is_ascii_lowercase() || found.is_ascii_digit() || (found == '-' && is_inner);
+        if !is_allowed {
             return Err(NameError::Character { what, found, position });
         }
     }

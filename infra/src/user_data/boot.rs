@@ -56,10 +56,11 @@ impl BootState {
     #[must_use]
     pub fn of_console(log: &str) -> Self {
         let lines = last_run_lines(log);
-        // Release 0.2.0 logs a failure of the node exporter, and then completes.
+        // Completion overrides an earlier failure, because release 0.2.0 logs a failed node exporter and carries on.
         if lines.iter().filter_map(|line| parse_log_message(line)).any(|message| message.starts_with("done:")) {
             return Self::Done;
         }
+
         let mut boot = Self::NotStarted;
         let mut step = FIRST_STEP;
         for (index, line) in lines.iter().enumerate() {

@@ -35,19 +35,20 @@ pub fn split_into_parameters(first: &str, list: &str) -> Vec<String> {
         return vec![list.to_owned()];
     }
 
-    let mut parts = vec![String::new()];
+    let mut parts = Vec::new();
+    let mut part = String::new();
     for line in list.lines() {
-        let full =
-            parts.last().is_some_and(|part| part.len() + line.len() + 1 + CONTINUATION_BYTES > MAX_PARAMETER_BYTES);
-        if full {
-            parts.push(String::new());
+        let needed_bytes = part.len() + "\n".len() + line.len() + CONTINUATION_BYTES;
+        if needed_bytes > MAX_PARAMETER_BYTES {
+            parts.push(std::mem::take(&mut part));
         }
-        if let Some(part) = parts.last_mut() {
-            // A part has no trailing newline, because the shell would strip it.
-            part.push_str(if part.is_empty() { "" } else { "\n" });
-            part.push_str(line);
+        // Newlines go only between lines, because the shell would strip a trailing one.
+        if !part.is_empty() {
+            part.push('\n');
         }
+        part.push_str(line);
     }
+    parts.push(part);
 
     // A part's digest covers its own continuation comment, so the comments are added from last to first.
     for index in (1..parts.len()).rev() {
@@ -71,6 +72,7 @@ pub(crate) fn join_parts(parts: &[String]) -> Option<String> {
     let last = parts.last().filter(|last| !is_continued(last))?;
     let mut list = String::new();
     for (part, next) in parts.iter().zip(&parts[1..]) {
+        // Each part ends with the digest of the next one. If that suffix differs, the parts are of different versions.
         let digest = hex::encode(&Sha256::digest(next.as_bytes())[..DIGEST_BYTES]);
         let (tokens, _next_name) = part.strip_suffix(&digest)?.rsplit_once(CONTINUATION_PREFIX)?;
         list.push_str(tokens);

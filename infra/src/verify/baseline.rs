@@ -69,9 +69,11 @@ impl Baseline {
             .iter()
             .filter(|finding| finding.status == FindingStatus::Fail && finding.id != waive::EXPIRED.id);
         let mut packets: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for (finding, traffic) in recorded.clone().filter_map(|finding| Some((finding, finding.traffic.as_ref()?))) {
+        for finding in recorded.clone() {
+            let Some(traffic) = &finding.traffic else { continue };
             packets.entry(finding.fingerprint.clone()).or_default().extend(traffic.records.iter().cloned());
         }
+
         let fingerprints = recorded.map(|finding| finding.fingerprint.clone()).collect();
         let format = if packets.is_empty() { FORMAT } else { FORMAT_WITH_PACKETS };
         Self { format, taken: taken.to_owned(), fingerprints, packets }
@@ -117,7 +119,8 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
     for finding in compared.report.findings.iter_mut().filter(|finding| finding.status == FindingStatus::Fail) {
         let listed = baseline.fingerprints.get(&finding.fingerprint);
         still_used.extend(listed.cloned());
-        // A finding with packets can widen without a change of its fingerprint, so only the grants can accept it.
+        // A finding about traffic can grow to more packets under the same fingerprint. It is known only if the
+        // baseline's grants, the sets of packets that it recorded, cover it.
         let mut is_known = listed.is_some() && finding.traffic.is_none();
         for (fingerprint, grant) in grants.matching(finding) {
             let effect = grant.apply(finding);
@@ -127,13 +130,15 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
             is_known |= effect.accepts;
         }
 
-        if is_known && finding.accepted.is_none() && finding.id != waive::EXPIRED.id {
+        let is_expired_waiver = finding.id == waive::EXPIRED.id;
+        if is_known && finding.accepted.is_none() && !is_expired_waiver {
             let reason = format!("known since {}", baseline.taken);
             finding.accepted = Some(FindingAcceptance { by: "baseline".to_owned(), reason, until: None });
             compared.known += 1;
         }
     }
 
+    // An unused entry is stale only if its check reached a result. A fingerprint starts with the id of its check.
     let was_checked = |fingerprint: &&String| {
         let check = fingerprint.split('/').next().unwrap_or_default();
         compared.report.is_conclusive(check)

@@ -31,20 +31,22 @@ impl AwsClients {
         kms_key: Option<&str>,
         tags: &Tags,
     ) -> Result<(), CloudFailure> {
+        // Every attempt derives the same token from the name. AWS requires at least 32 characters, or 16 bytes in hex.
+        let idempotency_token = hex::encode(&Sha256::digest(name)[..16]);
         let tags = tags.iter().map(|(key, value)| Tag::builder().key(key).value(value).build());
         let create = self
             .secrets
             .create_secret()
             .name(name)
             .description("Decrypts the CA key and the admin token of a kvstore cluster. Managed by kvctl.")
-            .client_request_token(hex::encode(&Sha256::digest(name)[..16]))
+            .client_request_token(idempotency_token)
             .secret_string(value.expose())
             .set_kms_key_id(kms_key.map(str::to_owned))
             .set_tags(Some(tags.collect()));
         match self.call_idempotent("secretsmanager:CreateSecret", || create.clone().send()).await {
             // The name is unique, so an existing secret comes from an attempt whose response was lost.
-            Err(failure) if failure.code != "ResourceExistsException" => Err(failure),
-            _ => Ok(()),
+            Err(failure) if failure.code == "ResourceExistsException" => Ok(()),
+            result => result.map(drop),
         }
     }
 
@@ -70,15 +72,20 @@ impl AwsClients {
     ///
     /// # Errors
     /// A read failed, or the parts belong to different versions of the list.
-    pub async fn read_parameter(&self, first: &str) -> Result<Option<Secret>, CloudFailure> {
+    pub async fn read_parameter(&self, name: &str) -> Result<Option<Secret>, CloudFailure> {
         let mut parts: Vec<String> = Vec::new();
-        while parts.len() < MAX_PARTS && parts.last().is_none_or(|part| tokens::is_continued(part)) {
-            let name = tokens::part_name(first, parts.len());
-            let call = || self.ssm.get_parameter().name(&name).with_decryption(true).send();
+        for index in 0..MAX_PARTS {
+            let part_name = tokens::part_name(name, index);
+            let call = || self.ssm.get_parameter().name(&part_name).with_decryption(true).send();
             let response = none_if_not_found(self.read(GET_PARAMETER, call).await)?;
             let Some(part) = response.and_then(|response| response.parameter?.value) else { break };
+            let is_last = !tokens::is_continued(&part);
             parts.push(part);
+            if is_last {
+                break;
+            }
         }
+
         if parts.is_empty() {
             return Ok(None);
         }

@@ -98,9 +98,14 @@ pub(super) async fn configure(
         let call = sns.subscribe().topic_arn(id).protocol("email").set_endpoint(spec.email.clone());
         clients.call("sns:Subscribe", CallEffect::Idempotent, call.send()).await?;
     }
+
+    // A tag records the subscribed address, so different tags may mean that an old address must be unsubscribed.
     if tags_differ(changes) {
-        let old = find_subscription(clients, id, &read_tags(clients, id).await?.unwrap_or_default()).await?;
-        if let Some(arn) = old.as_ref().filter(|old| old.endpoint != spec.email).and_then(confirmed_arn) {
+        let old_tags = read_tags(clients, id).await?.unwrap_or_default();
+        if let Some(old) = find_subscription(clients, id, &old_tags).await?
+            && old.endpoint != spec.email
+            && let Some(arn) = confirmed_arn(&old)
+        {
             clients
                 .call("sns:Unsubscribe", CallEffect::Idempotent, sns.unsubscribe().subscription_arn(arn).send())
                 .await?;

@@ -76,25 +76,19 @@ const WAIVER_KEYS: [&str; 4] = ["check", "resource", "reason", "until"];
 pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResources) {
     let local_keys = other_provider_keys(&KEYS, &local::KEYS);
     let hosts_keys = other_provider_keys(&[&KEYS[..], &local_keys].concat(), &hosts::KEYS);
-    let fix = "a cluster in AWS takes its name from project and environment";
-    let Some(root) = reader.root(
-        &KEYS,
-        &[
-            OtherProviderKeys {
-                keys: &["api_certificate"],
-                fix: "in AWS the load balancer faces clients; set certificate",
-            },
-            OtherProviderKeys { keys: &local_keys, fix },
-            OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
-        ],
-    ) else {
-        return Default::default();
-    };
+    let naming_hint = "a cluster in AWS takes its name from project and environment";
+    let certificate_hint = "in AWS the load balancer faces clients; set certificate";
+    let foreign = [
+        OtherProviderKeys { keys: &["api_certificate"], fix: certificate_hint },
+        OtherProviderKeys { keys: &local_keys, fix: naming_hint },
+        OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
+    ];
+    let Some(root) = reader.root(&KEYS, &foreign) else { return Default::default() };
 
     let default =
         reader.text(&root, "region").map_or_else(NetworkSpec::default, |region| NetworkSpec::for_region(&region));
-    let nodes = reader.number(&root, "nodes_per_zone").unwrap_or(1);
-    let mut subnets = BTreeMap::new();
+    let nodes_per_zone = reader.number(&root, "nodes_per_zone").unwrap_or(1);
+    let mut existing_subnets = BTreeMap::new();
     let draft = NetworkSpec {
         project: reader.text(&root, "project").unwrap_or(default.project),
         environment: reader.text(&root, "environment").unwrap_or(default.environment),
@@ -103,10 +97,12 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResour
         account: reader.optional_text(&root, "account"),
         deletion_protection: reader.flag(&root, "deletion_protection"),
         share_secrets: reader.flag(&root, "share_secrets"),
+        // Only `rolling-restart --config` sets these; cluster.yaml has no key for them.
         node_settings: String::new(),
         tags: reader.string_map(&root, "tags").unwrap_or_default(),
         vpc_cidr: reader.text(&root, "vpc_cidr").unwrap_or(default.vpc_cidr),
-        zones: read_zones(reader, &root, nodes, &mut subnets).unwrap_or_else(|| with_node_count(default.zones, nodes)),
+        zones: read_zones(reader, &root, nodes_per_zone, &mut existing_subnets)
+            .unwrap_or_else(|| with_node_count(default.zones, nodes_per_zone)),
         replicas: reader.number(&root, "replicas").unwrap_or(default.replicas),
         partitions: reader.number(&root, "partitions").unwrap_or(default.partitions),
         engine: read_engine(reader, &root),
@@ -141,7 +137,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResour
         permissions_boundary: reader.optional_text(&root, "permissions_boundary"),
     };
 
-    (draft, read_existing(reader, &root, subnets))
+    (draft, read_existing(reader, &root, existing_subnets))
 }
 
 fn read_existing(
@@ -170,21 +166,25 @@ fn with_node_count(mut zones: Vec<AwsZoneSpec>, nodes: u8) -> Vec<AwsZoneSpec> {
     zones
 }
 
+/// Reads the zones, each a bare name or a mapping. Subnets and addresses that they name go into `existing_subnets`.
 fn read_zones(
     reader: &mut YamlReader,
     root: &YamlSection,
-    nodes: u8,
-    subnets: &mut BTreeMap<String, ExistingZone>,
+    default_nodes: u8,
+    existing_subnets: &mut BTreeMap<String, ExistingZone>,
 ) -> Option<Vec<AwsZoneSpec>> {
     let items = reader.list(root, "zones", "write one zone per line: - name: us-east-1a")?;
     let mut zones = Vec::new();
     for item in items {
-        let mut zone = AwsZoneSpec { nodes, ..AwsZoneSpec::new(item.text().unwrap_or_default()) };
-        if item.text().is_none()
-            && let Some(section) = reader.item(&item, &ZONE_KEYS)
-        {
+        if let Some(name) = item.text() {
+            zones.push(AwsZoneSpec { nodes: default_nodes, ..AwsZoneSpec::new(name) });
+            continue;
+        }
+
+        let mut zone = AwsZoneSpec { nodes: default_nodes, ..AwsZoneSpec::new("") };
+        if let Some(section) = reader.item(&item, &ZONE_KEYS) {
             zone.name = reader.text(&section, "name").unwrap_or_default();
-            zone.nodes = reader.number(&section, "nodes").unwrap_or(nodes);
+            zone.nodes = reader.number(&section, "nodes").unwrap_or(default_nodes);
             zone.private_cidr = reader.optional_text(&section, "private_cidr");
             zone.public_cidr = reader.optional_text(&section, "public_cidr");
 
@@ -196,7 +196,7 @@ fn read_zones(
                     .unwrap_or_default(),
             };
             if existing != ExistingZone::default() {
-                subnets.insert(zone.name.clone(), existing);
+                existing_subnets.insert(zone.name.clone(), existing);
             }
 
             if !section.has("name") {
@@ -222,7 +222,8 @@ fn read_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<RuleSpec> {
 
         let protocol = reader.text(&section, "protocol").unwrap_or_else(|| "tcp".to_owned());
         // An ICMP rule without `ports` covers all message types.
-        let needed = REQUIRED_RULE_KEYS.into_iter().filter(|key| *key != "ports" || protocol != "icmp");
+        let is_optional = |key: &str| key == "ports" && protocol == "icmp";
+        let needed = REQUIRED_RULE_KEYS.into_iter().filter(|key| !is_optional(key));
         let missing: Vec<&str> = needed.filter(|key| !section.has(key)).collect();
         if !missing.is_empty() {
             reader.add_problem(
@@ -250,6 +251,7 @@ fn read_routes(reader: &mut YamlReader, root: &YamlSection) -> Vec<RouteSpec> {
     let mut routes = Vec::new();
     for item in items {
         let Some(section) = reader.item(&item, &ROUTE_KEYS) else {
+            // A placeholder for the unreadable route keeps the indexes in later error messages correct.
             routes.push(RouteSpec { destination: String::new(), target: String::new() });
             continue;
         };
@@ -268,16 +270,19 @@ fn read_denied(reader: &mut YamlReader, root: &YamlSection) -> Vec<DeniedSpec> {
     let mut rows = Vec::new();
     for item in items {
         let Some(section) = reader.item(&item, &DENIED_KEYS) else {
+            // Errors name rows and exceptions by index, so an unreadable one leaves a placeholder.
             rows.push(DeniedSpec::default());
             continue;
         };
         let ExceptionSpec { from, to, protocol, ports } = read_traffic(reader, &section);
         require_keys(reader, &section, "row", &REQUIRED_DENIED_KEYS);
+
         let mut except = Vec::new();
         for item in reader.list(&section, "except", "write a list: [{ports: 80}, {ports: 443}]").unwrap_or_default() {
             let exception = reader.item(&item, &EXCEPTION_KEYS);
             except.push(exception.map(|section| read_traffic(reader, &section)).unwrap_or_default());
         }
+
         let reason = reader.text(&section, "reason").unwrap_or_default();
         rows.push(DeniedSpec { from, to, protocol, ports, reason, except });
     }
@@ -303,8 +308,9 @@ fn read_waivers(reader: &mut YamlReader, root: &YamlSection) -> Vec<WaiverSpec> 
     let mut waivers = Vec::new();
     for item in items {
         let Some(section) = reader.item(&item, &WAIVER_KEYS) else {
-            let none = String::new;
-            waivers.push(WaiverSpec { check: none(), resource: none(), reason: none(), until: none() });
+            // The reader has reported this item. An empty waiver takes its place, so that later indexes stay correct.
+            let empty = String::new;
+            waivers.push(WaiverSpec { check: empty(), resource: empty(), reason: empty(), until: empty() });
             continue;
         };
         require_keys(reader, &section, "waiver", &WAIVER_KEYS);

@@ -25,19 +25,22 @@ const ZONE_KEYS: [&str; 2] = ["name", "nodes"];
 
 pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
     let default = LocalSpec::default();
-    // If the provider is unknown, accept the keys of every provider.
-    let is_provider_unknown = reader.peek("provider").is_some_and(|provider| provider != "local");
     let aws_keys = other_provider_keys(&KEYS, &aws::KEYS);
     let hosts_keys = other_provider_keys(&[&KEYS[..], &aws_keys].concat(), &hosts::KEYS);
-    let accepted_keys = if is_provider_unknown { [&KEYS[..], &aws_keys, &hosts_keys].concat() } else { KEYS.to_vec() };
     let foreign = [
         OtherProviderKeys { keys: &aws_keys, fix: "for a cluster on AWS add provider: aws" },
         OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
     ];
 
-    let Some(root) = reader.root(&accepted_keys, if is_provider_unknown { &[] } else { &foreign }) else {
-        return default;
+    // A file with an unknown provider ends up here too. Its keys may be right, so those of every provider are accepted.
+    let is_provider_unknown = reader.peek("provider").is_some_and(|provider| provider != "local");
+    let root = if is_provider_unknown {
+        let all_keys = [&KEYS[..], &aws_keys, &hosts_keys].concat();
+        reader.root(&all_keys, &[])
+    } else {
+        reader.root(&KEYS, &foreign)
     };
+    let Some(root) = root else { return default };
     if let Some(provider) = reader.text(&root, "provider").filter(|provider| provider != "local") {
         reader.add_problem("provider", format!("unknown provider {provider}"), "valid providers: local, hosts and aws");
     }
@@ -64,18 +67,18 @@ fn with_node_count(mut zones: Vec<LocalZoneSpec>, nodes: u8) -> Vec<LocalZoneSpe
     zones
 }
 
-fn read_zones(reader: &mut YamlReader, root: &YamlSection, nodes: u8) -> Option<Vec<LocalZoneSpec>> {
+fn read_zones(reader: &mut YamlReader, root: &YamlSection, default_nodes: u8) -> Option<Vec<LocalZoneSpec>> {
     let items = reader.list(root, "zones", "write one zone per line: - name: a")?;
     let mut zones = Vec::new();
     for item in items {
         if let Some(name) = item.text() {
-            zones.push(LocalZoneSpec { name: name.to_owned(), nodes });
+            zones.push(LocalZoneSpec { name: name.to_owned(), nodes: default_nodes });
             continue;
         }
-        let mut zone = LocalZoneSpec { name: String::new(), nodes };
+        let mut zone = LocalZoneSpec { name: String::new(), nodes: default_nodes };
         if let Some(section) = reader.item(&item, &ZONE_KEYS) {
             zone.name = reader.text(&section, "name").unwrap_or_default();
-            zone.nodes = reader.number(&section, "nodes").unwrap_or(nodes);
+            zone.nodes = reader.number(&section, "nodes").unwrap_or(default_nodes);
             if !section.has("name") {
                 reader.add_problem(&item.path, "the zone has no name", "add name:");
             }

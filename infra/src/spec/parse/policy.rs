@@ -62,6 +62,7 @@ fn remove_exceptions_with_blank_names(rows: &mut [DeniedSpec], blank: &[BlankKey
 /// Describes what is empty in a policy file, or in the `denied` rows of a cluster's specification.
 #[must_use]
 pub fn policy_warnings(text: &str) -> Vec<String> {
+    // An unreadable file gets no warnings, because parsing it reports the error.
     let Ok(reader) = open_reader(text) else { return Vec::new() };
     if reader.document().as_mapping().is_none_or(serde_yaml::Mapping::is_empty) {
         return vec![
@@ -70,8 +71,10 @@ pub fn policy_warnings(text: &str) -> Vec<String> {
     }
 
     let describe = |blank: &BlankKey| {
-        // A cluster keeps the exception, because its own rules could otherwise contradict the row and stop `up`.
-        let effect = if blank.is_name() && !is_cluster(&reader) { "is ignored" } else { "is not limited by it" };
+        // A policy file drops an exception with an empty `from` or `to`. A cluster's specification keeps it, because
+        // the cluster's own rules could otherwise contradict the row and stop `up`.
+        let is_dropped = blank.is_name() && !is_cluster(&reader);
+        let effect = if is_dropped { "is ignored" } else { "is not limited by it" };
         let BlankKey { row, exception, key } = blank;
         format!(
             "denied[{row}].except[{exception}].{key} is empty, so the exception {effect}; fill in or remove the key"
@@ -84,12 +87,13 @@ fn is_cluster(reader: &YamlReader) -> bool {
     reader.peek("provider") == Some("aws")
 }
 
+/// Finds the keys that are present but empty in the exceptions of the `denied` rows.
 fn blank_keys(reader: &YamlReader) -> Vec<BlankKey> {
     let mut found = Vec::new();
-    for (row, written) in items(reader.document(), "denied").enumerate() {
-        for (exception, written) in items(written, "except").enumerate() {
+    for (row, row_yaml) in items(reader.document(), "denied").enumerate() {
+        for (exception, exception_yaml) in items(row_yaml, "except").enumerate() {
             for key in ["from", "to", "ports"] {
-                if written.get(key).is_some_and(|value| value.is_null() || value.as_str() == Some("")) {
+                if exception_yaml.get(key).is_some_and(|value| value.is_null() || value.as_str() == Some("")) {
                     found.push(BlankKey { row, exception, key });
                 }
             }

@@ -63,7 +63,7 @@ fn write_host(text: &mut YamlWriter, host: &HostSpec, setup: &HostsOptions) {
     let HostSpec { name, address, ssh_host, ssh_port, ssh_user } = host;
     let HostOverrides { listen_address, ssh_jump, own_volume, data_dir } =
         &setup.hosts.get(address).cloned().unwrap_or_default();
-    let texts = [
+    let quoted_settings = [
         ("name", name),
         ("ssh_host", ssh_host),
         ("ssh_user", ssh_user),
@@ -72,12 +72,14 @@ fn write_host(text: &mut YamlWriter, host: &HostSpec, setup: &HostsOptions) {
         ("data_dir", data_dir),
     ];
 
-    if ssh_port.is_none() && own_volume.is_none() && texts.iter().all(|(_, value)| value.is_none()) {
+    let has_only_address =
+        ssh_port.is_none() && own_volume.is_none() && quoted_settings.iter().all(|(_, value)| value.is_none());
+    if has_only_address {
         return text.line(&format!("      - {}", quote_yaml(address)), "");
     }
 
     text.line(&format!("      - address: {}", quote_yaml(address)), "");
-    for (key, value) in texts {
+    for (key, value) in quoted_settings {
         if let Some(value) = value {
             text.line(&format!("        {key}: {}", quote_yaml(value)), "");
         }

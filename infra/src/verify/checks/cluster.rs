@@ -90,7 +90,9 @@ fn check_cluster_exists(check: &Check, context: &CheckContext<'_>) -> Vec<Findin
         return Vec::new();
     }
     let cluster = context.network.cluster();
-    let defect = ResourceDefect::NoCluster { cluster, with_data: context.compared.kept.len() };
+    // All that is left of an absent cluster are the resources that `down` retains for their data.
+    let retained_count = context.compared.kept.len();
+    let defect = ResourceDefect::NoCluster { cluster, with_data: retained_count };
     let subject = FindingSubject { kind: None, id: "(missing)".to_owned(), name: cluster.to_owned() };
     vec![check.finding(subject, &[cluster], &defect)]
 }

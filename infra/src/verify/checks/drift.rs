@@ -21,11 +21,16 @@ const RETAINED_KINDS: [Kind; 6] =
 pub(super) fn is_cluster_absent(context: &CheckContext<'_>) -> bool {
     let observed = &context.snapshot.observed;
     let is_vpc_unreadable = observed.unseen.iter().any(|unseen| unseen.kinds.contains(&Kind::Vpc));
-    let is_live_resource = |found: &&ObservedResource| {
+    if is_vpc_unreadable {
+        return false;
+    }
+
+    let is_live_resource = |found: &ObservedResource| {
         let is_deleted = matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone);
-        !is_deleted && !RETAINED_KINDS.contains(&found.kind()) && found.tags.get(CLUSTER_TAG) == Some(&observed.cluster)
+        let belongs_to_cluster = found.tags.get(CLUSTER_TAG) == Some(&observed.cluster);
+        belongs_to_cluster && !is_deleted && !RETAINED_KINDS.contains(&found.kind())
     };
-    !is_vpc_unreadable && !observed.found.iter().any(|found| is_live_resource(&found))
+    !observed.found.iter().any(is_live_resource)
 }
 
 /// Reports all differences that are assigned to this check.
@@ -64,7 +69,8 @@ pub(super) fn unreported_differences(check: &Check, context: &CheckContext<'_>, 
     unreported.map(|(_, finding)| finding).collect()
 }
 
-/// Returns the missing resources, except those whose dependencies are missing too.
+/// Returns the missing resources, except those whose absence has a cause that is reported instead: their kind could not
+/// be read, a foreign resource has their name, or a dependency is missing too.
 pub(super) fn missing_resources<'a>(context: &CheckContext<'a>) -> Vec<&'a DesiredResource> {
     let unreadable_kinds: BTreeSet<Kind> =
         context.snapshot.observed.unseen.iter().flat_map(|unseen| unseen.kinds.iter().copied()).collect();
@@ -116,14 +122,9 @@ fn is_secondary_difference(
 ) -> bool {
     let field = difference.field.as_str();
     let differs = |other: &str| kept.differences.iter().any(|change| change.field == other);
-    let desired = kept
-        .resource
-        .spec
-        .fields()
-        .into_iter()
-        .find(|spec_field| spec_field.name == field)
-        .map(|spec_field| spec_field.value);
-    let refers_to_missing = match desired {
+
+    let desired_field = kept.resource.spec.fields().into_iter().find(|desired| desired.name == field);
+    let refers_to_missing = match desired_field.map(|desired| desired.value) {
         Some(FieldValue::Reference(reference)) => !exists(context, &reference),
         Some(FieldValue::References(references)) => references.iter().any(|reference| !exists(context, reference)),
         _ => false,
@@ -145,12 +146,13 @@ pub(super) fn extra_resources<'c, 'a>(context: &'c CheckContext<'a>) -> Vec<&'c 
         .filter_map(|resource| find_substitute(context, resource))
         .map(|extra| extra.found.id.as_str())
         .collect();
-    let extras = context
-        .compared
-        .extras
-        .iter()
-        .filter(|extra| !extra.follows && !is_stale_registration(context, &extra.found.spec));
-    extras.filter(|extra| !substitutes.contains(extra.found.id.as_str())).collect()
+
+    let needs_own_finding = |extra: &&ExtraResource<'_>| {
+        let is_part_of_other_extra = extra.follows;
+        let is_substitute = substitutes.contains(extra.found.id.as_str());
+        !is_part_of_other_extra && !is_substitute && !is_stale_registration(context, &extra.found.spec)
+    };
+    context.compared.extras.iter().filter(needs_own_finding).collect()
 }
 
 /// Whether this is the target registration of a terminated instance, which AWS removes by itself. Targets are in the
@@ -179,6 +181,7 @@ fn find_substitute<'c, 'a>(context: &'c CheckContext<'a>, missing: &DesiredResou
     context.compared.extras.iter().find(is_substitute)
 }
 
+/// Reports a missing resource together with its substitute, if one exists that differs in port or priority.
 fn missing_finding(check: &Check, context: &CheckContext<'_>, resource: &DesiredResource) -> Finding {
     let key = &resource.key;
     let substitute = find_substitute(context, resource);
@@ -188,7 +191,7 @@ fn missing_finding(check: &Check, context: &CheckContext<'_>, resource: &Desired
     let Some(substitute) = substitute else { return finding };
     Finding {
         because: vec![substitute.found.id.clone()],
-        // A listener rule's priority is irrelevant as long as it matches the same requests.
+        // The substitute of a listener rule differs only in priority, and still forwards the same requests.
         severity: if key.kind == Kind::ListenerRule { Severity::Info } else { finding.severity },
         ..finding
     }
@@ -223,7 +226,8 @@ fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> S
     match key.kind {
         // A rule is identified by the traffic that it allows, so its tags do not matter.
         Kind::SecurityGroupRule if only_tags => Severity::Info,
-        // Every upgrade changes the user data, and leaves the instances. Its ports and ring settings are other fields.
+        // Outdated user data is normal, because an upgrade changes it without replacing the instance. The ports and
+        // ring settings in it are compared as separate fields.
         Kind::Instance if changes.iter().all(|change| change.field == "user data") => Severity::Info,
         // These tags identify the resource and its cluster.
         _ if changes.iter().any(|change| change.field.starts_with("tag kvstore:")) => Severity::Medium,
@@ -233,19 +237,19 @@ fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> S
 
 fn extra_finding(check: &Check, extra: &ExtraResource<'_>) -> Finding {
     let found = extra.found;
-    let place = stable_label(extra);
-    let key = ResourceKey::new(found.kind(), place.clone());
+    let label = stable_label(extra);
+    let key = ResourceKey::new(found.kind(), label.clone());
     let (severity, defect) = match found.kind() {
         kind @ (Kind::Volume | Kind::Parameter) => {
-            (Severity::Low, ResourceDefect::ExtraWithData { kind, place: &place })
+            (Severity::Low, ResourceDefect::ExtraWithData { kind, place: &label })
         }
-        kind => (check.severity, ResourceDefect::Extra { kind, place: &place }),
+        kind => (check.severity, ResourceDefect::Extra { kind, place: &label }),
     };
     let because = vec![found.id.clone()];
     Finding {
         because,
         severity,
-        ..check.finding(FindingSubject::named(found, &place), &[format!("{key}/extra")], &defect)
+        ..check.finding(FindingSubject::named(found, &label), &[format!("{key}/extra")], &defect)
     }
 }
 

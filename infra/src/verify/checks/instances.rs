@@ -45,10 +45,12 @@ pub(super) const CHECKS: &[Check] = &[
 fn check_secondary_public_addresses(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for kept in context.compared.kept.values() {
-        // An instance's own public address is reported as a difference.
-        if !matches!(&kept.found.spec, Spec::Instance(instance) if !instance.public_address) {
+        let Spec::Instance(instance) = &kept.found.spec else { continue };
+        // The check of instance attributes already reports an instance whose primary address is public.
+        if instance.public_address {
             continue;
         }
+
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
         for interface in interfaces.filter(|interface| interface.instance.as_ref() == Some(&kept.found.id)) {
             let Some(address) = interface.public else { continue };
@@ -69,10 +71,11 @@ fn check_foreign_instances(check: &Check, context: &CheckContext<'_>) -> Vec<Fin
         let Some(subnet) = context.compared.kept.get(&key).map(|kept| &kept.found.id) else { continue };
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
         for interface in interfaces.filter(|interface| interface.subnet == *subnet) {
-            let Some(instance) = interface.instance.as_deref().filter(|instance| !cluster_instances.contains(instance))
-            else {
+            let Some(instance) = interface.instance.as_deref() else { continue };
+            if cluster_instances.contains(instance) {
                 continue;
-            };
+            }
+
             let addresses: Vec<String> = interface.addresses.iter().map(ToString::to_string).collect();
             let defect = ResourceDefect::UnmanagedInstance { id: instance, interface, subnet: &key.role };
             let subject = FindingSubject { kind: None, id: instance.to_owned(), name: String::new() };

@@ -52,7 +52,9 @@ fn check_target_health(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
         if is_cause_reported {
             continue;
         }
-        let severity = if state == "initial" { Severity::Low } else { check.severity };
+
+        let awaits_first_health_check = state == "initial";
+        let severity = if awaits_first_health_check { Severity::Low } else { check.severity };
         findings.push(Finding {
             severity,
             ..state_finding(check, kept, "unhealthy", &ResourceDefect::Unhealthy { kept, state })

@@ -74,6 +74,7 @@ fn service_label(packet: &Packet) -> String {
     match packet.protocol {
         TCP => format!("tcp/{}", packet.destination_port),
         UDP => format!("udp/{}", packet.destination_port),
+        // ICMP has no ports. The field holds the message type in its high byte and the code in its low byte.
         ICMP | ICMP_V6 => format!("icmp/{}", packet.destination_port >> 8),
         other => format!("protocol/{other}"),
     }

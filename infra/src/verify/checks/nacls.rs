@@ -155,9 +155,10 @@ fn check_blocked_replies(check: &Check, context: &CheckContext<'_>) -> Vec<Findi
         }
 
         // The fingerprint has no port, because replies go to arbitrary ephemeral ports.
+        let fingerprint_suffix = "";
         Some(Finding {
             desired: acl.repair_keys(lookup, direction, &blocked),
-            ..blocked_finding(check, context, acl, direction, packet, "")
+            ..blocked_finding(check, context, acl, direction, packet, fingerprint_suffix)
         })
     })
 }
@@ -171,18 +172,17 @@ fn check_blocked_icmp(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
     for_each_drifted_acl(context, |lookup, acl, direction| {
         let required = required_traffic(context.network, acl.side, direction);
         let flows = required.requests.union(&required.replies);
-        let blocked = acl.wrongly_blocked(
-            direction,
-            &crossing_packets(context.network, acl.side, direction).intersection(&all_icmp),
-        );
-        let packet = familiar_witness(context.network, &blocked)?;
         if !acl.wrongly_blocked(direction, &flows).is_empty() {
             return None;
         }
 
+        let crossing_icmp = crossing_packets(context.network, acl.side, direction).intersection(&all_icmp);
+        let blocked = acl.wrongly_blocked(direction, &crossing_icmp);
+        let packet = familiar_witness(context.network, &blocked)?;
+        let fingerprint_suffix = "/icmp";
         Some(Finding {
             desired: acl.repair_keys(lookup, direction, &blocked),
-            ..blocked_finding(check, context, acl, direction, packet, "/icmp")
+            ..blocked_finding(check, context, acl, direction, packet, fingerprint_suffix)
         })
     })
 }
@@ -263,14 +263,15 @@ fn extra_traffic_finding(
     let shown = if from_outside.is_empty() { extra } else { &from_outside };
     let packet = familiar_witness(context.network, shown)?;
 
-    let decided = acl.observed.effective_matches(direction);
-    let responsible = decided.iter().filter(|(entry, matched)| entry.allow && !matched.intersection(extra).is_empty());
+    let matches_by_entry = acl.observed.effective_matches(direction);
+    let responsible =
+        matches_by_entry.iter().filter(|(entry, matched)| entry.allow && !matched.intersection(extra).is_empty());
     let because: Vec<String> = responsible.map(|(entry, _)| entry.id.clone()).collect();
 
     let defect = AclDefect::LetsPass { acl: &acl.found.id, side: acl.side, direction, packet, entries: &because };
     let severity = if from_outside.is_empty() { check.severity } else { check.severity.max(Severity::High) };
-    let item = format!("{}/{direction}/{}", acl.side, service_label(&packet));
-    let finding = check.finding(FindingSubject::of(acl.found), &[item], &defect);
+    let fingerprint_item = format!("{}/{direction}/{}", acl.side, service_label(&packet));
+    let finding = check.finding(FindingSubject::of(acl.found), &[fingerprint_item], &defect);
     Some(Finding {
         severity,
         witness: Some(Witness::passing(packet)),
@@ -282,17 +283,20 @@ fn extra_traffic_finding(
 
 /// Returns the packets from outside the VPC to the nodes' ports.
 fn world_to_nodes(context: &CheckContext<'_>, acl: &SubnetAcl<'_>, direction: Direction) -> PacketSet {
+    // Nodes are in the private subnets, so only the inbound entries of the private ACL guard them.
     if acl.side == SubnetTier::Public || direction == Direction::Out {
         return PacketSet::none();
     }
+
     let ports = context.network.ports();
-    let world = subtract_cidrs(Ipv4Net::default(), &[context.network.vpc()]);
-    let to = |protocol: u8, port: u16| PacketBlock {
+    let all_ipv4 = Ipv4Net::default();
+    let outside_vpc = subtract_cidrs(all_ipv4, &[context.network.vpc()]);
+    let to_port = |protocol: u8, port: u16| PacketBlock {
         protocols: protocol..=protocol,
         destination_ports: port..=port,
-        ..PacketBlock::between(world.clone(), vec![IpNet::V4(Ipv4Net::default())])
+        ..PacketBlock::between(outside_vpc.clone(), vec![IpNet::V4(all_ipv4)])
     };
-    PacketSet::of(&[to(TCP, ports.peer), to(UDP, ports.gossip), to(TCP, ports.api)])
+    PacketSet::of(&[to_port(TCP, ports.peer), to_port(UDP, ports.gossip), to_port(TCP, ports.api)])
 }
 
 fn check_shadowed_entries(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -343,22 +347,24 @@ struct SubnetWithWrongAcl<'a> {
     association: Option<&'a str>,
 }
 
+/// Reports subnets that do not use their tier's ACL, with one finding per tier and ACL in use.
 fn check_acl_associations(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
-    let mut wrong: BTreeMap<(SubnetTier, &str), Vec<SubnetWithWrongAcl<'_>>> = BTreeMap::new();
+    let mut subnets_by_wrong_acl: BTreeMap<(SubnetTier, &str), Vec<SubnetWithWrongAcl<'_>>> = BTreeMap::new();
     for (side, zone, subnet) in existing_subnets(context.network, &lookup) {
-        let own = lookup.by_role(Kind::NetworkAcl, side.role());
-        let used = acl_of_subnet(context.snapshot, &subnet.id);
-        if used.is_none() || used.map(|(_, acl)| acl) != own.map(|own| own.id.as_str()) {
-            let acl = used.map_or("the VPC's default network ACL", |(_, acl)| acl);
-            wrong
-                .entry((side, acl))
-                .or_default()
-                .push(SubnetWithWrongAcl { subnet: side.subnet_role(zone), association: used.map(|(id, _)| id) });
+        let own_acl = lookup.by_role(Kind::NetworkAcl, side.role());
+        let (association, associated_acl) = acl_of_subnet(context.snapshot, &subnet.id).unzip();
+        let uses_own_acl = own_acl.is_some_and(|own| associated_acl == Some(own.id.as_str()));
+        if !uses_own_acl {
+            let acl = associated_acl.unwrap_or("the VPC's default network ACL");
+            let subnet = SubnetWithWrongAcl { subnet: side.subnet_role(zone), association };
+            subnets_by_wrong_acl.entry((side, acl)).or_default().push(subnet);
         }
     }
-    let findings =
-        wrong.iter().map(|((side, acl), subnets)| wrong_acl_finding(check, context, &lookup, *side, acl, subnets));
+
+    let findings = subnets_by_wrong_acl
+        .iter()
+        .map(|((side, acl), subnets)| wrong_acl_finding(check, context, &lookup, *side, acl, subnets));
     findings.collect()
 }
 
@@ -370,41 +376,48 @@ fn wrong_acl_finding(
     acl: &str,
     subnets: &[SubnetWithWrongAcl<'_>],
 ) -> Finding {
-    let key = ResourceKey::new(Kind::NetworkAcl, side.role());
-    let names: Vec<&str> = subnets.iter().map(|stray| stray.subnet.as_str()).collect();
+    let own_key = ResourceKey::new(Kind::NetworkAcl, side.role());
+    let subnet_roles: Vec<&str> = subnets.iter().map(|stray| stray.subnet.as_str()).collect();
 
     // If the ACL in use treats every packet like the subnet's own, the finding is only informational.
     let in_use = AccessList::observed(context.snapshot, acl);
-    let own = AccessList::desired(context.desired, &key);
+    let own = AccessList::desired(context.desired, &own_key);
     let witness = in_use.as_ref().and_then(|in_use| distinguishing_packet(context, side, &own, in_use));
     let is_equivalent = in_use.is_some() && witness.is_none();
 
     // The subject is the subnet's own ACL if that is missing, and otherwise the ACL in use.
     let unnamed = || FindingSubject { kind: Some(Kind::NetworkAcl), id: acl.to_owned(), name: String::new() };
-    let resource = if lookup.by_key(&key).is_none() {
+    let subject = if lookup.by_key(&own_key).is_none() {
         context.resource(Kind::NetworkAcl, side.role()).map_or_else(unnamed, FindingSubject::missing)
     } else {
         lookup.by_id(Kind::NetworkAcl, acl).map_or_else(unnamed, FindingSubject::of)
     };
 
-    let steps_for_tier =
-        |kind: Kind| lookup.repair_steps(kind).filter(move |step| step.key.role.starts_with(side.role()));
-    let mut repairing: Vec<ResourceKey> = steps_for_tier(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
-    if !repairing.is_empty() {
-        repairing.extend(steps_for_tier(Kind::NetworkAclEntry).map(|step| step.key.clone()));
-    }
-    let associations = names.iter().map(|role| ResourceKey::new(Kind::NetworkAclAssociation, *role));
-    repairing.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
-
     let desired = &context.network.name(&format!("acl-{side}"));
-    let defect = AclDefect::OtherList { subnets: &names, side, acl, desired };
+    let defect = AclDefect::OtherList { subnets: &subnet_roles, side, acl, desired };
     Finding {
         severity: if is_equivalent { Severity::Info } else { check.severity },
         witness,
         because: subnets.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
-        desired: repairing,
-        ..check.finding(resource, &names, &defect)
+        desired: association_repair_keys(lookup, side, &subnet_roles),
+        ..check.finding(subject, &subnet_roles, &defect)
     }
+}
+
+/// Returns the resources to repair so that the subnets use their tier's ACL.
+fn association_repair_keys(lookup: &ResourceIndex<'_>, tier: SubnetTier, subnet_roles: &[&str]) -> Vec<ResourceKey> {
+    let steps_for_tier =
+        |kind: Kind| lookup.repair_steps(kind).filter(move |step| step.key.role.starts_with(tier.role()));
+    let mut keys: Vec<ResourceKey> = steps_for_tier(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
+    // A new ACL needs its entries too. Other checks report wrong entries in an ACL that exists.
+    let creates_acl = !keys.is_empty();
+    if creates_acl {
+        keys.extend(steps_for_tier(Kind::NetworkAclEntry).map(|step| step.key.clone()));
+    }
+
+    let associations = subnet_roles.iter().map(|role| ResourceKey::new(Kind::NetworkAclAssociation, *role));
+    keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
+    keys
 }
 
 /// Returns a packet that the two ACLs treat differently, and whether the one in use allows it.

@@ -228,6 +228,7 @@ fn check_vpc_attributes(
     let key = &resource.key;
     let Some(step) = lookup.repair_step(key) else { return Vec::new() };
     let because = vec![found.id.clone()];
+    // Only the DNS settings can be updated in place. Any other repair replaces the VPC because its CIDR block differs.
     let (attribute, defect) = match (&step.action, &found.spec) {
         (StepAction::Update { .. }, _) => ("dns", NetworkDefect::Dns { vpc: found, differences: &step.because }),
         (_, Spec::Vpc(vpc)) => {
@@ -250,14 +251,14 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
 
     let mut findings = Vec::new();
     for zone in context.network.zones() {
-        for side in SubnetTier::BOTH {
-            let role = side.subnet_role(zone);
+        for tier in SubnetTier::BOTH {
+            let role = tier.subnet_role(zone);
             let Some(resource) = context.resource(Kind::Subnet, &role) else { continue };
-            let key = vec![resource.key.clone()];
+            let repair_keys = vec![resource.key.clone()];
             let Some(found) = lookup.by_key(&resource.key) else {
                 let defect = NetworkDefect::NoSubnet { name: &resource.name, zone: zone.name.as_str() };
                 findings.push(Finding {
-                    desired: key,
+                    desired: repair_keys,
                     ..check.finding(FindingSubject::missing(resource), &[&role], &defect)
                 });
                 continue;
@@ -271,7 +272,7 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
                 let because = vec![found.id.clone()];
                 findings.push(Finding {
                     because,
-                    desired: key,
+                    desired: repair_keys,
                     ..check.finding(FindingSubject::of(found), &[&role], &defect)
                 });
             }
@@ -285,9 +286,12 @@ fn check_internet_gateway(check: &Check, context: &CheckContext<'_>) -> Vec<Find
     let lookup = ResourceIndex::of(context);
     let Some(vpc) = lookup.by_role(Kind::Vpc, "main") else { return Vec::new() };
     let Some(resource) = context.resource(Kind::InternetGateway, "main") else { return Vec::new() };
+
+    // The public routes lead through the gateway, so its repair includes them.
     let public_routes = lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
     let desired: Vec<_> =
         std::iter::once(resource.key.clone()).chain(public_routes.map(|step| step.key.clone())).collect();
+
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::Missing { name: &resource.name };
         return vec![Finding { desired, ..check.finding(FindingSubject::missing(resource), &["missing"], &defect) }];
@@ -348,6 +352,7 @@ fn nat_repair_keys(lookup: &ResourceIndex<'_>, zone: &AwsZone) -> Vec<ResourceKe
     keys.into_iter().filter(|key| lookup.repair_step(key).is_some()).collect()
 }
 
+/// Reports each NAT gateway that does not use the Elastic IP of its zone.
 fn check_elastic_ips(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let mut findings = Vec::new();
@@ -356,16 +361,18 @@ fn check_elastic_ips(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         let Some(gateway) = lookup.by_role(Kind::NatGateway, name) else { continue };
         let Spec::NatGateway(spec) = &gateway.spec else { continue };
         let Some(resource) = context.resource(Kind::ElasticIp, name) else { continue };
-        let own = lookup.by_key(&resource.key);
-        if own.is_some_and(|own| own.id == referenced_id(&spec.address)) {
+        let elastic_ip = lookup.by_key(&resource.key);
+        if elastic_ip.is_some_and(|elastic_ip| elastic_ip.id == referenced_id(&spec.address)) {
             continue;
         }
+
+        let subject = elastic_ip.map_or_else(|| FindingSubject::missing(resource), FindingSubject::of);
         let defect =
             NetworkDefect::NatAddress { zone: name, id: &gateway.id, address: &spec.address, desired: &resource.name };
         findings.push(Finding {
             because: vec![gateway.id.clone()],
             desired: nat_repair_keys(&lookup, zone),
-            ..check.finding(own.map_or_else(|| FindingSubject::missing(resource), FindingSubject::of), &[name], &defect)
+            ..check.finding(subject, &[name], &defect)
         });
     }
     findings
@@ -409,11 +416,11 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         return Vec::new();
     }
 
-    let keys = vec![resource.key.clone()];
+    let repair_keys = vec![resource.key.clone()];
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::Missing { name: &resource.name };
         return vec![Finding {
-            desired: keys,
+            desired: repair_keys,
             ..check.finding(FindingSubject::missing(resource), &["missing"], &defect)
         }];
     };
@@ -427,39 +434,49 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         let defect = NetworkDefect::EndpointService { name, id, service: &actual.service, desired: &expected.service };
         return vec![Finding {
             because,
-            desired: keys,
+            desired: repair_keys,
             ..check.finding(FindingSubject::of(found), &["service"], &defect)
         }];
     }
 
-    // A route table that does not exist counts as served, because its absence is reported separately.
-    let tables = expected.tables.iter().filter_map(Reference::key);
-    let served = |key: &&ResourceKey| {
-        lookup
-            .by_key(key)
-            .is_none_or(|table| actual.tables.iter().any(|reference| referenced_id(reference) == table.id))
-    };
-    let left_out: Vec<&str> = tables.filter(|key| !served(key)).map(|key| key.role.as_str()).collect();
-    if left_out.is_empty() {
+    // A route table that does not exist is skipped, because its absence is reported separately.
+    let is_attached =
+        |table: &ObservedResource| actual.tables.iter().any(|attached| referenced_id(attached) == table.id);
+    let mut detached_tables: Vec<&str> = Vec::new();
+    for key in expected.tables.iter().filter_map(Reference::key) {
+        if let Some(table) = lookup.by_key(key)
+            && !is_attached(table)
+        {
+            detached_tables.push(key.role.as_str());
+        }
+    }
+    if detached_tables.is_empty() {
         return Vec::new();
     }
 
-    let defect = NetworkDefect::EndpointTables { name, id, tables: &left_out };
-    vec![Finding { because, desired: keys, ..check.finding(FindingSubject::of(found), &left_out, &defect) }]
+    let defect = NetworkDefect::EndpointTables { name, id, tables: &detached_tables };
+    vec![Finding {
+        because,
+        desired: repair_keys,
+        ..check.finding(FindingSubject::of(found), &detached_tables, &defect)
+    }]
 }
 
 fn check_interface_endpoints(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let mut findings = super::drift::check_drift(check, context);
     let lookup = ResourceIndex::of(context);
     let Some(group) = lookup.by_role(Kind::SecurityGroup, ENDPOINTS_ROLE) else { return findings };
-    // The checks of security groups know only the three groups that rules can name.
+
+    // The security group checks cover only nodes, lb and monitoring, so the endpoints' group is checked here.
     for step in context.drift.steps.iter().filter(|step| step.kind() == Kind::SecurityGroupRule) {
         let (because, desired) = match &step.action {
+            // A rule is missing. A desired rule refers to its group by role.
             StepAction::Create { resource }
                 if resource.spec.parent().is_some_and(|parent| referenced_id(parent) == ENDPOINTS_ROLE) =>
             {
                 (Vec::new(), vec![step.key.clone()])
             }
+            // A rule is unwanted. An observed rule refers to its group by id.
             StepAction::Delete { found }
                 if found.spec.parent().is_some_and(|parent| referenced_id(parent) == group.id) =>
             {

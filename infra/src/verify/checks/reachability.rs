@@ -68,14 +68,24 @@ fn check_blocked_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
     let blocked: Vec<(&ReachabilityRow, &FlowBlockage)> =
         rows.iter().filter_map(|row| Some((row, row.stop.as_ref()?))).collect();
 
-    // Drift has its finding in one of these topics. A flow that the specification itself blocks has none.
+    // If drift blocks a flow, one of these topics reports the cause. They do not report a flow that is blocked by
+    // design, which means that the desired configuration blocks it too.
     let topics = [Topic::SgRules, Topic::Nacls, Topic::Network, Topic::Cluster, Topic::Instances, Topic::LoadBalancer];
-    let is_drift_reported = blocked.iter().any(|(_, stop)| !stop.by_design) && has_findings_in(context, &topics);
+    let is_drift_reported =
+        blocked.iter().any(|(_, blockage)| !blockage.by_design) && has_findings_in(context, &topics);
 
-    let mut reported: BTreeSet<&str> = BTreeSet::new();
-    let unexplained = blocked.into_iter().filter(|(_, stop)| stop.by_design || !is_drift_reported);
-    // A rule has one row per pair of endpoints. One blocked row is enough to report it.
-    unexplained.filter(|(row, _)| reported.insert(&row.reason)).map(|(row, stop)| finding(check, row, stop)).collect()
+    let mut findings = Vec::new();
+    let mut reported_flows: BTreeSet<&str> = BTreeSet::new();
+    for (row, blockage) in blocked {
+        if is_drift_reported && !blockage.by_design {
+            continue;
+        }
+        // A flow has one row per pair of endpoints, all with the same reason. Only the first is reported.
+        if reported_flows.insert(&row.reason) {
+            findings.push(finding(check, row, blockage));
+        }
+    }
+    findings
 }
 
 fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding {
@@ -86,27 +96,28 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
     };
     let ReachabilityRow { from, to, .. } = row;
     let subject = FindingSubject { kind: Some(kind), id: stop.id.clone(), name: String::new() };
-    let about = format!("{from}/{to}/{}", service_label(&stop.packet));
+    let fingerprint_item = format!("{from}/{to}/{}", service_label(&stop.packet));
     Finding {
-        // Extra rules matter less, because no replica depends on them.
+        // A flow from a user's extra rule in cluster.yaml matters less, because no replica depends on it.
         severity: if row.extra { Severity::Medium } else { check.severity },
-        witness: Some(Witness::of(stop.packet, false)),
+        witness: Some(Witness::blocked(stop.packet)),
         because: vec![stop.id.clone()],
-        ..check.finding(subject, &[about], &PathDefect::Blocked { row, stop })
+        ..check.finding(subject, &[fingerprint_item], &PathDefect::Blocked { row, stop })
     }
 }
 
 fn check_unintended_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let rows = forbidden_rows(context);
     let passing: Vec<_> = rows.iter().filter_map(|row| Some((row, row.passes?))).collect();
+    // A finding about security group rules already explains why forbidden packets pass.
     if passing.is_empty() || has_findings_in(context, &[Topic::SgRules]) {
         return Vec::new();
     }
     let findings = passing.iter().map(|(row, packet)| {
         let subject = FindingSubject { kind: None, id: row.to.clone(), name: row.to.clone() };
-        let about = format!("{}/{}/{}", row.from, row.to, service_label(packet));
-        let witness = Some(Witness::of(*packet, true));
-        Finding { witness, ..check.finding(subject, &[about], &PathDefect::Open { row, packet: *packet }) }
+        let fingerprint_item = format!("{}/{}/{}", row.from, row.to, service_label(packet));
+        let witness = Some(Witness::passing(*packet));
+        Finding { witness, ..check.finding(subject, &[fingerprint_item], &PathDefect::Open { row, packet: *packet }) }
     });
     findings.collect()
 }

@@ -58,11 +58,11 @@ pub(super) fn check_unintended_routes(check: &Check, context: &CheckContext<'_>)
     })
 }
 
-/// Returns one finding per effective route for which `defect`, given subnet, destination and target, returns one.
+/// Calls `find_defect` with each effective route's subnet, destination and class, and reports what it finds.
 fn check_each_route(
     check: &Check,
     context: &CheckContext<'_>,
-    defect: for<'a> fn(&'a str, IpNet, &'a RouteClass) -> Option<NetworkDefect<'a>>,
+    find_defect: for<'a> fn(&'a str, IpNet, &'a RouteClass) -> Option<NetworkDefect<'a>>,
 ) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let mut findings = Vec::new();
@@ -73,7 +73,7 @@ fn check_each_route(
             if route.packets.is_empty() {
                 continue;
             }
-            if let Some(defect) = defect(&routes.key.role, route.destination, &evaluator.classify(route)) {
+            if let Some(defect) = find_defect(&routes.key.role, route.destination, &evaluator.classify(route)) {
                 findings.push(route_finding(check, &lookup, &routes, &evaluator, route, &defect));
             }
         }
@@ -91,14 +91,16 @@ fn route_finding(
 ) -> Finding {
     let packet = evaluator.witness(&route.packets);
     let role = format!("{}/{}", routes.key.role, route.destination);
-    let key = ResourceKey::new(Kind::Route, role.clone());
-    // A more specific route may mask a missing default route. If it has no repair step, the default one is created.
-    let default = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
-    let repaired = [key, default].into_iter().find(|key| lookup.repair_step(key).is_some());
+
+    // The finding names the route that the plan repairs: this one, or else the default route, whose absence a more
+    // specific route can hide.
+    let this_route = ResourceKey::new(Kind::Route, role.clone());
+    let default_route = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
+    let route_to_repair = [this_route, default_route].into_iter().find(|key| lookup.repair_step(key).is_some());
     Finding {
         witness: packet.map(|packet| Witness::of(packet, can_target_forward(lookup, route))),
         because: vec![route.id.clone()],
-        desired: Vec::from_iter(repaired),
+        desired: Vec::from_iter(route_to_repair),
         ..check.finding(FindingSubject::of(routes.found), &[role], defect)
     }
 }
@@ -129,21 +131,25 @@ struct SubnetWithWrongTable<'a> {
     association: Option<&'a str>,
 }
 
+/// Reports subnets that do not use their own route table, with one finding per pair of intended and actual table.
 pub(super) fn check_table_associations(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
-    let mut wrong: BTreeMap<(String, String), Vec<SubnetWithWrongTable<'_>>> = BTreeMap::new();
+    let mut misrouted_subnets: BTreeMap<(String, String), Vec<SubnetWithWrongTable<'_>>> = BTreeMap::new();
     for (side, zone, found) in existing_subnets(context.network, &lookup) {
-        let own = lookup.by_role(Kind::RouteTable, &side.table_role(zone));
-        let used = find_table_association(context.snapshot, &found.id);
-        if used.is_none() || used.map(|(_, table)| table) != own.map(|own| own.id.as_str()) {
-            let table = effective_route_table(context, &lookup, found).table;
-            let stray = SubnetWithWrongTable { side, zone, found, association: used.map(|(id, _)| id) };
-            wrong.entry((side.table_role(zone), table)).or_default().push(stray);
+        let own_table = lookup.by_role(Kind::RouteTable, &side.table_role(zone));
+        let (association, associated_table) = find_table_association(context.snapshot, &found.id).unzip();
+        let uses_own_table = own_table.is_some_and(|own| associated_table == Some(own.id.as_str()));
+        if !uses_own_table {
+            let used_table = effective_route_table(context, &lookup, found).table;
+            let subnet = SubnetWithWrongTable { side, zone, found, association };
+            misrouted_subnets.entry((side.table_role(zone), used_table)).or_default().push(subnet);
         }
     }
-    wrong
+    misrouted_subnets
         .iter()
-        .filter_map(|((own, used), strays)| wrong_table_finding(check, context, &lookup, own, used, strays))
+        .filter_map(|((own_role, used_table), subnets)| {
+            wrong_table_finding(check, context, &lookup, own_role, used_table, subnets)
+        })
         .collect()
 }
 
@@ -153,42 +159,49 @@ fn wrong_table_finding(
     lookup: &ResourceIndex<'_>,
     own_role: &str,
     used_table: &str,
-    strays: &[SubnetWithWrongTable<'_>],
+    subnets: &[SubnetWithWrongTable<'_>],
 ) -> Option<Finding> {
     let resource = context.resource(Kind::RouteTable, own_role)?;
-    let first = strays.first()?;
+    let first = subnets.first()?;
 
     // These subnets all use the same wrong table, so the first one stands for the rest.
     let (severity, witness) = assess_wrong_table(check, context, lookup, first);
-    let roles: Vec<String> = strays.iter().map(|stray| stray.side.subnet_role(stray.zone)).collect();
+    let roles: Vec<String> = subnets.iter().map(|subnet| subnet.side.subnet_role(subnet.zone)).collect();
 
-    let table = lookup.by_key(&resource.key);
-    let mut keys: Vec<ResourceKey> = Vec::new();
-    if table.is_none() {
-        let missing_table = Reference::Key(resource.key.clone());
-        let route_steps =
-            lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with(&format!("{own_role}/")));
-        keys.push(resource.key.clone());
-        keys.extend(route_steps.map(|step| step.key.clone()));
-        // The gateway endpoint has lost the table too, which no other finding covers.
-        let refers_to_table = |step: &&PlanStep| {
-            matches!(&step.action, StepAction::Create { resource } | StepAction::Update { resource, .. }
-            if resource.spec.references().contains(&missing_table))
-        };
-        keys.extend(lookup.repair_steps(Kind::GatewayEndpoint).filter(refers_to_table).map(|step| step.key.clone()));
-    }
+    let own_table = lookup.by_key(&resource.key);
+    let mut repair_keys =
+        if own_table.is_none() { missing_table_repair_keys(lookup, &resource.key) } else { Vec::new() };
     let associations = roles.iter().map(|role| ResourceKey::new(Kind::RouteTableAssociation, role.clone()));
-    keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
+    repair_keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
 
     let defect = NetworkDefect::OtherTable { subnets: &roles, table: used_table, desired: &resource.name };
-    let subject = if table.is_none() { FindingSubject::missing(resource) } else { FindingSubject::of(first.found) };
+    let subject = if own_table.is_none() { FindingSubject::missing(resource) } else { FindingSubject::of(first.found) };
     Some(Finding {
         severity,
         witness,
-        because: strays.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
-        desired: keys,
+        because: subnets.iter().filter_map(|subnet| subnet.association.map(str::to_owned)).collect(),
+        desired: repair_keys,
         ..check.finding(subject, &roles, &defect)
     })
+}
+
+/// Returns the resources to repair when a route table is missing: the table, its routes and its gateway endpoint.
+fn missing_table_repair_keys(lookup: &ResourceIndex<'_>, table: &ResourceKey) -> Vec<ResourceKey> {
+    let mut keys = vec![table.clone()];
+    let route_prefix = format!("{}/", table.role);
+    let route_steps = lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with(&route_prefix));
+    keys.extend(route_steps.map(|step| step.key.clone()));
+
+    // The gateway endpoint has lost the table too, which no other finding covers.
+    let table_reference = Reference::Key(table.clone());
+    let refers_to_table = |step: &&PlanStep| match &step.action {
+        StepAction::Create { resource } | StepAction::Update { resource, .. } => {
+            resource.spec.references().contains(&table_reference)
+        }
+        StepAction::Await { .. } | StepAction::Delete { .. } => false,
+    };
+    keys.extend(lookup.repair_steps(Kind::GatewayEndpoint).filter(refers_to_table).map(|step| step.key.clone()));
+    keys
 }
 
 /// Returns the severity of using the wrong table, and a misrouted packet.
@@ -196,10 +209,10 @@ fn assess_wrong_table(
     check: &Check,
     context: &CheckContext<'_>,
     lookup: &ResourceIndex<'_>,
-    stray: &SubnetWithWrongTable<'_>,
+    subnet: &SubnetWithWrongTable<'_>,
 ) -> (Severity, Option<Witness>) {
-    let evaluator = RouteEvaluator { context, lookup, side: stray.side, zone: stray.zone };
-    let routing = effective_route_table(context, lookup, stray.found);
+    let evaluator = RouteEvaluator { context, lookup, side: subnet.side, zone: subnet.zone };
+    let routing = effective_route_table(context, lookup, subnet.found);
 
     let mut worst = Severity::Info;
     let mut witness = None;
@@ -216,7 +229,7 @@ fn assess_wrong_table(
         }
     }
 
-    // A packet without any route becomes the witness only if no route is wrong.
+    // A packet without any route has the check's severity. It is reported unless a wrong route is at least as severe.
     match evaluator.witness(&evaluator.unrouted_packets(&routing)) {
         Some(packet) if worst < check.severity => (check.severity, Some(Witness::blocked(packet))),
         _ => (worst, witness),

@@ -31,28 +31,28 @@ pub(crate) async fn is_empty(clients: &AwsClients, bucket: &str) -> Result<bool,
     Ok(page.versions().is_empty() && page.delete_markers().is_empty())
 }
 
-/// The versions and delete markers under a prefix. The listing ends after the first page with a key that `is_enough`.
+/// Lists the versions and delete markers under a prefix. Stops early after a page with a key that matches `stop_at`.
 async fn list_versions(
     clients: &AwsClients,
     bucket: &str,
     prefix: Option<&str>,
-    is_enough: fn(&str) -> bool,
+    stop_at: fn(&str) -> bool,
 ) -> Result<Vec<ObjectIdentifier>, CloudFailure> {
     let list = clients.s3.list_object_versions().bucket(bucket).set_prefix(prefix.map(str::to_owned));
-    // The listing continues at two markers, which are joined into one token. A version id has no space.
+    // S3 paginates with two markers, but `pages` carries one token. It is `VERSION KEY`, as a version id has no space.
     let page = |token: Option<String>| {
         let (version, key) = token.as_deref().and_then(|token| token.split_once(' ')).unzip();
         let version = version.filter(|version| !version.is_empty());
         list.clone().set_version_id_marker(version.map(str::to_owned)).set_key_marker(key.map(str::to_owned)).send()
     };
-    let split = |page: ListObjectVersionsOutput| {
+    let items_and_next_token = |page: ListObjectVersionsOutput| {
         let found = identifiers(&page);
-        let continues = page.is_truncated == Some(true) && !found.iter().any(|object| is_enough(object.key()));
+        let continues = page.is_truncated == Some(true) && !found.iter().any(|object| stop_at(object.key()));
         let version = page.next_version_id_marker.unwrap_or_default();
         let next_token = if continues { page.next_key_marker.map(|key| format!("{version} {key}")) } else { None };
         (Some(found), next_token)
     };
-    clients.pages(LIST, page, split).await
+    clients.pages(LIST, page, items_and_next_token).await
 }
 
 /// The key of some foreign object. Old versions count, because a deleted backup can be recovered from them.
@@ -67,8 +67,11 @@ pub(crate) async fn find_newest_binary(clients: &AwsClients, bucket: &str) -> Re
     let page = |token| list.clone().set_continuation_token(token).send();
     let all = clients.pages("s3:ListBucket", page, |page| (page.contents, page.next_continuation_token)).await?;
     let binaries = all.iter().filter_map(|object| {
-        let digest = object.key()?.split('/').nth(1)?;
-        if object.key()? == Object::artifact_path(digest) { Some((object.last_modified?, digest)) } else { None }
+        // A key has the form `kvnode/DIGEST/FILE`, and kvnode is not the only file stored that way.
+        let key = object.key()?;
+        let digest = key.split('/').nth(1)?;
+        let is_kvnode = key == Object::artifact_path(digest);
+        if is_kvnode { Some((object.last_modified?, digest)) } else { None }
     });
     Ok(binaries.max().map(|(_, digest)| digest.to_owned()))
 }

@@ -93,15 +93,20 @@ async fn write_file(
         return Err(MaterialError::TooLong { path: path.to_owned(), limit: MAX_ARTIFACT_BYTES }.into_failure(PUT));
     }
 
-    if length > FIRST_PART_BYTES as u64 {
-        // S3 bills the parts that a killed run has left. The upload does not depend on the permission to remove them.
+    let is_multipart = length > FIRST_PART_BYTES as u64;
+    if is_multipart {
+        // S3 bills for parts left by a killed run. Removing them is best effort, because it needs extra permissions.
         drop(bucket.abort_uploads_if(&spec.path, |key| key == spec.path).await);
     }
 
     let mut file = file.take(length);
     let mut hash = Sha256::new();
     let mut buffer = vec![0; READ_BUFFER_BYTES];
-    while let count @ 1.. = file.read(&mut buffer).await.map_err(unreadable)? {
+    loop {
+        let count = file.read(&mut buffer).await.map_err(unreadable)?;
+        if count == 0 {
+            break;
+        }
         hash.update(&buffer[..count]);
         upload.write(bucket, &buffer[..count]).await?;
     }

@@ -105,11 +105,13 @@ impl BucketClient {
     pub async fn read(&self, object: &StoredObject, range: Range<u64>) -> Result<Vec<u8>, CloudFailure> {
         let get = self.clients.s3.get_object().bucket(&self.bucket).key(&object.key).set_if_match(object.etag.clone());
         let get = get.range(format!("bytes={}-{}", range.start, range.end.saturating_sub(1)));
+
+        // `clients.read` retries the request, but not a body that breaks off afterwards. This loop retries that.
         for _ in 0..BODY_ATTEMPTS {
             let response = self.clients.read(GET, || get.clone().send()).await?;
-            if let Ok(body) = response.body.collect().await.map(aws_sdk_s3::primitives::AggregatedBytes::to_vec)
-                && body.len() as u64 == range.end - range.start
-            {
+            let Ok(body) = response.body.collect().await else { continue };
+            let body = body.to_vec();
+            if body.len() as u64 == range.end - range.start {
                 return Ok(body);
             }
         }

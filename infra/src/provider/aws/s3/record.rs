@@ -57,9 +57,11 @@ impl RecordStore {
         if response.content_length.is_none_or(|length| length > MAX_BYTES) {
             return Err(incomplete_response(GET, "state of at most 16 MiB", FailureClass::Invalid));
         }
+
         let incomplete = || incomplete_response(GET, "complete state", FailureClass::Transient);
         let etag = response.e_tag.ok_or_else(incomplete)?;
-        Ok(StoredRecord::Found { bytes: response.body.collect().await.map_err(|_| incomplete())?.to_vec(), etag })
+        let body = response.body.collect().await.map_err(|_| incomplete())?;
+        Ok(StoredRecord::Found { bytes: body.to_vec(), etag })
     }
 
     /// Replaces the version `etag`, or creates the object if `etag` is `None`, and returns the new version.
@@ -94,15 +96,17 @@ impl RecordStore {
     /// See [`StateBucket::ensure`].
     pub async fn ensure_bucket(&self, clients: &AwsClients, pause: impl AsyncFn()) -> Result<(), StateBucketError> {
         use FailureClass::{Exists, Gone, InUse, Throttled, Transient, Unknown};
+        // `ensure` observes the bucket anew each time, so a retry also resolves a race with another change to it.
+        let is_retryable =
+            |failure: &CloudFailure| matches!(failure.class, Exists | Gone | InUse | Throttled | Transient | Unknown);
+
         for _ in 1..SETUP_ATTEMPTS {
             match self.bucket.ensure(clients).await {
-                Err(StateBucketError::Failed(CloudFailure {
-                    class: Exists | Gone | InUse | Throttled | Transient | Unknown,
-                    ..
-                })) => pause().await,
+                Err(StateBucketError::Failed(failure)) if is_retryable(&failure) => pause().await,
                 other => return other,
             }
         }
+        // The last attempt reports any failure.
         self.bucket.ensure(clients).await
     }
 
@@ -114,8 +118,8 @@ impl RecordStore {
         none_if_gone(self.bucket.clear(clients, KEY).await)?;
         let call = || clients.s3.delete_bucket().bucket(&self.bucket.name).send();
         match none_if_gone(clients.call_idempotent("s3:DeleteBucket", call).await) {
-            Err(failure) if failure.code != "BucketNotEmpty" => Err(failure),
-            _ => Ok(()),
+            Err(failure) if failure.code == "BucketNotEmpty" => Ok(()),
+            result => result.map(drop),
         }
     }
 }

@@ -24,6 +24,14 @@ const INCOMPLETE_UPLOAD_DAYS: i32 = 1;
 const LIFECYCLE_RULE_ID: &str = "old-versions";
 const GET_OBJECT: &str = "s3:GetObject";
 
+// The bucket's settings, as `StateBucketStatus::Lacks` names them to the user.
+const TAGS: &str = "tags";
+const VERSIONING: &str = "versions";
+const ENCRYPTION: &str = "encryption";
+const PUBLIC_ACCESS_BLOCK: &str = "a block of public access";
+const POLICY: &str = "a policy";
+const LIFECYCLE: &str = "a lifecycle rule for old versions";
+
 /// The desired Terraform state bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateBucket {
@@ -71,38 +79,41 @@ impl StateBucket {
     /// # Errors
     /// The bucket is foreign or cannot be read.
     pub async fn observe(&self, clients: &AwsClients) -> Result<StateBucketStatus, StateBucketError> {
-        let tags = match bucket::read_ownership(clients, &self.name).await? {
+        let actual_tags = match bucket::read_ownership(clients, &self.name).await? {
             BucketOwnership::Missing => return Ok(StateBucketStatus::Absent),
             BucketOwnership::Foreign => return Err(StateBucketError::Foreign { name: self.name.clone() }),
-            BucketOwnership::Tagged(tags) => tags,
+            BucketOwnership::Tagged(actual_tags) => actual_tags,
         };
 
         // Only conflicting tags make the bucket foreign. Missing tags mean that its setup was interrupted.
-        let conflicts = |(key, value): (&String, &String)| tags.get(key).is_some_and(|found| found != value);
-        if self.tags.iter().filter(|(key, _)| *key == "Project" || *key == "Name").any(conflicts) {
+        let conflicts = |(key, value): (&String, &String)| actual_tags.get(key).is_some_and(|found| found != value);
+        let mut identifying_tags = self.tags.iter().filter(|(key, _)| *key == "Project" || *key == "Name");
+        if identifying_tags.any(conflicts) {
             return Err(StateBucketError::Foreign { name: self.name.clone() });
         }
 
-        let mut lacks = Vec::new();
-        if self.tags.keys().any(|key| !tags.contains_key(key)) {
-            lacks.push("tags");
+        let mut missing_settings = Vec::new();
+        if self.tags.keys().any(|key| !actual_tags.contains_key(key)) {
+            missing_settings.push(TAGS);
         }
         let Bucket { versioned, encrypted, private, .. } = bucket::read_settings(clients, &self.name).await?;
-        for (is_set, setting) in
-            [(versioned, "versions"), (encrypted, "encryption"), (private, "a block of public access")]
-        {
+        for (is_set, setting) in [(versioned, VERSIONING), (encrypted, ENCRYPTION), (private, PUBLIC_ACCESS_BLOCK)] {
             if !is_set {
-                lacks.push(setting);
+                missing_settings.push(setting);
             }
         }
         if self.policy.is_some() && !self.has_policy(clients).await? {
-            lacks.push("a policy");
+            missing_settings.push(POLICY);
         }
         if !self.has_lifecycle(clients).await? {
-            lacks.push("a lifecycle rule for old versions");
+            missing_settings.push(LIFECYCLE);
         }
 
-        Ok(if lacks.is_empty() { StateBucketStatus::Complete } else { StateBucketStatus::Lacks(lacks) })
+        Ok(if missing_settings.is_empty() {
+            StateBucketStatus::Complete
+        } else {
+            StateBucketStatus::Lacks(missing_settings)
+        })
     }
 
     async fn has_policy(&self, clients: &AwsClients) -> Result<bool, CloudFailure> {
@@ -120,29 +131,23 @@ impl StateBucket {
     /// # Errors
     /// [`StateBucket::observe`] or a later call failed.
     pub async fn ensure(&self, clients: &AwsClients) -> Result<(), StateBucketError> {
-        let lacks = match self.observe(clients).await? {
+        let missing_settings = match self.observe(clients).await? {
             StateBucketStatus::Complete => return Ok(()),
             StateBucketStatus::Absent => {
                 self.create(clients).await?;
-                vec![
-                    "tags",
-                    "versions",
-                    "encryption",
-                    "a block of public access",
-                    "a policy",
-                    "a lifecycle rule for old versions",
-                ]
+                vec![TAGS, VERSIONING, ENCRYPTION, PUBLIC_ACCESS_BLOCK, POLICY, LIFECYCLE]
             }
-            StateBucketStatus::Lacks(lacks) => lacks,
+            StateBucketStatus::Lacks(missing_settings) => missing_settings,
         };
 
-        for setting in lacks {
+        for setting in missing_settings {
             match setting {
-                "tags" => bucket::put_tags(clients, &self.name, &self.tags).await?,
-                "versions" => bucket::put_versioning(clients, &self.name, true).await?,
-                "encryption" => bucket::put_encryption(clients, &self.name, true).await?,
-                "a block of public access" => bucket::put_public_access_block(clients, &self.name, true).await?,
-                "a policy" => self.put_policy(clients).await?,
+                TAGS => bucket::put_tags(clients, &self.name, &self.tags).await?,
+                VERSIONING => bucket::put_versioning(clients, &self.name, true).await?,
+                ENCRYPTION => bucket::put_encryption(clients, &self.name, true).await?,
+                PUBLIC_ACCESS_BLOCK => bucket::put_public_access_block(clients, &self.name, true).await?,
+                POLICY => self.put_policy(clients).await?,
+                // `LIFECYCLE` is the only other setting.
                 _ => self.put_lifecycle(clients).await?,
             }
         }

@@ -74,13 +74,15 @@ impl Upload {
     /// S3 refuses or does not respond; call [`Upload::abort`] then.
     pub async fn write(&mut self, objects: &BucketClient, mut bytes: &[u8]) -> Result<(), CloudFailure> {
         while !bytes.is_empty() {
-            let size = part_bytes(self.parts.len());
-            if self.buffer.len() == size {
+            let part_size = part_bytes(self.parts.len());
+            let room = part_size - self.buffer.len();
+            if room == 0 {
                 self.send_part(objects).await?;
                 continue;
             }
-            let (taken, rest) = bytes.split_at(bytes.len().min(size - self.buffer.len()));
-            self.buffer.reserve_exact(size - self.buffer.len());
+
+            let (taken, rest) = bytes.split_at(bytes.len().min(room));
+            self.buffer.reserve_exact(room);
             self.buffer.extend_from_slice(taken);
             bytes = rest;
         }
@@ -124,7 +126,8 @@ impl Upload {
     /// The key exists ([`FailureClass::Exists`]), or S3 refuses or does not respond; call [`Upload::abort`] then.
     pub async fn finish(&mut self, objects: &BucketClient) -> Result<(), CloudFailure> {
         let BucketClient { clients, bucket } = objects;
-        let result = if self.id.is_some() {
+        let is_multipart = self.id.is_some();
+        let result = if is_multipart {
             // `write` sends a full part only when more bytes follow, so this last part is never empty.
             self.send_part(objects).await?;
             let parts = CompletedMultipartUpload::builder().set_parts(Some(self.parts.clone())).build();
@@ -144,6 +147,7 @@ impl Upload {
         };
 
         match result {
+            // S3 also answers with these codes when an earlier attempt succeeded and only its response was lost.
             Err(failure) if ["PreconditionFailed", "NoSuchUpload"].contains(&failure.code.as_str()) => {
                 self.check_already_uploaded(objects, failure).await
             }
@@ -155,7 +159,10 @@ impl Upload {
     async fn check_already_uploaded(&self, objects: &BucketClient, refusal: CloudFailure) -> Result<(), CloudFailure> {
         let head = || objects.clients.s3.head_object().bucket(&objects.bucket).key(&self.key).send();
         match objects.clients.read(GET, head).await {
-            Ok(found) if found.metadata().and_then(|all| all.get(self.token_name)) == Some(&self.token) => Ok(()),
+            // This upload stores its token in the object's metadata, so a match identifies the object as its own.
+            Ok(found) if found.metadata().and_then(|metadata| metadata.get(self.token_name)) == Some(&self.token) => {
+                Ok(())
+            }
             Ok(_) => Err(CloudFailure { class: FailureClass::Exists, ..refusal }),
             Err(_) => Err(refusal),
         }
@@ -194,14 +201,15 @@ impl BucketClient {
         self.abort_uploads_if(prefix, is_stale).await
     }
 
-    /// Like [`BucketClient::abort_uploads`], but its future can be `Send`.
+    /// Aborts the incomplete uploads under `prefix` whose key is stale, and returns their keys. Unlike that of
+    /// [`BucketClient::abort_uploads`], its future can be `Send`.
     pub(super) async fn abort_uploads_if(
         &self,
         prefix: &str,
         is_stale: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, CloudFailure> {
         let list = self.clients.s3.list_multipart_uploads().bucket(&self.bucket).prefix(prefix);
-        // This listing continues at two markers, which travel here as one token. An upload id has no space.
+        // S3 paginates with two markers, but `pages` carries one token. They are joined by a space, which no id has.
         let page = |token: Option<String>| {
             let (id, key) = token.as_deref().and_then(|token| token.split_once(' ')).unzip();
             list.clone().set_upload_id_marker(id.map(str::to_owned)).set_key_marker(key.map(str::to_owned)).send()

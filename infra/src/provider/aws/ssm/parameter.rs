@@ -25,7 +25,7 @@ const DESCRIBE: &str = "ssm:DescribeParameters";
 const PUT: &str = "ssm:PutParameter";
 const DELETE: &str = "ssm:DeleteParameter";
 /// The tags that differ from parameter to parameter.
-const OWN_TAGS: [&str; 2] = [ROLE_TAG, "Name"];
+const PER_PARAMETER_TAGS: [&str; 2] = [ROLE_TAG, "Name"];
 /// Name suffix of the token list, the only parameter that can have continuation parameters.
 const TOKEN_LIST_SUFFIX: &str = "/tokens";
 /// Maximum parameters per page.
@@ -86,50 +86,53 @@ fn ssm_tags(action: &str, tags: &Tags) -> Result<Vec<Tag>, CloudFailure> {
 
 /// Returns all parameters under the cluster's path, including foreign ones.
 ///
-/// Tags can be read only one parameter at a time, and each node has several parameters. So a second listing filters by
-/// the tags common to all desired parameters. Its results belong to the cluster, and their role and name follow from
-/// the path. Tags are read individually only for the rest, and for parameters with an additional desired tag, because
-/// that tag controls access to a private key.
+/// SSM returns tags for only one parameter per call. To save calls, a second listing finds the parameters that have the
+/// cluster's common tags, and their remaining tags are inferred from their path. Tags are still read for all other
+/// parameters, and for those that need an extra tag, because that tag controls access to a private key.
 pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let under_path = filter("Path", "Recursive", &format!("/{}", scope.cluster))?;
-    let mut all = list(clients, vec![under_path.clone()]).await?;
+    let mut parameters = list(clients, vec![under_path.clone()]).await?;
     let token_list = format!("/{}{TOKEN_LIST_SUFFIX}", scope.cluster);
-    if all.iter().any(|parameter| parameter.name() == Some(token_list.as_str())) {
+    if parameters.iter().any(|parameter| parameter.name() == Some(token_list.as_str())) {
         // Continuation parameters are part of the token list. They are reported separately only if it is missing.
-        all.retain(|parameter| !parameter.name().is_some_and(|name| is_further_part(&token_list, name)));
+        parameters.retain(|parameter| !parameter.name().is_some_and(|name| is_further_part(&token_list, name)));
     }
 
-    let common = common_tags(scope.desired_of_kind(Kind::Parameter));
-    let inferable = if all.is_empty() {
+    let shared_tags = common_tags(scope.desired_of_kind(Kind::Parameter));
+    let inferable_names = if parameters.is_empty() {
         BTreeSet::new()
     } else {
-        list_with_inferable_tags(clients, scope, under_path, &common).await?
+        list_with_inferable_tags(clients, scope, under_path, &shared_tags).await?
     };
 
-    let inferable = &inferable;
-    let common = &common;
-    let found = all.iter().map(|parameter| async move {
+    let inferable_names = &inferable_names;
+    let shared_tags = &shared_tags;
+    let reads = parameters.iter().map(|parameter| async move {
         let name = parameter.name().ok_or_else(|| incomplete_response(DESCRIBE, "name", FailureClass::Transient))?;
-        let tags = match inferable.contains(name) {
-            true => Some(infer_tags(scope.cluster, name, common)),
-            false => read_tags(clients, name).await?,
+        let tags = if inferable_names.contains(name) {
+            Some(infer_tags(scope.cluster, name, shared_tags))
+        } else {
+            read_tags(clients, name).await?
         };
         Ok::<_, CloudFailure>(tags.map(|tags| to_observed(name, parameter, tags)))
     });
-    Ok(try_join_all(found).await?.into_iter().flatten().collect())
+    Ok(try_join_all(reads).await?.into_iter().flatten().collect())
 }
 
-/// Returns the names of the parameters that have the `common` tags, and need no others but those of their path.
+/// Returns the names of the parameters whose tags need not be read: they have the `common` tags, and any other desired
+/// tag follows from their path.
 async fn list_with_inferable_tags(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
     under_path: ParameterStringFilter,
     common: &Tags,
 ) -> Result<BTreeSet<String>, CloudFailure> {
-    if common.get(CLUSTER_TAG).is_none_or(|cluster| cluster != scope.cluster) {
+    // Without the cluster tag among the filters, a match would not prove that a parameter belongs to this cluster.
+    let identifies_cluster = common.get(CLUSTER_TAG).is_some_and(|cluster| cluster == scope.cluster);
+    if !identifies_cluster {
         return Ok(BTreeSet::new());
     }
 
@@ -147,13 +150,13 @@ async fn list_with_inferable_tags(
 
 /// Returns whether `resource` has desired tags that are neither common nor derived from its path.
 fn has_more_tags(resource: &DesiredResource, common: &Tags) -> bool {
-    resource.tags.keys().any(|tag| !common.contains_key(tag) && !OWN_TAGS.contains(&tag.as_str()))
+    resource.tags.keys().any(|tag| !common.contains_key(tag) && !PER_PARAMETER_TAGS.contains(&tag.as_str()))
 }
 
 /// Returns the tags that all desired parameters share; empty if there are no parameters.
 fn common_tags<'a>(mut desired: impl Iterator<Item = &'a DesiredResource>) -> Tags {
     let mut common = desired.next().map(|first| first.tags.clone()).unwrap_or_default();
-    common.retain(|key, _| !OWN_TAGS.contains(&key.as_str()));
+    common.retain(|key, _| !PER_PARAMETER_TAGS.contains(&key.as_str()));
     for other in desired {
         common.retain(|key, value| other.tags.get(key) == Some(value));
     }
@@ -163,7 +166,7 @@ fn common_tags<'a>(mut desired: impl Iterator<Item = &'a DesiredResource>) -> Ta
 /// Infers the tags of a parameter that is known to have the common ones.
 fn infer_tags(cluster: &str, name: &str, common: &Tags) -> Tags {
     let role = name.strip_prefix(&format!("/{cluster}/")).unwrap_or(name);
-    let own = OWN_TAGS.into_iter().zip([role, name]).map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let own = PER_PARAMETER_TAGS.into_iter().zip([role, name]).map(|(key, value)| (key.to_owned(), value.to_owned()));
     common.clone().into_iter().chain(own).collect()
 }
 
@@ -186,6 +189,8 @@ pub(crate) async fn create(
 ) -> Result<String, CloudFailure> {
     let secret = material.parameter(&cx.resource.key.role).map_err(|error| error.into_failure(PUT))?;
     let values = split_value(&cx.resource.name, secret.expose());
+
+    // The first parameter refers to its continuations, so it is written last.
     put_continuations(cx.clients, &cx.resource.name, &values, &cx.resource.tags).await?;
     let kind = if spec.secure { ParameterType::SecureString } else { ParameterType::String };
     put_new(cx.clients, &cx.resource.name, kind, &values[0], &cx.resource.tags).await?;
@@ -246,12 +251,12 @@ async fn put_continuations(
     Ok(())
 }
 
-/// Deletes the continuation parameters from index `from` on.
-async fn delete_continuations(clients: &AwsClients, first: &str, from: usize) -> Result<(), CloudFailure> {
-    let kept: BTreeSet<String> = (1..from).map(|index| part_name(first, index)).collect();
-    for parameter in list(clients, vec![filter("Name", "BeginsWith", &format!("{first}-"))?]).await? {
+/// Deletes the continuation parameters that a list of `part_count` parts does not need. Part 0 is `first_name` itself.
+async fn delete_continuations(clients: &AwsClients, first_name: &str, part_count: usize) -> Result<(), CloudFailure> {
+    let kept: BTreeSet<String> = (1..part_count).map(|index| part_name(first_name, index)).collect();
+    for parameter in list(clients, vec![filter("Name", "BeginsWith", &format!("{first_name}-"))?]).await? {
         let name = parameter.name().unwrap_or_default();
-        if is_further_part(first, name) && !kept.contains(name) {
+        if is_further_part(first_name, name) && !kept.contains(name) {
             let call = clients.ssm.delete_parameter().name(name).send();
             none_if_not_found(clients.call(DELETE, CallEffect::Idempotent, call).await)?;
         }
@@ -279,9 +284,14 @@ pub(crate) async fn update_value(
     let values = split_value(name, secret.expose());
     // Overwriting a missing parameter would create an untagged one, which would look foreign.
     let Some(tags) = read_tags(clients, name).await? else { return Ok(()) };
+
+    // The first parameter refers to its continuations, so they are written before it and pruned after it.
     put_continuations(clients, name, &values, &tags).await?;
     overwrite(clients, name, &values[0]).await?;
-    if name.ends_with(TOKEN_LIST_SUFFIX) { delete_continuations(clients, name, values.len()).await } else { Ok(()) }
+    if name.ends_with(TOKEN_LIST_SUFFIX) {
+        delete_continuations(clients, name, values.len()).await?;
+    }
+    Ok(())
 }
 
 /// Writes only the token list's continuation parameters. Terraform creates the first parameter.

@@ -152,21 +152,26 @@ impl AwsClients {
     }
 
     async fn await_command(&self, command: &str, instance: &str, script: SsmScript<'_>) -> Result<String, ScriptError> {
+        // SSM enforces the delivery timeout and the script's limit itself. This later timeout is only a fallback.
+        let fallback_timeout = DELIVERY_TIMEOUT * 2 + script.limit;
+        let is_read_only = !script.changes;
+
         let began = self.elapsed();
-        let mut wait = FIRST_POLL_INTERVAL;
+        let mut poll_interval = FIRST_POLL_INTERVAL;
         loop {
-            pause(wait).await;
+            pause(poll_interval).await;
             let spent = self.elapsed().saturating_sub(began);
             match self.poll_command(command, instance, script.limit).await? {
                 CommandStatus::Finished(result) => return result,
-                CommandStatus::Pending if !script.changes && spent > READ_ONLY_START_TIMEOUT => {
+                CommandStatus::Pending if is_read_only && spent > READ_ONLY_START_TIMEOUT => {
                     return Err(ScriptError::NoAgent { state: format!("silent for {} s", spent.as_secs()) });
                 }
-                // SSM enforces both timeouts itself; this is a fallback.
-                CommandStatus::Pending | CommandStatus::Running if spent > DELIVERY_TIMEOUT * 2 + script.limit => {
+                CommandStatus::Pending | CommandStatus::Running if spent > fallback_timeout => {
                     return Err(ScriptError::Late { limit: script.limit });
                 }
-                CommandStatus::Pending | CommandStatus::Running => wait = (wait * 3 / 2).min(MAX_POLL_INTERVAL),
+                CommandStatus::Pending | CommandStatus::Running => {
+                    poll_interval = (poll_interval * 3 / 2).min(MAX_POLL_INTERVAL);
+                }
             }
         }
     }
@@ -225,9 +230,10 @@ fn failure_message(response: &GetCommandInvocationOutput, details: &str) -> Stri
     if text.is_empty() {
         return format!("the command on the instance ended with {} ({details})", response.response_code());
     }
-    let from = text.len().saturating_sub(MAX_STDERR_BYTES);
-    let from = (from..text.len()).find(|from| text.is_char_boundary(*from)).unwrap_or_default();
-    text[from..].to_owned()
+
+    let earliest_start = text.len().saturating_sub(MAX_STDERR_BYTES);
+    let tail_start = (earliest_start..text.len()).find(|index| text.is_char_boundary(*index)).unwrap_or_default();
+    text[tail_start..].to_owned()
 }
 
 #[cfg(test)]

@@ -59,6 +59,7 @@ impl AwsClients {
     /// The agent is not connected ([`is_not_connected`]), or the call failed.
     pub async fn begin_session(&self, instance: &str, options: SessionOptions) -> Result<SsmSession, CloudFailure> {
         let mut call = self.ssm.start_session().target(instance);
+        // Only port forwarding has parameters. A shell has none, and so keeps SSM's default document.
         for (name, value) in parameters(options) {
             call = call.document_name(PORT_FORWARDING_DOCUMENT).parameters(name, vec![value]);
         }

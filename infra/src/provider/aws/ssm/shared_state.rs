@@ -69,6 +69,8 @@ impl<'a> SharedStateStore<'a> {
             let Some(chunk) = self.get(&format!("{revision}-{index}")).await? else { break };
             bytes.extend(base64::decode(chunk).unwrap_or_default());
         }
+
+        // A revision is the document's digest, so this comparison also detects a missing or undecodable chunk.
         let document = String::from_utf8(bytes).ok().map(Secret::new).filter(|text| Self::revision(text) == revision);
         document.map(Some).ok_or_else(|| incomplete_response(GET, "complete shared state", FailureClass::Transient))
     }

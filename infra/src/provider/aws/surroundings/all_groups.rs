@@ -26,19 +26,20 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
     let Some((groups, vpcs)) =
         record_if_denied(SnapshotQuery::Groups, list_security_groups(clients).await, &mut unseen)?
     else {
-        return Ok((Inventory { refused: unseen.pop(), ..Inventory::default() }, unseen));
+        // Nothing can be checked without the groups, so the inventory itself carries this denial.
+        let refused = unseen.pop();
+        return Ok((Inventory { refused, ..Inventory::default() }, unseen));
     };
     let mut inventory = Inventory { groups, ..Inventory::default() };
 
     let rules = inventory.groups.iter().flat_map(|group| &group.rules);
     let list_ids: BTreeSet<&String> =
         rules.filter_map(|(_, rule)| if let Peer::PrefixList(id) = &rule.peer { Some(id) } else { None }).collect();
-    // One at a time, because a list of another account may be refused while the others can be read.
-    for list in join_all(list_ids.into_iter().map(|id| prefix_lists::read_entries(clients, [id.clone()].into()))).await
-    {
-        inventory
-            .prefix_lists
-            .extend(record_if_denied(SnapshotQuery::PrefixLists, list, &mut unseen)?.unwrap_or_default());
+    // Each list has its own query, because a list of another account may be refused while the others can be read.
+    let list_queries = list_ids.into_iter().map(|id| prefix_lists::read_entries(clients, [id.clone()].into()));
+    for response in join_all(list_queries).await {
+        let entries = record_if_denied(SnapshotQuery::PrefixLists, response, &mut unseen)?;
+        inventory.prefix_lists.extend(entries.unwrap_or_default());
     }
 
     let (interfaces, tables, acls) =
@@ -59,9 +60,12 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
 
 /// Returns the region's security groups with their inbound rules, and the ids of their VPCs.
 async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGroup>, Vec<String>), CloudFailure> {
-    let all = security_group::describe(clients, &[]).await?;
+    let described = security_group::describe(clients, &[]).await?;
     let mut count_by_name: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-    all.iter().for_each(|group| *count_by_name.entry(group.group_name()).or_default() += 1);
+    for group in &described {
+        *count_by_name.entry(group.group_name()).or_default() += 1;
+    }
+
     let to_entry = |group: &SecurityGroup| {
         let id = group.group_id()?.to_owned();
         let name = group.group_name().unwrap_or_default().to_owned();
@@ -70,9 +74,10 @@ async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGrou
         let label = if is_ambiguous { format!("{}/{name}", group.vpc_id().unwrap_or_default()) } else { name.clone() };
         Some((id.clone(), InventoryGroup { id, name, label, ..InventoryGroup::default() }))
     };
-    let mut groups: BTreeMap<String, InventoryGroup> = all.iter().filter_map(to_entry).collect();
+    let mut groups: BTreeMap<String, InventoryGroup> = described.iter().filter_map(to_entry).collect();
 
-    for found in security_group_rule::observe(clients, &groups.keys().cloned().collect::<Vec<_>>()).await? {
+    let group_ids: Vec<String> = groups.keys().cloned().collect();
+    for found in security_group_rule::observe(clients, &group_ids).await? {
         if let Spec::SecurityGroupRule(rule) = found.spec
             && rule.direction == Direction::In
             && let Some(group) = groups.get_mut(&rule.group.to_string())
@@ -81,7 +86,7 @@ async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGrou
         }
     }
 
-    let vpcs: BTreeSet<&str> = all.iter().filter_map(SecurityGroup::vpc_id).collect();
+    let vpcs: BTreeSet<&str> = described.iter().filter_map(SecurityGroup::vpc_id).collect();
     Ok((groups.into_values().collect(), vpcs.into_iter().map(str::to_owned).collect()))
 }
 
@@ -108,15 +113,18 @@ fn to_group_member(interface: Interface) -> GroupMember {
 /// Returns a subnet's routes and ACL. Every subnet has an ACL, which identifies its VPC and thus its main route table.
 fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> InventorySubnet {
     let acl = acls.iter().find(|acl| acl.associations().iter().any(|link| link.subnet_id() == Some(id)));
-    let explicit = tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(id)));
-    let main = || {
+    let associated_table =
+        tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(id)));
+    let main_table = || {
         tables.iter().find(|table| neighbours::is_main(table) && Some(table.vpc_id()) == acl.map(NetworkAcl::vpc_id))
     };
-    let routes =
+    let table = associated_table.or_else(main_table);
+
+    let id_and_routes =
         |table: &RouteTable| Some((table.route_table_id()?.to_owned(), neighbours::routes_by_destination(table)));
-    let entries = |acl: &NetworkAcl| {
+    let id_and_entries = |acl: &NetworkAcl| {
         let entries = acl.entries().iter().map(network_acl_entry::to_snapshot_entry).collect::<Option<_>>()?;
         Some((acl.network_acl_id()?.to_owned(), entries))
     };
-    InventorySubnet { block: None, routes: explicit.or_else(main).and_then(routes), acl: acl.and_then(entries) }
+    InventorySubnet { block: None, routes: table.and_then(id_and_routes), acl: acl.and_then(id_and_entries) }
 }

@@ -27,25 +27,28 @@ pub(super) async fn read_foreign_groups(
     observed: &ObservedCluster,
 ) -> Result<ForeignGroups, CloudFailure> {
     let own_ids: BTreeSet<&str> = observed.of(Kind::SecurityGroup).map(|group| group.id.as_str()).collect();
-    let mut reported = Vec::new();
+    let mut described = Vec::new();
     if !vpcs.is_empty() {
-        reported = security_group::describe(clients, &[vpc_filter(vpcs)]).await?;
+        described = security_group::describe(clients, &[vpc_filter(vpcs)]).await?;
     }
 
     let known: BTreeSet<&str> =
-        reported.iter().filter_map(SecurityGroup::group_id).chain(own_ids.iter().copied()).collect();
-    let elsewhere: Vec<String> =
+        described.iter().filter_map(SecurityGroup::group_id).chain(own_ids.iter().copied()).collect();
+    let ids_in_other_vpcs: Vec<String> =
         referenced_groups(observed).into_iter().filter(|id| !known.contains(id.as_str())).collect();
-    for chunk in elsewhere.chunks(MAX_FILTER_VALUES) {
+    for chunk in ids_in_other_vpcs.chunks(MAX_FILTER_VALUES) {
         // Use a filter, because a lookup by ids fails if any of them does not exist.
         let filter = Filter::builder().name("group-id").set_values(Some(chunk.to_vec())).build();
-        reported.extend(security_group::describe(clients, &[filter]).await?);
+        described.extend(security_group::describe(clients, &[filter]).await?);
     }
 
     let mut groups = ForeignGroups::new();
-    for group in reported.iter().filter(|group| !group.group_id().is_some_and(|id| own_ids.contains(id))) {
+    for group in &described {
         let unreadable = || incomplete_response(security_group::DESCRIBE, "group id", FailureClass::Transient);
-        groups.insert(group.group_id().ok_or_else(unreadable)?.to_owned(), to_foreign_group(group));
+        let id = group.group_id().ok_or_else(unreadable)?;
+        if !own_ids.contains(id) {
+            groups.insert(id.to_owned(), to_foreign_group(group));
+        }
     }
     add_rules(clients, &mut groups).await?;
     Ok(groups)

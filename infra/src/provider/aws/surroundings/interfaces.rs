@@ -32,7 +32,7 @@ pub(super) async fn list_in_vpcs(clients: &AwsClients, vpcs: &[String]) -> Resul
 
 fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
     let private = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
-    // An endpoint may omit the primary address from the address list.
+    // A response may omit the primary address from the address list, so it is read from its own field too.
     let primary = interface.private_ip_address().into_iter();
     let v6 = interface.ipv6_addresses().iter().filter_map(|address| address.ipv6_address());
     let mut addresses: Vec<IpAddr> = Vec::new();
@@ -43,8 +43,9 @@ fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
         }
     }
 
-    let mut publics = interface.private_ip_addresses().iter().filter_map(|address| address.association()?.public_ip());
-    let public = interface.association().and_then(|association| association.public_ip()).or_else(|| publics.next());
+    let mut public_ips =
+        interface.private_ip_addresses().iter().filter_map(|address| address.association()?.public_ip());
+    let public = interface.association().and_then(|association| association.public_ip()).or_else(|| public_ips.next());
 
     Some(Interface {
         id: interface.network_interface_id()?.to_owned(),

@@ -40,18 +40,19 @@ pub async fn take_snapshot(
     let account = clients.caller().await?.account;
     let mut observed = aws.observe(cluster, desired).await?;
 
-    let mut refused = Vec::new();
+    // In a VPC that kvctl does not manage, traffic also depends on the routes and ACLs of the VPC's owner.
+    let mut denied_queries = Vec::new();
     if let Some(vpc) = super::ec2::existing_vpc::existing_vpc_id(desired) {
         let owner_resources = record_if_denied(
             SnapshotQuery::Neighbours,
             super::ec2::existing_vpc::observe_owner_resources(clients, vpc).await,
-            &mut refused,
+            &mut denied_queries,
         )?;
         observed.found.extend(owner_resources.into_iter().flatten());
     }
 
     let mut surroundings = read_surroundings(clients, &observed).await?;
-    surroundings.unseen.extend(refused);
+    surroundings.unseen.extend(denied_queries);
 
     let source = SnapshotSource::Live { account, region: clients.region().to_owned() };
     let calls = clients.log().count() - calls_before;
@@ -66,26 +67,27 @@ pub async fn read_surroundings(clients: &AwsClients, observed: &ObservedCluster)
     if let Some(unseen) = observed.unseen.iter().find(|unseen| unseen.kinds.contains(&Kind::Vpc)) {
         return Ok(all_unreadable(&unseen.action, &unseen.reason));
     }
-    let networks: Vec<String> = observed.of(Kind::Vpc).map(|vpc| vpc.id.clone()).collect();
-    let (interfaces, groups, neighbours, health) = join4(
-        interfaces::list_in_vpcs(clients, &networks),
-        groups_and_lists(clients, &networks, observed),
-        neighbours::list_in_vpcs(clients, &networks, observed),
+    let vpc_ids: Vec<String> = observed.of(Kind::Vpc).map(|vpc| vpc.id.clone()).collect();
+    let (interfaces, (groups, lists), neighbours, health) = join4(
+        interfaces::list_in_vpcs(clients, &vpc_ids),
+        groups_and_lists(clients, &vpc_ids, observed),
+        neighbours::list_in_vpcs(clients, &vpc_ids, observed),
         read_target_health(clients, observed),
     )
     .await;
 
-    let mut seen = Surroundings::default();
-    seen.interfaces = record_if_denied(SnapshotQuery::Interfaces, interfaces, &mut seen.unseen)?;
-    let (groups, lists) = groups;
-    seen.groups = record_if_denied(SnapshotQuery::Groups, groups, &mut seen.unseen)?;
-    seen.prefix_lists = record_if_denied(SnapshotQuery::PrefixLists, lists, &mut seen.unseen)?;
-    seen.target_health = record_if_denied(SnapshotQuery::TargetHealth, health, &mut seen.unseen)?;
-    if let Some((neighbours, blocks)) = record_if_denied(SnapshotQuery::Neighbours, neighbours, &mut seen.unseen)? {
-        seen.neighbours = Some(neighbours);
-        seen.vpc_ipv6 = blocks;
+    let mut surroundings = Surroundings::default();
+    surroundings.interfaces = record_if_denied(SnapshotQuery::Interfaces, interfaces, &mut surroundings.unseen)?;
+    surroundings.groups = record_if_denied(SnapshotQuery::Groups, groups, &mut surroundings.unseen)?;
+    surroundings.prefix_lists = record_if_denied(SnapshotQuery::PrefixLists, lists, &mut surroundings.unseen)?;
+    surroundings.target_health = record_if_denied(SnapshotQuery::TargetHealth, health, &mut surroundings.unseen)?;
+    if let Some((neighbours, ipv6_blocks)) =
+        record_if_denied(SnapshotQuery::Neighbours, neighbours, &mut surroundings.unseen)?
+    {
+        surroundings.neighbours = Some(neighbours);
+        surroundings.vpc_ipv6 = ipv6_blocks;
     }
-    Ok(seen)
+    Ok(surroundings)
 }
 
 /// Marks every query as unreadable, for when the VPCs themselves could not be listed.

@@ -82,12 +82,17 @@ pub(super) fn routes_by_destination(table: &RouteTable) -> Routes {
 
 /// Returns the routes of each subnet that is explicitly associated with a foreign table.
 fn foreign_routes_by_subnet(tables: &[RouteTable], own_ids: &BTreeSet<&str>) -> BTreeMap<String, Routes> {
-    let foreign = tables.iter().filter(|table| !table.route_table_id().is_some_and(|id| own_ids.contains(id)));
-    let subnets = foreign.flat_map(|table| {
-        let subnets = table.associations().iter().filter_map(|association| association.subnet_id());
-        subnets.filter(|id| !id.is_empty()).map(|id| (id.to_owned(), routes_by_destination(table)))
-    });
-    subnets.collect()
+    let mut routes_by_subnet = BTreeMap::new();
+    for table in tables {
+        if table.route_table_id().is_some_and(|id| own_ids.contains(id)) {
+            continue;
+        }
+        let subnet_ids = table.associations().iter().filter_map(|association| association.subnet_id());
+        for id in subnet_ids.filter(|id| !id.is_empty()) {
+            routes_by_subnet.insert(id.to_owned(), routes_by_destination(table));
+        }
+    }
+    routes_by_subnet
 }
 
 fn foreign_acls(

@@ -17,26 +17,24 @@ use crate::resource::{Peer, Spec};
 
 const ENTRIES: &str = "ec2:GetManagedPrefixListEntries";
 /// The prefix of a prefix list's id.
-const PREFIX: &str = "pl-";
+const LIST_ID_PREFIX: &str = "pl-";
 
 /// Returns the prefix lists that the cluster's rules and routes, or the foreign groups' rules, refer to.
 pub(super) fn referenced_lists(observed: &ObservedCluster, groups: Option<&ForeignGroups>) -> BTreeSet<String> {
     let mut lists = BTreeSet::new();
-    let mut add = |peer: &Peer| {
-        if let Peer::PrefixList(id) = peer {
-            lists.insert(id.clone());
-        }
+    let list_id = |peer: &Peer| match peer {
+        Peer::PrefixList(id) => Some(id.clone()),
+        Peer::Cidr(_) | Peer::Group(_) => None,
     };
-    groups
-        .into_iter()
-        .flat_map(BTreeMap::values)
-        .flat_map(|group| group.rules.values())
-        .for_each(|rule| add(&rule.peer));
+
+    for group in groups.into_iter().flat_map(BTreeMap::values) {
+        lists.extend(group.rules.values().filter_map(|rule| list_id(&rule.peer)));
+    }
     for found in &observed.found {
         match &found.spec {
-            Spec::SecurityGroupRule(rule) => add(&rule.peer),
-            Spec::Route(route) if route.destination.starts_with(PREFIX) => {
-                add(&Peer::PrefixList(route.destination.clone()));
+            Spec::SecurityGroupRule(rule) => lists.extend(list_id(&rule.peer)),
+            Spec::Route(route) if route.destination.starts_with(LIST_ID_PREFIX) => {
+                lists.insert(route.destination.clone());
             }
             _ => {}
         }

@@ -62,8 +62,9 @@ impl<'a> GroupAnalysis<'a> {
     }
 
     /// Returns the key of the desired resource that implements this intended rule.
-    pub(super) fn key(&self, row: &TrafficRule) -> Option<ResourceKey> {
-        let protocol = match row.packets {
+    pub(super) fn key(&self, intended: &TrafficRule) -> Option<ResourceKey> {
+        let protocol = match intended.packets {
+            // AWS writes "all protocols" as -1.
             ProtocolPorts::All => "-1",
             ProtocolPorts::Tcp(_) => "tcp",
             ProtocolPorts::Udp(_) => "udp",
@@ -71,9 +72,9 @@ impl<'a> GroupAnalysis<'a> {
         };
         let refers_to =
             |reference: &Reference, group: ClusterGroup| reference.key().is_some_and(|key| key.role == group.role());
-        let implements_row = |spec: &Spec| match spec {
+        let implements_intended = |spec: &Spec| match spec {
             Spec::SecurityGroupRule(rule) => {
-                let has_same_peer = match (&rule.peer, row.other) {
+                let has_same_peer = match (&rule.peer, intended.other) {
                     (Peer::Cidr(text), RulePeer::Cidr(cidr)) => *text == cidr.to_string(),
                     (Peer::Group(reference), RulePeer::Group(group)) => refers_to(reference, group),
                     (Peer::Group(reference), RulePeer::Foreign(id)) => reference.to_string() == id.to_string(),
@@ -81,12 +82,16 @@ impl<'a> GroupAnalysis<'a> {
                 };
                 let packets = (rule.direction, rule.protocol.as_str(), rule.ports);
                 has_same_peer
-                    && refers_to(&rule.group, row.group)
-                    && packets == (row.direction, protocol, row.packets.ports())
+                    && refers_to(&rule.group, intended.group)
+                    && packets == (intended.direction, protocol, intended.packets.ports())
             }
             _ => false,
         };
-        self.context.desired.iter().find(|resource| implements_row(&resource.spec)).map(|resource| resource.key.clone())
+        self.context
+            .desired
+            .iter()
+            .find(|resource| implements_intended(&resource.spec))
+            .map(|resource| resource.key.clone())
     }
 
     /// Whether the plan creates this resource.
@@ -100,11 +105,11 @@ impl<'a> GroupAnalysis<'a> {
         steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }))
     }
 
-    /// Returns a sample, or `None` if the set involves only placeholders for future members. Picks another member as
-    /// the local address if the packet would otherwise go from a host to itself.
+    /// Picks one of `packets` to show in a finding. Returns `None` if all their remote addresses are placeholders,
+    /// which stand for group members that do not exist yet.
     pub(super) fn sample_packet(
         &self,
-        unit: &AttachedGroups<'a>,
+        attached: &AttachedGroups<'a>,
         direction: Direction,
         packets: &PacketSet,
     ) -> Option<Packet> {
@@ -114,12 +119,13 @@ impl<'a> GroupAnalysis<'a> {
         };
         let packet = packets.difference(&PacketSet::of(&[placeholders])).witness()?;
 
+        // Rules treat all members alike, so choose a local one that keeps the packet from going from a host to itself.
         let (local, remote) = match direction {
             Direction::In => (packet.destination, packet.source),
             Direction::Out => (packet.source, packet.destination),
         };
         let is_other_host = |address: &&IpAddr| **address != remote && address.is_ipv4() == remote.is_ipv4();
-        let local = unit.samples.iter().find(is_other_host).copied().unwrap_or(local);
+        let local = attached.samples.iter().find(is_other_host).copied().unwrap_or(local);
         Some(match direction {
             Direction::In => Packet { destination: local, ..packet },
             Direction::Out => Packet { source: local, ..packet },

@@ -44,9 +44,9 @@ enum ExtraRuleClass {
 struct ExtraRules<'a> {
     group: ClusterGroup,
     direction: Direction,
-    unit: &'a AttachedGroups<'a>,
-    world: bool,
-    form: RuleTraffic,
+    attached: &'a AttachedGroups<'a>,
+    admits_internet: bool,
+    traffic: RuleTraffic,
     peer: String,
     rules: Vec<(&'a GroupRule<'a>, &'a RuleTraffic)>,
 }
@@ -85,74 +85,87 @@ pub(super) fn is_reported(context: &CheckContext<'_>, rule: &str) -> bool {
 fn all_findings(context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut by_finding: BTreeMap<FindingKey, ExtraRules<'_>> = BTreeMap::new();
-    for unit in &analysis.units {
+    for attached in &analysis.units {
         for direction in DIRECTIONS {
-            collect_extra_rules(&analysis, unit, direction, &mut by_finding);
+            collect_extra_rules(&analysis, attached, direction, &mut by_finding);
         }
     }
     by_finding.into_iter().map(|((class, ..), extra)| finding(class.check(), &analysis, class, &extra)).collect()
 }
 
+/// Adds each rule of these groups that allows unintended traffic to the entry of the finding that will report it.
 fn collect_extra_rules<'a>(
     analysis: &'a GroupAnalysis<'a>,
-    unit: &'a AttachedGroups<'a>,
+    attached: &'a AttachedGroups<'a>,
     direction: Direction,
     by_finding: &mut BTreeMap<FindingKey, ExtraRules<'a>>,
 ) {
-    let intended = analysis.intended(unit, direction);
-    let locals = unit.local_addresses();
+    let intended = analysis.intended(attached, direction);
+    let locals = attached.local_addresses();
     let mut rules = Vec::new();
-    for (group, rule) in analysis.rules(unit, direction) {
-        let Ok(form) = &rule.form else { continue };
-        let unintended = form.packets(direction, &locals).difference(&intended);
+    for (group, rule) in analysis.rules(attached, direction) {
+        let Ok(traffic) = &rule.form else { continue };
+        let unintended = traffic.packets(direction, &locals).difference(&intended);
         if !unintended.is_empty() {
-            rules.push((group, rule, form, unintended));
+            rules.push((group, rule, traffic, unintended));
         }
     }
 
     // Narrow rules may together open a port to the internet, so such ports are found before any rule is classified.
-    let forms: Vec<&RuleTraffic> = rules.iter().map(|(_, _, form, _)| *form).collect();
-    let rows: Vec<RuleTraffic> =
-        analysis.groups.intended_rules(&unit.groups, direction).into_iter().map(|row| row.form).collect();
-    let internet_ports = if direction == Direction::In { world::open_ports(&forms, &rows) } else { Vec::new() };
+    let extra_traffic: Vec<&RuleTraffic> = rules.iter().map(|(_, _, traffic, _)| *traffic).collect();
+    let intended_traffic: Vec<RuleTraffic> =
+        analysis.groups.intended_rules(&attached.groups, direction).into_iter().map(|row| row.form).collect();
+    let internet_ports =
+        if direction == Direction::In { world::open_ports(&extra_traffic, &intended_traffic) } else { Vec::new() };
 
-    for (group, rule, form, packets) in rules {
+    for (group, rule, traffic, unintended) in rules {
         let has_ipv4_cidrs =
-            form.remotes.iter().any(|remote| remote.addr().is_ipv4()) && rule.peer == RulePeerKind::Addresses;
-        let world = has_ipv4_cidrs && internet_ports.iter().any(|port| world::covers(form, *port));
-        let class = classify(rule, form, &packets, world);
+            traffic.remotes.iter().any(|remote| remote.addr().is_ipv4()) && rule.peer == RulePeerKind::Addresses;
+        let admits_internet = has_ipv4_cidrs && internet_ports.iter().any(|port| world::covers(traffic, *port));
+        let class = classify(rule, traffic, &unintended, admits_internet);
 
-        let peer = if world { "the internet".to_owned() } else { peer_label(rule) };
-        let key = (class, group, direction, form.ports_label(), peer.clone());
+        let peer = if admits_internet { "the internet".to_owned() } else { peer_label(rule) };
+        let key = (class, group, direction, traffic.ports_label(), peer.clone());
         let extra = by_finding.entry(key).or_insert_with(|| ExtraRules {
             group,
             direction,
-            unit,
-            world,
-            form: form.clone(),
+            attached,
+            admits_internet,
+            traffic: traffic.clone(),
             peer,
             rules: Vec::new(),
         });
-        extra.rules.push((rule, form));
+        extra.rules.push((rule, traffic));
     }
 }
 
-fn classify(rule: &GroupRule<'_>, form: &RuleTraffic, packets: &PacketSet, admits_internet: bool) -> ExtraRuleClass {
+fn classify(
+    rule: &GroupRule<'_>,
+    traffic: &RuleTraffic,
+    unintended: &PacketSet,
+    admits_internet: bool,
+) -> ExtraRuleClass {
     match (&rule.peer, &rule.rule.peer) {
         (RulePeerKind::List, _) => return ExtraRuleClass::List,
         (RulePeerKind::Foreign(_), _) => return ExtraRuleClass::Foreign,
-        (_, Peer::Cidr(_)) if form.remotes.iter().all(|remote| remote.addr().is_ipv6()) => return ExtraRuleClass::Ipv6,
+        (_, Peer::Cidr(_)) if traffic.remotes.iter().all(|remote| remote.addr().is_ipv6()) => {
+            return ExtraRuleClass::Ipv6;
+        }
         _ => {}
     }
-    if matches!(*form.protocols.start(), ICMP | ICMP_V6) && form.protocols.start() == form.protocols.end() {
+
+    let first_protocol = *traffic.protocols.start();
+    let is_single_protocol = first_protocol == *traffic.protocols.end();
+    if is_single_protocol && matches!(first_protocol, ICMP | ICMP_V6) {
         return ExtraRuleClass::Icmp;
     }
-    let has_ports = matches!(*form.protocols.start(), TCP | UDP);
-    if form.protocols.len() > 1 || (has_ports && form.ports.len() >= ALL_PORTS_THRESHOLD) {
+    let covers_all_ports = matches!(first_protocol, TCP | UDP) && traffic.ports.len() >= ALL_PORTS_THRESHOLD;
+    if traffic.protocols.len() > 1 || covers_all_ports {
         return ExtraRuleClass::Everything;
     }
-    let covers_administration_port = ADMINISTRATION_PORTS.iter().any(|port| world::covers(form, (TCP, *port)));
-    if covers_administration_port && !packets.intersection(&administration_packets()).is_empty() {
+
+    let covers_administration_port = ADMINISTRATION_PORTS.iter().any(|port| world::covers(traffic, (TCP, *port)));
+    if covers_administration_port && !unintended.intersection(&administration_packets()).is_empty() {
         return ExtraRuleClass::Administration;
     }
     if admits_internet { ExtraRuleClass::World } else { ExtraRuleClass::Wider }
@@ -169,58 +182,64 @@ fn administration_packets() -> PacketSet {
 }
 
 fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Finding {
-    let ExtraRules { group, direction, unit, form: ref ports, ref peer, .. } = *extra;
-    let item = format!("{group}/{direction}/{}", ports.ports_label());
-    let item = if extra.world { item } else { format!("{item}/{peer}") };
+    let ExtraRules { group, direction, attached, admits_internet, traffic: ref ports, ref peer, .. } = *extra;
+    let mut fingerprint_item = format!("{group}/{direction}/{}", ports.ports_label());
+    if !admits_internet {
+        fingerprint_item.push_str(&format!("/{peer}"));
+    }
 
-    let passing = allowed_packets(extra);
-    let unintended = passing.difference(&analysis.intended(unit, direction));
+    let allowed = allowed_packets(extra);
+    let unintended = allowed.difference(&analysis.intended(attached, direction));
     let reported = if class == ExtraRuleClass::Administration {
         unintended.intersection(&administration_packets())
     } else {
         unintended
     };
+
+    // Traffic that a `denied` row of cluster.yaml forbids is at least of high severity.
     let denied = denial_reason(analysis, extra, &reported);
     let severity = severity(check, analysis, class, extra);
     let severity = if denied.is_some() { severity.max(Severity::High) } else { severity };
-    let because: Vec<String> = extra.rules.iter().map(|(rule, _)| rule.id.to_owned()).collect();
-    let desired = masked_missing_rules(analysis, unit, &unit.groups, direction, &passing);
 
-    let rows = analysis
-        .groups
-        .intended_rules(&unit.groups, direction)
-        .into_iter()
-        .filter(|row| row.form.overlaps_ports(ports));
-    let intent =
-        IntendedTraffic { network: analysis.context.network, rows: rows.map(|row| row.rule).collect(), denied };
-    let rules = RulesToRevoke { ids: &because, first: &desired };
+    // Revoking these rules may cut intended traffic, so the missing rules for that traffic must be added first.
+    let rule_ids: Vec<String> = extra.rules.iter().map(|(rule, _)| rule.id.to_owned()).collect();
+    let replacements = masked_missing_rules(analysis, attached, &attached.groups, direction, &allowed);
+
+    let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
+    let on_same_ports = intended_rules.into_iter().filter(|intended| intended.form.overlaps_ports(ports));
+    let rows = on_same_ports.map(|intended| intended.rule).collect();
+    let intent = IntendedTraffic { network: analysis.context.network, rows, denied };
+    let rules = RulesToRevoke { ids: &rule_ids, first: &replacements };
     let defect = match direction {
-        Direction::In if extra.world => {
+        Direction::In if admits_internet => {
             let blocks = extra.rules.iter().map(|(rule, _)| peer_label(rule)).collect();
             GroupDefect::OpenToInternet { group, ports, blocks, intent, rules }
         }
         Direction::In => GroupDefect::OpenFrom { group, ports, peer, intent, rules },
         Direction::Out => GroupDefect::OpenTo { group, ports, peer, intent, rules },
     };
-    let finding = check.finding(analysis.subject(group), &[item], &defect);
-    let witness = analysis.sample_packet(unit, direction, &reported).map(Witness::passing);
-    Finding { severity, witness, because, desired, ..finding }
+
+    let finding = check.finding(analysis.subject(group), &[fingerprint_item], &defect);
+    let witness = analysis.sample_packet(attached, direction, &reported).map(Witness::passing);
+    Finding { severity, witness, because: rule_ids, desired: replacements, ..finding }
 }
 
 fn severity(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Severity {
     let has_ipv6 = !analysis.context.snapshot.surroundings.vpc_ipv6.is_empty()
-        || extra.unit.samples.iter().any(std::net::IpAddr::is_ipv6);
+        || extra.attached.samples.iter().any(std::net::IpAddr::is_ipv6);
     match class {
+        // An IPv6 rule exposes nothing until the VPC or a member gets an IPv6 address.
         ExtraRuleClass::Ipv6 if !has_ipv6 => Severity::Medium,
-        ExtraRuleClass::Everything | ExtraRuleClass::Administration if extra.world => Severity::Critical,
+        ExtraRuleClass::Everything | ExtraRuleClass::Administration if extra.admits_internet => Severity::Critical,
         _ => check.severity,
     }
 }
 
 /// Returns all packets that the extra rules allow, intended or not.
 fn allowed_packets(extra: &ExtraRules<'_>) -> PacketSet {
-    let locals = extra.unit.local_addresses();
-    let blocks: Vec<PacketBlock> = extra.rules.iter().map(|(_, form)| form.block(extra.direction, &locals)).collect();
+    let locals = extra.attached.local_addresses();
+    let blocks: Vec<PacketBlock> =
+        extra.rules.iter().map(|(_, traffic)| traffic.block(extra.direction, &locals)).collect();
     PacketSet::of(&blocks)
 }
 
@@ -231,21 +250,22 @@ fn denial_reason<'a>(analysis: &GroupAnalysis<'a>, extra: &ExtraRules<'_>, repor
     hit.map(|(row, _)| row.reason.as_str())
 }
 
-/// Returns the missing desired rules of these groups whose traffic currently depends on `passing`.
+/// Returns the desired rules of `groups` that are missing, but whose traffic passes at least in part because other
+/// rules allow the packets in `allowed`.
 pub(super) fn masked_missing_rules(
     analysis: &GroupAnalysis<'_>,
-    unit: &AttachedGroups<'_>,
+    attached: &AttachedGroups<'_>,
     groups: &[ClusterGroup],
     direction: Direction,
-    passing: &PacketSet,
+    allowed: &PacketSet,
 ) -> Vec<ResourceKey> {
-    let locals = unit.local_addresses();
-    let rows = analysis.groups.intended_rules(groups, direction);
-    let served = rows.iter().filter(|row| {
-        let packets = row.form.packets(direction, &locals);
-        !packets.intersection(passing).is_empty()
+    let locals = attached.local_addresses();
+    let intended_rules = analysis.groups.intended_rules(groups, direction);
+    let masked = intended_rules.iter().filter(|intended| {
+        let packets = intended.form.packets(direction, &locals);
+        !packets.intersection(allowed).is_empty()
     });
-    served.filter_map(|row| analysis.key(row.rule)).filter(|key| analysis.will_be_created(key)).collect()
+    masked.filter_map(|intended| analysis.key(intended.rule)).filter(|key| analysis.will_be_created(key)).collect()
 }
 
 /// Returns the findings about prefix lists, and about unreadable rules, whose traffic is unknown.
@@ -258,9 +278,9 @@ pub(super) fn check_prefix_lists(check: &Check, context: &CheckContext<'_>) -> V
 fn unreadable_rule_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for unit in &analysis.units {
+    for attached in &analysis.units {
         for direction in DIRECTIONS {
-            for (group, rule) in analysis.rules(unit, direction) {
+            for (group, rule) in analysis.rules(attached, direction) {
                 let Err(reason) = &rule.form else { continue };
                 let item = format!("{group}/{direction}/{}/unreadable", rule.rule.protocol);
                 let finding = check.finding(

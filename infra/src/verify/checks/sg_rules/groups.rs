@@ -22,6 +22,7 @@ const RULE_QUOTA: usize = 60;
 /// The rule count at which a group is reported, because another cluster-wide change would no longer fit.
 const NEARLY_FULL_RULES: usize = 54;
 
+/// Reports the VPC's default security group if it is not managed, or if it has any rules.
 pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let is_default = |spec: &Spec| matches!(spec, Spec::SecurityGroup(group) if group.default);
     let Some(desired) = context.desired.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
@@ -31,8 +32,9 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
         let steps = &context.drift.steps;
         let creates_vpc =
             steps.iter().any(|step| step.kind() == Kind::Vpc && matches!(step.action, StepAction::Create { .. }));
-        // If the VPC is missing too, only that is reported.
-        if creates_vpc || !steps.iter().any(|step| step.key == desired.key) {
+        let has_step_for_group = steps.iter().any(|step| step.key == desired.key);
+        // A missing VPC is reported instead of its group. Without a planned step, the group needs no repair.
+        if creates_vpc || !has_step_for_group {
             return Vec::new();
         }
         let finding = check.finding(FindingSubject::missing(desired), &["default"], &GroupDefect::DefaultUnmanaged);
@@ -49,6 +51,7 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
         return Vec::new();
     }
 
+    // The group exists, so `missing` supplies only its kind and name.
     let subject = FindingSubject { id, ..FindingSubject::missing(desired) };
     let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &because });
     vec![Finding { because, ..finding }]
@@ -56,13 +59,16 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
 
 pub(super) fn check_missing_groups(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
+    // No group can exist without the VPC, whose absence is reported instead.
     if analysis.create_steps().any(|step| step.kind() == Kind::Vpc) {
         return Vec::new();
     }
+
     let groups = analysis
         .create_steps()
         .filter(|step| step.kind() == Kind::SecurityGroup)
         .filter_map(|step| context.resource(Kind::SecurityGroup, &step.key.role));
+    // `check_default_group` reports the VPC's default group.
     let groups = groups.filter(|group| !matches!(&group.spec, Spec::SecurityGroup(group) if group.default));
     let finding = |group: &DesiredResource| {
         let defect = NetworkDefect::Missing { name: &group.name };
@@ -100,7 +106,7 @@ pub(super) fn check_orphaned_groups(check: &Check, context: &CheckContext<'_>) -
 pub(super) fn check_rule_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for (group, id) in analysis.units.iter().flat_map(|unit| unit.ids.iter().copied()) {
+    for (group, id) in analysis.units.iter().flat_map(|attached| attached.ids.iter().copied()) {
         for direction in DIRECTIONS {
             let count = analysis.groups.rules_of(&[id], direction).len();
             if count < NEARLY_FULL_RULES {
@@ -117,9 +123,9 @@ pub(super) fn check_rule_quota(check: &Check, context: &CheckContext<'_>) -> Vec
 pub(super) fn check_stale_references(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for unit in &analysis.units {
+    for attached in &analysis.units {
         for direction in DIRECTIONS {
-            let rules = analysis.rules(unit, direction).into_iter();
+            let rules = analysis.rules(attached, direction).into_iter();
             for (group, rule) in rules.filter(|(_, rule)| rule.peer == RulePeerKind::Gone) {
                 let ports = &rule.ports_label();
                 let defect = GroupDefect::PeerIsGone { group, ports: &rule.describe_ports(), rule: rule.id };
@@ -135,12 +141,16 @@ pub(super) fn check_stale_references(check: &Check, context: &CheckContext<'_>) 
 pub(super) fn check_redundant_rules(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for unit in &analysis.units {
+    for attached in &analysis.units {
         for direction in DIRECTIONS {
-            for (group, rule) in find_redundant_rules(&analysis, unit, direction) {
-                if isolation::has_finding(context, |finding| finding.because.iter().any(|id| id == rule.id)) {
+            for (group, rule) in find_redundant_rules(&analysis, attached, direction) {
+                // The check that evaluates each group in isolation may already blame this rule.
+                let is_reported_elsewhere =
+                    isolation::has_finding(context, |finding| finding.because.iter().any(|id| id == rule.id));
+                if is_reported_elsewhere {
                     continue;
                 }
+
                 let ports = &rule.ports_label();
                 let peer = &peer_label(rule);
                 let defect =
@@ -158,80 +168,87 @@ pub(super) fn check_redundant_rules(check: &Check, context: &CheckContext<'_>) -
 /// allow unintended traffic, which other checks report.
 fn find_redundant_rules<'j, 'a>(
     analysis: &'j GroupAnalysis<'a>,
-    unit: &AttachedGroups<'a>,
+    attached: &AttachedGroups<'a>,
     direction: Direction,
 ) -> Vec<(ClusterGroup, &'j GroupRule<'a>)> {
-    let locals = unit.local_addresses();
-    let intended = analysis.intended(unit, direction);
-    let rules = analysis.rules(unit, direction).into_iter().filter_map(|(group, rule)| {
-        let form = rule.form.as_ref().ok()?;
-        Some((group, rule, form))
+    let locals = attached.local_addresses();
+    let intended = analysis.intended(attached, direction);
+    let rules = analysis.rules(attached, direction).into_iter().filter_map(|(group, rule)| {
+        let traffic = rule.form.as_ref().ok()?;
+        Some((group, rule, traffic))
     });
 
-    let (candidates, fixed): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, form)| {
-        !analysis.is_desired(rule.id) && form.packets(direction, &locals).difference(&intended).is_empty()
+    let (candidates, always_kept): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, traffic)| {
+        !analysis.is_desired(rule.id) && traffic.packets(direction, &locals).difference(&intended).is_empty()
     });
-    let fixed: Vec<PacketBlock> = fixed.iter().map(|(_, _, form)| form.block(direction, &locals)).collect();
-    let mut kept = PacketSet::of(&fixed);
+    let kept_blocks: Vec<PacketBlock> =
+        always_kept.iter().map(|(_, _, traffic)| traffic.block(direction, &locals)).collect();
+    let mut allowed_by_kept = PacketSet::of(&kept_blocks);
 
     // Each rule is compared with those kept so far and with all later ones, so one of two equal rules is kept.
-    let packets: Vec<PacketSet> = candidates.iter().map(|(_, _, form)| form.packets(direction, &locals)).collect();
-    let mut later_unions = suffix_unions(&packets);
+    let packets: Vec<PacketSet> =
+        candidates.iter().map(|(_, _, traffic)| traffic.packets(direction, &locals)).collect();
+    let later_unions = suffix_unions(&packets);
     let mut redundant = Vec::new();
-    for ((group, rule, _), rule_packets) in candidates.into_iter().zip(packets) {
-        let allowed_later = later_unions.pop().unwrap_or_else(PacketSet::none);
+    for (index, (group, rule, _)) in candidates.into_iter().enumerate() {
+        let rule_packets = &packets[index];
+        let allowed_later = &later_unions[index];
+        // A rule that allows no packets would pass the test below, although it repeats no other rule.
         if rule_packets.is_empty() {
             continue;
         }
-        if rule_packets.difference(&kept).difference(&allowed_later).is_empty() {
+        if rule_packets.difference(&allowed_by_kept).difference(allowed_later).is_empty() {
             redundant.push((group, rule));
         } else {
-            kept = kept.union(&rule_packets);
+            allowed_by_kept = allowed_by_kept.union(rule_packets);
         }
     }
 
     redundant
 }
 
-/// Returns, for each set in reverse order, the union of all later sets. This avoids slow pairwise comparisons.
+/// Returns, at each index, the union of all sets after that index. This avoids slow pairwise comparisons.
 fn suffix_unions(packets: &[PacketSet]) -> Vec<PacketSet> {
-    let mut unions = vec![PacketSet::none()];
-    for set in packets.iter().skip(1).rev() {
-        let next = unions.last().map_or_else(PacketSet::none, |suffix| suffix.union(set));
-        unions.push(next);
+    let mut unions = vec![PacketSet::none(); packets.len()];
+    for index in (1..packets.len()).rev() {
+        unions[index - 1] = unions[index].union(&packets[index]);
     }
     unions
 }
 
+/// Reports rules that allow members by their single addresses where the intended rule names their security group.
 pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings: BTreeMap<String, Finding> = BTreeMap::new();
-    for unit in &analysis.units {
+    for attached in &analysis.units {
         for direction in DIRECTIONS {
-            let rows = analysis.groups.intended_rules(&unit.groups, direction);
-            let is_per_address = |form: &RuleTraffic| rows.iter().any(|row| allows_single_member(row, form));
-            let mut rules = Vec::new();
-            for (group, rule) in analysis.rules(unit, direction) {
-                if let Ok(form) = &rule.form
+            let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
+            let is_per_address =
+                |traffic: &RuleTraffic| intended_rules.iter().any(|intended| allows_single_member(intended, traffic));
+            let mut per_address_rules = Vec::new();
+            for (group, rule) in analysis.rules(attached, direction) {
+                if let Ok(traffic) = &rule.form
                     && !analysis.is_desired(rule.id)
-                    && is_per_address(form)
+                    && is_per_address(traffic)
                 {
-                    rules.push((group, rule, form));
+                    per_address_rules.push((group, rule, traffic));
                 }
             }
-            if rules.is_empty() {
+            if per_address_rules.is_empty() {
                 continue;
             }
 
             // A rule that is also redundant is left to `check_redundant_rules`.
             let redundant: Vec<&str> =
-                find_redundant_rules(&analysis, unit, direction).iter().map(|(_, rule)| rule.id).collect();
-            for (group, rule, form) in rules.into_iter().filter(|(_, rule, _)| !redundant.contains(&rule.id)) {
-                let item = format!("{group}/{direction}/{}", form.ports_label());
-                let defect = GroupDefect::SingleAddresses { group, ports: form };
+                find_redundant_rules(&analysis, attached, direction).iter().map(|(_, rule)| rule.id).collect();
+            for (group, rule, traffic) in
+                per_address_rules.into_iter().filter(|(_, rule, _)| !redundant.contains(&rule.id))
+            {
+                let fingerprint_item = format!("{group}/{direction}/{}", traffic.ports_label());
+                let defect = GroupDefect::SingleAddresses { group, ports: traffic };
                 let finding = findings
-                    .entry(item.clone())
-                    .or_insert_with(|| check.finding(analysis.subject(group), &[item], &defect));
+                    .entry(fingerprint_item.clone())
+                    .or_insert_with(|| check.finding(analysis.subject(group), &[fingerprint_item], &defect));
                 finding.because.push(rule.id.to_owned());
             }
         }
@@ -241,10 +258,10 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
 }
 
 /// Whether the rule allows a single member address of the group that the intended rule names.
-fn allows_single_member(row: &IntendedRule<'_>, form: &RuleTraffic) -> bool {
-    let single = form.remotes.iter().all(|remote| remote.prefix_len() == remote.max_prefix_len());
-    let member = form.remotes.iter().all(|remote| row.form.remotes.contains(remote));
-    !matches!(row.rule.other, RulePeer::Cidr(_)) && single && member && row.form.overlaps_ports(form)
+fn allows_single_member(row: &IntendedRule<'_>, traffic: &RuleTraffic) -> bool {
+    let single = traffic.remotes.iter().all(|remote| remote.prefix_len() == remote.max_prefix_len());
+    let member = traffic.remotes.iter().all(|remote| row.form.remotes.contains(remote));
+    !matches!(row.rule.other, RulePeer::Cidr(_)) && single && member && row.form.overlaps_ports(traffic)
 }
 
 pub(super) fn check_descriptions(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -259,6 +276,7 @@ pub(super) fn check_descriptions(check: &Check, context: &CheckContext<'_>) -> V
     findings
 }
 
+/// Reports desired rules that are missing although their traffic passes, because other rules allow it.
 pub(super) fn check_equivalent_rules(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
@@ -266,7 +284,8 @@ pub(super) fn check_equivalent_rules(check: &Check, context: &CheckContext<'_>) 
         let Some(group) = find_cluster_group(context, &step.key) else { continue };
         let is_reported_elsewhere = absence_blocks_traffic(&analysis, &step.key)
             || isolation::has_finding(context, |finding| finding.desired.contains(&step.key));
-        if analysis.groups.id(group).is_none() || is_reported_elsewhere {
+        let is_group_missing = analysis.groups.id(group).is_none();
+        if is_group_missing || is_reported_elsewhere {
             continue;
         }
         let finding =
