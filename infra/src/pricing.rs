@@ -168,9 +168,10 @@ pub fn describe_option_costs(resources: &[DesiredResource]) -> Vec<String> {
         _ => None,
     });
     if let Some(days) = backup_days {
-        // Each backup is stored three times for that long: listed, as an old version, and as an old version of the
-        // latest.
-        let monthly = f64::from(3 * days + 1) * S3_GIB_MONTH;
+        // Each daily backup is stored for `days` days in three forms: under its own name, as an old version after it
+        // expires, and as an old version of `latest/`. The current `latest/` is one more copy.
+        let stored_copies = 3 * days + 1;
+        let monthly = f64::from(stored_copies) * S3_GIB_MONTH;
         lines.push(format!(
             "backups: add {monthly:.2} USD a month for each GiB of one compressed backup (prices of {REGION})"
         ));
@@ -214,11 +215,13 @@ fn price(spec: &Spec) -> Price {
                 |(_, price)| Price::Hourly(*price),
             )
         }
+        // An alarm that watches an AWS resource uses a metric that AWS publishes for free.
         Spec::Alarm(alarm) if alarm.watched.is_some() => Price::Hourly(ALARM_MONTHLY / HOURS_A_MONTH),
-        // Each custom metric has one alarm. A node's calls are counted with the alarm on its readiness.
+        // Any other alarm includes the price of its custom metric. Each node has one `Ready` alarm, so that one also
+        // includes the node's `PutMetricData` calls.
         Spec::Alarm(alarm) => {
-            let calls = if alarm.rule.metric == "Ready" { PUBLISHING_HOURLY } else { 0.0 };
-            Price::Hourly((ALARM_MONTHLY + METRIC_MONTHLY) / HOURS_A_MONTH + calls)
+            let publishing = if alarm.rule.metric == "Ready" { PUBLISHING_HOURLY } else { 0.0 };
+            Price::Hourly((ALARM_MONTHLY + METRIC_MONTHLY) / HOURS_A_MONTH + publishing)
         }
         // Parameters of the standard tier, gateway endpoints, imported certificates, and rules cost nothing; buckets
         // and logs cost by use.

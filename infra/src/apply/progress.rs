@@ -54,7 +54,7 @@ enum StepPhase {
     Deleting,
     /// The deletion was refused: list the resources that block it, then retry.
     ListingHolders {
-        again: Duration,
+        retry_at: Duration,
     },
     AwaitingDeletion,
 }
@@ -94,7 +94,7 @@ pub(super) struct StepProgress {
     holders: Vec<ResourceHolder>,
     reported: Option<String>,
     /// A persistent "not found" from configuring. The next poll shows whether the resource or a dependency is missing.
-    missing: Option<CloudFailure>,
+    configure_not_found: Option<CloudFailure>,
     /// Whether a deletion was denied before. The second denial is final.
     was_deletion_denied: bool,
 }
@@ -120,7 +120,7 @@ impl StepProgress {
             deleted: None,
             holders: Vec::new(),
             reported: None,
-            missing: None,
+            configure_not_found: None,
             was_deletion_denied: false,
         }
     }
@@ -133,8 +133,10 @@ impl StepProgress {
     /// Returns whether the step can be left to the next run without losing track of a resource.
     pub(super) fn can_defer(&self) -> bool {
         match self.phase {
-            // A creation awaits a retry only if it was refused or left no visible resource.
-            StepPhase::AwaitingReady | StepPhase::AwaitingDeletion | StepPhase::Creating => true,
+            StepPhase::AwaitingReady | StepPhase::AwaitingDeletion => true,
+            // A create call is retried only if the previous one was refused or left no visible resource.
+            StepPhase::Creating => true,
+            // A deletion that was refused as "in use" has left the resource in place for the next run to find.
             StepPhase::Deleting => self.tries.contains_key(&FailureClass::InUse),
             StepPhase::Finding { .. } | StepPhase::Configuring | StepPhase::ListingHolders { .. } => false,
         }
@@ -238,9 +240,13 @@ impl StepProgress {
         }
         self.recreate_after_delete = false;
         self.deleted = None;
-        self.enter(StepPhase::Creating, context.now + context.limits.before_replacement * self.replaced)
+
+        // Each replacement waits longer, because the usual cause is a dependency that has not propagated yet.
+        let backoff = context.limits.before_replacement * self.replaced;
+        self.enter(StepPhase::Creating, context.now + backoff)
     }
 
+    /// Counts a failed operation, then retries it, investigates the failure, or fails the step.
     fn on_failure(
         &mut self,
         context: &StepContext<'_>,
@@ -270,13 +276,15 @@ impl StepProgress {
             }
             RetryDecision::Find => self.start_lookup(context, failure, events),
             RetryDecision::Ask { after } => {
-                // `enter` would clear `tries`, which records how long the deletion has been blocked.
-                self.phase = StepPhase::ListingHolders { again: context.now + after };
+                // The step lists the resources that block the deletion before it retries. It bypasses `enter`, which
+                // would forget how long the deletion has been blocked.
+                self.phase = StepPhase::ListingHolders { retry_at: context.now + after };
                 StepTransition::At(context.now)
             }
             RetryDecision::Poll => self.poll_whether_gone(context),
             RetryDecision::Stop if (operation, failure.class) == (OperationKind::Configure, FailureClass::Gone) => {
-                self.missing = Some(failure);
+                // "Not found" may mean the resource or one of its dependencies. One poll shows which is missing.
+                self.configure_not_found = Some(failure);
                 self.enter(StepPhase::AwaitingReady, context.now)
             }
             RetryDecision::Stop => StepTransition::Failed(StepFailureReason::from_failure(
@@ -289,6 +297,8 @@ impl StepProgress {
         }
     }
 
+    /// Returns a cause for "access denied" other than a missing permission. The IAM policies allow calls only on
+    /// resources with the cluster's tag, so AWS also denies them if the resource is gone or was only just tagged.
     fn explain_denial(
         &self,
         context: &StepContext<'_>,
@@ -298,14 +308,18 @@ impl StepProgress {
         if failure.class != FailureClass::Denied {
             return None;
         }
-        let may_have_deleted = self.deleted.is_some()
-            || [FailureClass::Transient, FailureClass::Unknown, FailureClass::Gone]
-                .iter()
-                .any(|class| self.tries.contains_key(class));
-        if operation == OperationKind::Delete && may_have_deleted && !self.was_deletion_denied {
+
+        let inconclusive_failures = [FailureClass::Transient, FailureClass::Unknown, FailureClass::Gone];
+        let may_be_deleted =
+            self.deleted.is_some() || inconclusive_failures.iter().any(|class| self.tries.contains_key(class));
+        let is_first_denied_deletion = operation == OperationKind::Delete && !self.was_deletion_denied;
+        if is_first_denied_deletion && may_be_deleted {
             return Some(DenialCause::RepeatedDeletion);
         }
-        if failure.action != "ec2:CreateTags" && depends_on_late_tag(context.plan, context.step) {
+
+        // Waiting for the tag cannot help the call that sets it.
+        let is_tagging_call = failure.action == "ec2:CreateTags";
+        if !is_tagging_call && depends_on_late_tag(context.plan, context.step) {
             return Some(DenialCause::LateTag);
         }
         None
@@ -320,12 +334,16 @@ impl StepProgress {
     ) -> StepTransition {
         let cause = if failure.class == FailureClass::Exists { LookupCause::Exists } else { LookupCause::Unknown };
         events.push(ApplyEventKind::Retrying { failure: failure.clone(), after_ms: 0, attempt: self.recreated + 1 });
+
+        // Repeating a call with an unknown outcome could create a duplicate. Only the test that shows this skips the
+        // lookup.
         if cause == LookupCause::Unknown && context.limits.is_disabled(ApplySafeguard::FindAfterUnknown) {
             return self.enter(StepPhase::Creating, context.now);
         }
         self.enter(StepPhase::Finding { cause, failure, polled: 0 }, context.now)
     }
 
+    /// Handles the `ids` that a lookup found after a failed create call: adopts one, tries again, or fails the step.
     fn on_lookup_result(
         &mut self,
         context: &StepContext<'_>,
@@ -341,6 +359,8 @@ impl StepProgress {
             return self.enter(StepPhase::Deleting, context.now);
         }
 
+        // The lookup can still list a resource that this run deletes, and adopting it would leave the cluster without
+        // one. Only tests disable this filter.
         if !context.limits.is_disabled(ApplySafeguard::NeverAdoptDeleted) {
             let kind = context.step.kind();
             ids.retain(|id| !context.planned_deletions.contains(&(kind, id.clone())) && !self.failed_ids.contains(id));
@@ -349,6 +369,7 @@ impl StepProgress {
 
         self.tries.clear();
         let waited = context.now.saturating_sub(self.since);
+        // Only the `Finding` phase requests a lookup, so a result in any other phase is ignored.
         let StepPhase::Finding { cause, failure, polled } = &mut self.phase else {
             return StepTransition::At(context.now);
         };
@@ -402,7 +423,7 @@ impl StepProgress {
         let kind = context.step.kind();
 
         // Configuring kept failing with "not found". If the resource itself exists, a dependency is missing.
-        if let Some(failure) = self.missing.take() {
+        if let Some(failure) = self.configure_not_found.take() {
             return match condition {
                 ResourceStatus::Gone => self.on_vanished(context, events),
                 _ => StepTransition::Failed(StepFailureReason::Vanished { what: failure.to_string() }),
@@ -451,7 +472,8 @@ impl StepProgress {
         why: String,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        self.missing = None;
+        // The termination explains any earlier "not found", which must not count against the replacement.
+        self.configure_not_found = None;
         match self.replace(context, why, events) {
             failed @ StepTransition::Failed(_) => failed,
             // The resource is gone already, so the deletion that `replace` has scheduled is skipped.
@@ -499,27 +521,31 @@ impl StepProgress {
         }
     }
 
+    /// Reports the resources that block a deletion (its `holders`) when they change, and schedules the next attempt.
     fn on_holders(
         &mut self,
         context: &StepContext<'_>,
         holders: Result<Vec<ResourceHolder>, CloudFailure>,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        let StepPhase::ListingHolders { again } = self.phase else { return StepTransition::At(context.now) };
+        let StepPhase::ListingHolders { retry_at } = self.phase else { return StepTransition::At(context.now) };
+        // Calling `enter` would clear the record of refusals, and so restart their timeout.
         self.phase = StepPhase::Deleting;
-        let since = self.tries.get(&FailureClass::InUse).map_or(context.now, |tries| tries.since);
+        let refusals = self.tries.get(&FailureClass::InUse);
+        let blocked_since = refusals.map_or(context.now, |refusals| refusals.since);
+        let is_first_refusal = refusals.is_some_and(|refusals| refusals.count == 1);
+
         // Holders are only informational, so keep the previous list if the query failed.
         let holders = holders.unwrap_or_else(|_| self.holders.clone());
-        let is_first_refusal = self.tries.get(&FailureClass::InUse).is_some_and(|tries| tries.count == 1);
         if is_first_refusal || holders != self.holders {
             events.push(ApplyEventKind::Blocked {
                 holders: holders.clone(),
-                since_ms: millis(since),
-                until_ms: millis(since + context.limits.for_kind(context.step.kind()).blocked),
+                since_ms: millis(blocked_since),
+                until_ms: millis(blocked_since + context.limits.for_kind(context.step.kind()).blocked),
             });
         }
         self.holders = holders;
-        StepTransition::At(again.max(context.now))
+        StepTransition::At(retry_at.max(context.now))
     }
 
     fn wait(

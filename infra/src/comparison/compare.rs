@@ -108,12 +108,16 @@ impl FieldMismatch {
 }
 
 /// Returns all differences between the two sides of one resource.
-fn diff_resources(node: &ResourceNode, twin: &ResourceNode, second_side: ComparisonSide) -> Vec<EngineDifference> {
-    let mut mismatches = diff_fields(node, twin);
-    mismatches.extend(diff_name(node, twin));
-    mismatches.extend(diff_tags(node, twin, second_side));
+fn diff_resources(
+    node: &ResourceNode,
+    counterpart: &ResourceNode,
+    second_side: ComparisonSide,
+) -> Vec<EngineDifference> {
+    let mut mismatches = diff_fields(node, counterpart);
+    mismatches.extend(diff_name(node, counterpart));
+    mismatches.extend(diff_tags(node, counterpart, second_side));
 
-    let address = twin.address.as_ref().or(node.address.as_ref());
+    let address = counterpart.address.as_ref().or(node.address.as_ref());
     mismatches
         .into_iter()
         .map(|FieldMismatch { field, first, second, by_reference }| EngineDifference {
@@ -127,10 +131,13 @@ fn diff_resources(node: &ResourceNode, twin: &ResourceNode, second_side: Compari
         .collect()
 }
 
-fn diff_fields(node: &ResourceNode, twin: &ResourceNode) -> Vec<FieldMismatch> {
-    let differing = node.fields.iter().zip(&twin.fields).filter(|(expected, seen)| expected.value.differs(&seen.value));
+fn diff_fields(node: &ResourceNode, counterpart: &ResourceNode) -> Vec<FieldMismatch> {
+    let differing =
+        node.fields.iter().zip(&counterpart.fields).filter(|(expected, seen)| expected.value.differs(&seen.value));
     let mut mismatches = Vec::new();
     for (expected, seen) in differing {
+        // References are marked, because a Terraform plan may not know them yet. An absent value may be an optional
+        // reference.
         let by_reference =
             matches!(expected.value, FieldValue::Reference(_) | FieldValue::References(_) | FieldValue::Absent);
         let (first, second) = format_values(&expected.value, &seen.value);
@@ -138,7 +145,7 @@ fn diff_fields(node: &ResourceNode, twin: &ResourceNode) -> Vec<FieldMismatch> {
     }
 
     if let Some(expected) = &node.image
-        && let Some(seen) = &twin.image
+        && let Some(seen) = &counterpart.image
         && expected != seen
     {
         mismatches.push(FieldMismatch::of_text("image", expected, seen));
@@ -147,21 +154,24 @@ fn diff_fields(node: &ResourceNode, twin: &ResourceNode) -> Vec<FieldMismatch> {
 }
 
 /// Compares the AWS names, falling back to the display names. A wrong `Name` tag is reported as a tag instead.
-fn diff_name(node: &ResourceNode, twin: &ResourceNode) -> Option<FieldMismatch> {
+fn diff_name(node: &ResourceNode, counterpart: &ResourceNode) -> Option<FieldMismatch> {
     let expected = node.own_name.as_ref().unwrap_or(&node.name);
-    let seen = twin.own_name.as_ref().unwrap_or(&twin.name);
-    let is_reported_as_tag = twin.own_name.is_none() && twin.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
+    let seen = counterpart.own_name.as_ref().unwrap_or(&counterpart.name);
+    let is_reported_as_tag =
+        counterpart.own_name.is_none() && counterpart.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
     (expected != seen && !is_reported_as_tag).then(|| FieldMismatch::of_text("name", expected, seen))
 }
 
-/// Compares the tags that describe the design, not a volume's history. `ManagedBy` is compared with the manager that
-/// the second side should have, not with the first side's.
-fn diff_tags(node: &ResourceNode, twin: &ResourceNode, side: ComparisonSide) -> Vec<FieldMismatch> {
-    let keys: BTreeSet<&String> = node.tags.keys().chain(twin.tags.keys()).collect();
+/// Compares the tags of two resources. `side` is the side that `counterpart` is on.
+fn diff_tags(node: &ResourceNode, counterpart: &ResourceNode, side: ComparisonSide) -> Vec<FieldMismatch> {
+    let keys: BTreeSet<&String> = node.tags.keys().chain(counterpart.tags.keys()).collect();
     let mut mismatches = Vec::new();
-    for key in keys.into_iter().filter(|key| ![USER_DATA_TAG, FORMAT_TAG].contains(&key.as_str())) {
-        let seen = twin.tags.get(key).map_or(NONE, String::as_str);
+    // User data is compared as a field. The format tag only records that a volume has not been formatted yet.
+    let ignored_tags = [USER_DATA_TAG, FORMAT_TAG];
+    for key in keys.into_iter().filter(|key| !ignored_tags.contains(&key.as_str())) {
+        let seen = counterpart.tags.get(key).map_or(NONE, String::as_str);
         let expected = if key == MANAGED_BY {
+            // Each engine writes its own name here. A side that belongs to no engine may have any value.
             side.manager().unwrap_or(seen)
         } else {
             node.tags.get(key).map_or(NONE, String::as_str)
@@ -187,7 +197,9 @@ fn format_values(first: &FieldValue, second: &FieldValue) -> (String, String) {
 
 /// Adds a difference for everything in Terraform that the model cannot represent.
 pub(super) fn add_unmodelled_resources(comparison: &mut EngineComparison, details: &TerraformDetails) {
-    for note in &details.beyond {
+    // Each note has the form `ADDRESS: reason`.
+    let unmodelled_notes = &details.beyond;
+    for note in unmodelled_notes {
         let (address, why) = note.split_once(": ").unwrap_or((note, ""));
         comparison.differences.push(EngineDifference {
             way: DifferenceKind::OnlySecond,
@@ -216,12 +228,13 @@ pub(super) fn record_unknown_values(comparison: &mut EngineComparison, details: 
         }
 
         let kind = kind.to_string();
-        comparison.differences.retain(|difference| match difference.way {
-            DifferenceKind::OnlyFirst | DifferenceKind::OnlySecond => difference.kind != kind,
+        let may_stem_from_unknown = |difference: &EngineDifference| match difference.way {
+            DifferenceKind::OnlyFirst | DifferenceKind::OnlySecond => difference.kind == kind,
             DifferenceKind::Differs => {
-                !(difference.by_reference && is_attribute_at_address(what, difference.address.as_deref()))
+                difference.by_reference && is_attribute_at_address(what, difference.address.as_deref())
             }
-        });
+        };
+        comparison.differences.retain(|difference| !may_stem_from_unknown(difference));
         comparison
             .undetermined
             .push(UncomparedValue { what: what.clone(), why: "known only after the apply".to_owned() });
@@ -238,15 +251,17 @@ fn is_attribute_at_address(what: &str, address: Option<&str>) -> bool {
     address.is_some_and(|address| what.strip_prefix(address).is_some_and(|rest| rest.starts_with('.')))
 }
 
-/// Returns the resource type in a Terraform address, skipping modules. Instance keys may contain any character.
+/// Returns the resource type in a Terraform address: `aws_vpc` for `module.network["a"].aws_vpc.main`.
 fn terraform_resource_type(address: &str) -> Option<&str> {
     let mut rest = address;
-    while let Some(inside) = rest.strip_prefix("module.") {
-        let end = inside.find(['.', '['])?;
-        rest = &inside[end..];
+    while let Some(module) = rest.strip_prefix("module.") {
+        let name_end = module.find(['.', '['])?;
+        rest = &module[name_end..];
         if let Some(key) = rest.strip_prefix('[') {
-            let close = if key.starts_with('"') { key.find("\"]")? + 2 } else { key.find(']')? + 1 };
-            rest = &key[close..];
+            // A quoted key may itself contain dots and brackets.
+            let terminator = if key.starts_with('"') { "\"]" } else { "]" };
+            let (_, after_key) = key.split_once(terminator)?;
+            rest = after_key;
         }
         rest = rest.strip_prefix('.')?;
     }

@@ -44,6 +44,7 @@ impl ResourceGraph {
     pub fn desired(resources: &[DesiredResource]) -> Self {
         let node = |resource: &DesiredResource| ResourceNode {
             key: resource.key.clone(),
+            // Kinds without tags, such as routes, have no name in AWS to compare with.
             name: if resource.key.kind.takes_tags() { resource.name.clone() } else { String::new() },
             own_name: None,
             tags: resource.tags.clone(),
@@ -63,8 +64,8 @@ impl ResourceGraph {
         Self::from_observed(&found, details, like)
     }
 
-    fn from_observed(found: &[&ObservedResource], details: &TerraformDetails, like: Option<&Self>) -> Self {
-        let mut matcher = KeyMatcher::new(found, like);
+    fn from_observed(found: &[&ObservedResource], details: &TerraformDetails, other_side: Option<&Self>) -> Self {
+        let mut matcher = KeyMatcher::new(found, other_side);
         for kind in Kind::ALL {
             matcher.assign_keys(kind);
         }
@@ -73,9 +74,9 @@ impl ResourceGraph {
         let mut nodes = Vec::with_capacity(found.len());
         for (index, resource) in found.iter().enumerate() {
             let earlier_occurrences = occurrences.entry((resource.kind(), resource.id.as_str())).or_default();
-            let mut places =
-                details.places.iter().filter(|place| place.kind == resource.kind() && place.id == resource.id);
-            nodes.push(matcher.node(index, places.nth(*earlier_occurrences), details));
+            let mut locations =
+                details.places.iter().filter(|location| location.kind == resource.kind() && location.id == resource.id);
+            nodes.push(matcher.node(index, locations.nth(*earlier_occurrences), details));
             *earlier_occurrences += 1;
         }
         Self { nodes }
@@ -89,20 +90,20 @@ struct KeyMatcher<'a> {
     /// The keys assigned so far, by resource id.
     by_id: BTreeMap<(Kind, &'a str), ResourceKey>,
     /// The resource keys of the graph that the observed resources are compared with.
-    known: BTreeSet<&'a ResourceKey>,
-    named: BTreeMap<(Kind, &'a str), &'a ResourceKey>,
+    other_keys: BTreeSet<&'a ResourceKey>,
+    other_keys_by_name: BTreeMap<(Kind, &'a str), &'a ResourceKey>,
     taken: BTreeSet<ResourceKey>,
 }
 
 impl<'a> KeyMatcher<'a> {
-    fn new(found: &'a [&'a ObservedResource], like: Option<&'a ResourceGraph>) -> Self {
-        let nodes = || like.into_iter().flat_map(|graph| &graph.nodes);
+    fn new(found: &'a [&'a ObservedResource], other_side: Option<&'a ResourceGraph>) -> Self {
+        let nodes = || other_side.into_iter().flat_map(|graph| &graph.nodes);
         Self {
             found,
             keys: vec![None; found.len()],
             by_id: BTreeMap::new(),
-            known: nodes().map(|node| &node.key).collect(),
-            named: nodes()
+            other_keys: nodes().map(|node| &node.key).collect(),
+            other_keys_by_name: nodes()
                 .filter(|node| !node.name.is_empty())
                 .map(|node| ((node.key.kind, node.name.as_str()), &node.key))
                 .collect(),
@@ -121,9 +122,10 @@ impl<'a> KeyMatcher<'a> {
             for index in &indexes {
                 if self.keys[*index].is_none()
                     && let Some(key) = strategy(self, *index)
-                    && self.known.contains(&key)
-                    && self.taken.insert(key.clone())
+                    && self.other_keys.contains(&key)
+                    && !self.taken.contains(&key)
                 {
+                    self.taken.insert(key.clone());
                     self.assign_key(*index, key);
                 }
             }
@@ -139,37 +141,37 @@ impl<'a> KeyMatcher<'a> {
         }
     }
 
-    fn assign_key(&mut self, at: usize, key: ResourceKey) {
-        self.by_id.entry((key.kind, self.found[at].id.as_str())).or_insert_with(|| key.clone());
-        self.keys[at] = Some(key);
+    fn assign_key(&mut self, index: usize, key: ResourceKey) {
+        self.by_id.entry((key.kind, self.found[index].id.as_str())).or_insert_with(|| key.clone());
+        self.keys[index] = Some(key);
     }
 
-    fn by_role(&self, at: usize) -> Option<ResourceKey> {
-        let found = self.found[at];
+    fn by_role(&self, index: usize) -> Option<ResourceKey> {
+        let found = self.found[index];
         Some(ResourceKey::new(found.kind(), found.tags.get(ROLE_TAG)?.clone()))
     }
 
-    fn by_name(&self, at: usize) -> Option<ResourceKey> {
-        let found = self.found[at];
-        self.named.get(&(found.kind(), found.name.as_str())).map(|key| (*key).clone())
+    fn by_name(&self, index: usize) -> Option<ResourceKey> {
+        let found = self.found[index];
+        self.other_keys_by_name.get(&(found.kind(), found.name.as_str())).map(|key| (*key).clone())
     }
 
     /// Matches a VPC's default security group, which has no distinctive name.
-    fn by_default(&self, at: usize) -> Option<ResourceKey> {
-        match &self.found[at].spec {
+    fn by_default(&self, index: usize) -> Option<ResourceKey> {
+        match &self.found[index].spec {
             Spec::SecurityGroup(group) if group.default => Some(ResourceKey::new(Kind::SecurityGroup, "default")),
             _ => None,
         }
     }
 
-    fn by_content(&self, at: usize) -> Option<ResourceKey> {
-        let found = self.found[at];
-        Some(ResourceKey::new(found.kind(), self.resolved_spec(at).derived_role()?))
+    fn by_content(&self, index: usize) -> Option<ResourceKey> {
+        let found = self.found[index];
+        Some(ResourceKey::new(found.kind(), self.resolved_spec(index).derived_role()?))
     }
 
     /// Returns the resource's specification with ids replaced by keys.
-    fn resolved_spec(&self, at: usize) -> Spec {
-        self.found[at].spec.map_references(&mut |kind, reference| match reference {
+    fn resolved_spec(&self, index: usize) -> Spec {
+        self.found[index].spec.map_references(&mut |kind, reference| match reference {
             Reference::Id(id) => match self.by_id.get(&(kind, id.as_str())) {
                 Some(key) => Reference::Key(key.clone()),
                 None => reference.clone(),
@@ -178,17 +180,18 @@ impl<'a> KeyMatcher<'a> {
         })
     }
 
-    fn node(&self, index: usize, place: Option<&ResourceLocation>, details: &TerraformDetails) -> ResourceNode {
+    fn node(&self, index: usize, location: Option<&ResourceLocation>, details: &TerraformDetails) -> ResourceNode {
         let found = self.found[index];
         let key = self.keys[index].clone().unwrap_or_else(|| ResourceKey::new(found.kind(), found.id.clone()));
 
         // A VPC's default security group is always named `default`.
         let own_name = match &found.spec {
-            Spec::SecurityGroup(group) if !group.default => place.and_then(|place| place.own_name.clone()),
+            Spec::SecurityGroup(group) if !group.default => location.and_then(|location| location.own_name.clone()),
             _ => None,
         };
-        // A running instance keeps its launch image, so only planned images are compared.
-        let is_planned = place.is_some_and(|place| place.address == found.id);
+        // A running instance keeps its launch image, so only planned images are compared. A planned resource has no id
+        // yet, so its Terraform address stands in for one.
+        let is_planned = location.is_some_and(|location| location.address == found.id);
         let image = if is_planned { instance_image(&found.spec) } else { None };
 
         ResourceNode {
@@ -197,7 +200,7 @@ impl<'a> KeyMatcher<'a> {
             tags: found.tags.clone(),
             fields: self.resolved_spec(index).fields(),
             image: image.map(|id| image_parameter_or_id(id, details)),
-            address: place.map(|place| place.address.clone()),
+            address: location.map(|location| location.address.clone()),
             key,
         }
     }

@@ -152,8 +152,14 @@ pub fn desired_resources_for_reading(
     account: Option<&str>,
 ) -> Vec<DesiredResource> {
     let TerraformReading { snapshot, details, .. } = reading;
-    let known = network.draft().account.clone().or_else(|| details.account.clone());
-    let account = known.or_else(|| snapshot.account()).or_else(|| account.map(str::to_owned));
+    let local_account = account;
+    let account = network
+        .draft()
+        .account
+        .clone()
+        .or_else(|| details.account.clone())
+        .or_else(|| snapshot.account())
+        .or_else(|| local_account.map(str::to_owned));
     let binary_sha256 = details.artifact_sha256.clone().or_else(|| snapshot.artifact_sha256());
     let inputs =
         DesiredInputs { account: account.unwrap_or_default(), artifact_sha256: binary_sha256.unwrap_or_default() };
@@ -168,8 +174,9 @@ pub fn desired_resources_for_reading(
     let digests = desired::JobDigests { kvctl: digest_of("/kvctl"), prometheus: digest_of("/prometheus") };
 
     let mut resources = desired::resources(network, &inputs);
-    // Only Terraform's files list the jobs' objects; `verify` does not observe them.
-    if !details.places.is_empty() {
+    // Terraform lists the S3 objects of the nodes' scheduled jobs, but a snapshot from `kvctl verify` omits them.
+    let is_from_terraform = !details.places.is_empty();
+    if is_from_terraform {
         desired::add_job_files(&mut resources, network, &inputs.account, &digests);
     }
     resources
@@ -186,7 +193,8 @@ pub fn compare_engines(
     compare(&model, ComparisonSide::Model, reading, second)
 }
 
-/// Compares a graph with the resources read from a file.
+/// Compares a graph with the resources read from a file. `side` says where the graph comes from, and `second` what kind
+/// of file it is.
 #[must_use]
 pub fn compare(
     first: &ResourceGraph,
@@ -195,11 +203,13 @@ pub fn compare(
     second: ComparisonSide,
 ) -> EngineComparison {
     let TerraformReading { snapshot, details, .. } = reading;
-    let mut comparison = compare::diff_graphs(first, side, &ResourceGraph::of_reading(reading, Some(first)), second);
+    let second_graph = ResourceGraph::of_reading(reading, Some(first));
+    let mut comparison = compare::diff_graphs(first, side, &second_graph, second);
     compare::add_unmodelled_resources(&mut comparison, details);
     compare::record_unknown_values(&mut comparison, details);
 
-    // In a plan, the unreadable kinds only repeat the unknown values that were just recorded.
+    // `unseen` lists the kinds that could not be read. Each unknown value of a plan appears there too, and must not be
+    // reported twice.
     if details.unknown.is_empty() {
         for unseen in &snapshot.observed.unseen {
             comparison.undetermined.push(UncomparedValue { what: unseen.action.clone(), why: unseen.reason.clone() });

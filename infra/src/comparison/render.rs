@@ -47,11 +47,14 @@ fn pluralize(number: usize, singular: &str, plural: &str) -> String {
 #[must_use]
 pub fn side_labels(comparison: &EngineComparison) -> (&'static str, &'static str) {
     let EngineComparison { first, second, .. } = comparison;
-    match (first, first == second) {
-        (_, false) | (ComparisonSide::Model, _) => (first.words(), second.words()),
-        (ComparisonSide::TerraformPlan, true) => ("the first plan", "the second plan"),
-        (ComparisonSide::TerraformState, true) => ("the first state", "the second state"),
-        (ComparisonSide::Snapshot, true) => ("the first snapshot", "the second snapshot"),
+    if first != second {
+        return (first.words(), second.words());
+    }
+    match first {
+        ComparisonSide::Model => (first.words(), second.words()),
+        ComparisonSide::TerraformPlan => ("the first plan", "the second plan"),
+        ComparisonSide::TerraformState => ("the first state", "the second state"),
+        ComparisonSide::Snapshot => ("the first snapshot", "the second snapshot"),
     }
 }
 
@@ -75,6 +78,7 @@ fn format_difference(comparison: &EngineComparison, difference: &EngineDifferenc
     match way {
         DifferenceKind::OnlyFirst => format!("only in {first_label}  {resource}{name}{address}"),
         DifferenceKind::OnlySecond => {
+            // If the model cannot represent the resource, `second` holds the reason instead of a value.
             let why = second.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("only in {second_label}  {resource}{name}{address}{why}")
         }

@@ -43,7 +43,8 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     let network = list.network;
     let Some(topic) = network.alert_topic(&list.inputs.account) else { return };
 
-    // The tag makes later observations look for leftovers, so the topic and the alarms wait for the bucket.
+    // kvctl looks for leftover alarms and topics only if the artifact bucket has this tag. They depend on the bucket,
+    // so that none exists before the tag does.
     list.tag(&bucket_key(), ALERTS_TAG, "used");
     let mut needs = vec![bucket_key()];
     if let Some(email) = network.alert_email() {
@@ -71,15 +72,16 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     }
 }
 
-/// Reduces `desired` to the alarms of release 0.4.0 or 0.5.0, if the cluster has only those. That is no drift, and the
-/// next `up` adds the rest.
+/// Reduces `desired` to the alarms of the release that created the `deployed` ones, so that the alarms of later
+/// releases are not reported as drift. The next `kvctl cluster up` adds them.
 pub fn accept_earlier_alarms<'a>(desired: &mut Vec<DesiredResource>, deployed: impl Iterator<Item = &'a Spec>) {
     let Some(release) = deployed.filter_map(first_release).max() else { return };
-    desired.retain(|resource| first_release(&resource.spec).is_none_or(|first| first <= release));
+    desired.retain(|resource| first_release(&resource.spec).is_none_or(|added_in| added_in <= release));
     if release > AlarmRelease::V0_4 {
         return;
     }
 
+    // In release 0.4.0, the certificate alarm also fired on missing data, and its description said so.
     for resource in desired {
         if let Spec::Alarm(Alarm { rule, watched: Some((Kind::Certificate, _)), .. }) = &mut resource.spec {
             "breaching".clone_into(&mut rule.missing_data);
@@ -128,7 +130,9 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
         AlarmScope::Node => per_node(&|node| Alarm { dimensions: [format!("Node={node}")].into(), ..template.clone() }),
         AlarmScope::Instance => per_node(&|node| {
             let mut alarm = watching("AWS/EC2", Kind::Instance, ResourceKey::new(Kind::Instance, node).into());
-            if name != "recover" || is_recoverable(&network.draft().instance_type) {
+            // An instance alarm is named after the EC2 action that it triggers. Not every type supports `recover`.
+            let supports_action = name != "recover" || is_recoverable(&network.draft().instance_type);
+            if supports_action {
                 alarm.actions.insert(format!("arn:{}:automate:{}:ec2:{name}", network.partition(), network.region()));
             }
             alarm

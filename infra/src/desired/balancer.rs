@@ -33,6 +33,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         vpc: list.vpc(),
         protocol: "HTTPS".to_owned(),
         port: network.ports().api,
+        // The health check uses HTTPS on the target's own port, and expects status 200.
         health_probe: Some("HTTPS traffic-port 200".to_owned()),
         health_path: "/readyz".to_owned(),
         health_interval_seconds: HEALTH_INTERVAL_SECONDS,

@@ -17,7 +17,9 @@ const SERVICES: [&str; 3] = ["ssm", "ssmmessages", "ec2"];
 
 pub(super) fn add(list: &mut ResourceList<'_>) {
     let network = list.network;
-    if !network.is_offline() || network.vpc_id().is_some() {
+    let owns_vpc = network.vpc_id().is_none();
+    let needs_endpoints = owns_vpc && network.is_offline();
+    if !needs_endpoints {
         return;
     }
 
@@ -46,6 +48,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         services.push("kms");
     }
     for service in services {
+        // In China, EC2 is the only one of these services whose endpoint name has a prefix.
         let prefix = if service == "ec2" && network.partition() == "aws-cn" { "cn." } else { "" };
         let spec = InterfaceEndpoint {
             vpc: vpc_key().into(),

@@ -16,6 +16,8 @@ use crate::resource::{
 
 /// The description that AWS gives to a VPC's default security group.
 const DEFAULT_GROUP_DESCRIPTION: &str = "default VPC security group";
+/// The protocol of a security group rule that matches every protocol.
+const ALL_PROTOCOLS: &str = "-1";
 const ANYWHERE: &str = "0.0.0.0/0";
 /// Number of the first ACL entry for client CIDR blocks.
 const FIRST_CLIENT_ENTRY: u16 = 100;
@@ -24,6 +26,8 @@ const EPHEMERAL_PORTS: PortRange = PortRange { from: *EPHEMERAL.start() as i32, 
 
 pub(super) fn add(list: &mut ResourceList<'_>) {
     add_security_groups(list);
+
+    // The network ACLs of an existing VPC belong to its owner.
     if list.network.vpc_id().is_some() {
         return;
     }
@@ -62,7 +66,7 @@ fn group_rule(rule: &TrafficRule) -> Spec {
         group: group(rule.group).into(),
         direction: rule.direction,
         protocol: match rule.packets {
-            ProtocolPorts::All => "-1",
+            ProtocolPorts::All => ALL_PROTOCOLS,
             ProtocolPorts::Tcp(_) => "tcp",
             ProtocolPorts::Udp(_) => "udp",
             ProtocolPorts::Icmp(_) => "icmp",
@@ -157,15 +161,17 @@ fn private_entries(list: &ResourceList<'_>) -> Vec<AllowEntry> {
     entries
 }
 
-/// Returns the ACL entries of the subnets of the load balancer and NAT gateways. A NAT gateway may use any high source
-/// port, including the API port. Replies must pass, so only the security groups restrict clients here.
+/// Returns the ACL entries of the subnets of the load balancer and NAT gateways.
 fn public_entries(list: &ResourceList<'_>) -> Vec<AllowEntry> {
     use Direction::{In, Out};
-    let api = single_port_range(list.network.draft().listener_port());
+    let listener_port = single_port_range(list.network.draft().listener_port());
     let vpc = list.network.vpc().to_string();
     let clients = (FIRST_CLIENT_ENTRY..).zip(list.network.clients());
     let mut entries: Vec<AllowEntry> =
-        clients.map(|(number, client)| AllowEntry::new(In, number, TCP, api, &client.to_string())).collect();
+        clients.map(|(number, client)| AllowEntry::new(In, number, TCP, listener_port, &client.to_string())).collect();
+
+    // Replies to a NAT gateway may arrive on any high port, so all of those are open. If the listener's port is one of
+    // them, only its security group restricts the clients.
     entries.extend([
         AllowEntry::new(In, 400, TCP, HIGH_PORTS, ANYWHERE),
         AllowEntry::new(In, 410, UDP, HIGH_PORTS, ANYWHERE),

@@ -74,12 +74,11 @@ pub(super) fn write_backups_policy(network: &Network, inputs: &DesiredInputs) ->
     ])
 }
 
-/// Allows the metrics job to publish in the cluster's namespace, to read its image's age, and to start a retired peer.
-///
-/// The first statement is the whole policy of release 0.5.0. To start an instance, EC2 needs a grant for the key of its
-/// volumes, which may be the account's default or an earlier `kms_key`.
+/// Allows a node's metrics job to publish in the cluster's namespace, to read its image's age, and to start another
+/// node that EC2 stopped when it retired the host.
 pub(super) fn metrics_job_policy(network: &Network, inputs: &DesiredInputs) -> String {
     document(&[
+        // This statement must stay first: the role upgrade recognises the policy of release 0.5.0 as just this one.
         json!({
             "Effect": "Allow",
             "Action": ["cloudwatch:PutMetricData"],
@@ -93,6 +92,8 @@ pub(super) fn metrics_job_policy(network: &Network, inputs: &DesiredInputs) -> S
             "Resource": [arn(network, inputs, "ec2", "instance/*")],
             "Condition": { "StringEquals": { format!("aws:ResourceTag/{CLUSTER_TAG}"): network.cluster() } },
         }),
+        // To start an instance, EC2 needs a grant for the key of its volumes. Any key is allowed, because they may use
+        // the account's default key or an earlier `kms_key`.
         json!({
             "Effect": "Allow",
             "Action": ["kms:CreateGrant"],

@@ -82,12 +82,14 @@ fn add_nat_gateway(list: &mut ResourceList<'_>, zone: &AwsZone) {
 
 fn add_private_routes(list: &mut ResourceList<'_>, zone: &AwsZone) {
     let nat_zone = list.network.gateway_zone(zone);
-    if nat_zone == zone && !list.network.is_offline() {
+    let uses_nat = !list.network.is_offline();
+    if uses_nat && nat_zone == zone {
         add_nat_gateway(list, zone);
     }
-    let gateway = ResourceKey::new(Kind::NatGateway, nat_zone.name.as_str());
+
     let table = add_route_table(list, &zone.private_role());
-    if !list.network.is_offline() {
+    if uses_nat {
+        let gateway = ResourceKey::new(Kind::NatGateway, nat_zone.name.as_str());
         add_route(list, &table, DEFAULT_ROUTE, RouteTarget::NatGateway(gateway.into()));
     }
     associate(list, &table, private_subnet_key(zone));

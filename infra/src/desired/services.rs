@@ -118,16 +118,18 @@ pub(super) fn artifact_object(name: &str, sha256: &str) -> DesiredResource {
 
 fn add_parameters(list: &mut ResourceList<'_>) {
     let network = list.network;
-    let per_node = network.nodes().iter().flat_map(|node| {
-        [(format!("nodes/{}/certificate.pem", node.name), false), (format!("nodes/{}/key.pem", node.name), true)]
-    });
-    let shared = SHARED_PARAMETERS.into_iter().map(|(path, secure)| (path.to_owned(), secure));
-    for (path, secure) in shared.chain(per_node) {
-        list.add(&path, network.parameter(&path), Spec::Parameter(Parameter { secure }), Vec::new());
+    let add_parameter = |list: &mut ResourceList<'_>, path: &str, parameter: Parameter| {
+        list.add(path, network.parameter(path), Spec::Parameter(parameter), Vec::new())
+    };
+
+    for (path, secure) in SHARED_PARAMETERS {
+        add_parameter(list, path, Parameter { secure });
     }
     for node in network.nodes() {
-        let key = ResourceKey::new(Kind::Parameter, format!("nodes/{}/key.pem", node.name));
-        list.tag(&key, ADDRESS_TAG, &node.address.to_string());
+        add_parameter(list, &format!("nodes/{}/certificate.pem", node.name), Parameter { secure: false });
+        let private_key = add_parameter(list, &format!("nodes/{}/key.pem", node.name), Parameter { secure: true });
+        // The nodes' IAM policy lets an instance read only the key that is tagged with its own address.
+        list.tag(&private_key, ADDRESS_TAG, &node.address.to_string());
     }
 }
 

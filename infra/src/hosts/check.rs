@@ -119,8 +119,9 @@ fn check_names(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<No
             let name = host.name.clone().unwrap_or_else(|| layout::node_name(&zone.name, position + 1));
             match name.parse::<NodeName>() {
                 Ok(name) => {
-                    // Two generated names clash only if their zone names do, which is reported separately.
-                    if names.contains(&name) && (host.name.is_some() || explicit_names.contains(&name)) {
+                    // A clash of two generated names comes from a repeated zone name, which is reported separately.
+                    let involves_explicit_name = host.name.is_some() || explicit_names.contains(&name);
+                    if names.contains(&name) && involves_explicit_name {
                         problems.push(validation_error(
                             path,
                             format!("node {name} is named twice"),
@@ -216,6 +217,8 @@ fn build_hosts(
             let socket = |port| SocketAddrV4::new(*address, port);
             let ports = draft.ports;
             let ssh_host = host.ssh_host.clone().unwrap_or_else(|| host.address.clone());
+
+            // The operator's own ssh configuration supplies the port and user only if cluster.yaml omits them.
             let login = setup.ssh_logins.get(&ssh_host).cloned().unwrap_or_default();
             let configured_port = if setup.omits_ssh_port { login.port } else { None };
             let configured_user = if setup.omits_ssh_user { login.user } else { None };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ipnet::Ipv4Net;
 
-use super::rules::{ClusterGroup, ProtocolPorts, RulePeer, TrafficRule};
+use super::rules::{ClusterGroup, ICMP_ANY, ProtocolPorts, RulePeer, TrafficRule};
 use crate::resource::{Direction, PortRange};
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
@@ -17,8 +17,6 @@ use crate::topology::layout::validation_error;
 pub const HIGH_PORTS: PortRange = PortRange { from: 1024, to: 65535 };
 /// Maximum entries per ACL and direction. The default quota is 20, including the implicit final deny.
 pub(crate) const MAX_ACL_ENTRIES: usize = 19;
-/// Matches any ICMP type or code.
-const ICMP_ANY: i32 = -1;
 /// The ICMP type of an echo request.
 const ICMP_ECHO_REQUEST: i32 = 8;
 /// The first entry number for extra rules. Each rule has a range of ten numbers.
@@ -38,10 +36,10 @@ impl AclSide {
 
     /// Returns the number of built-in entries (see `desired::firewall`), excluding the optional one that [`has_room_for_path_mtu_entry`]
     /// decides on.
-    const fn built_in_entries(self, direction: Direction, clients: usize) -> usize {
+    const fn built_in_entries(self, direction: Direction, client_count: usize) -> usize {
         match (self, direction) {
             (Self::Private, Direction::In) => 7,
-            (Self::Public, Direction::In) => 6 + clients,
+            (Self::Public, Direction::In) => 6 + client_count,
             (_, Direction::Out) => 6,
         }
     }
@@ -119,10 +117,15 @@ impl RuleEntries {
 
     /// Allows the request to enter a subnet from the rest of the VPC, and the reply to leave.
     fn allow_inbound(&mut self, side: AclSide, vpc: Ipv4Net) {
-        if !(self.has_only_high_ports() && side == AclSide::Public) {
+        // The public ACL already admits all high ports.
+        let is_request_built_in = side == AclSide::Public && self.has_only_high_ports();
+        if !is_request_built_in {
             self.add(side, Direction::In, EntryPurpose::Peer, self.ports, vpc);
         }
-        if !self.tcp && side == AclSide::Private {
+
+        // Both ACLs already let TCP replies out to the VPC, and the public one lets UDP replies out too.
+        let is_reply_built_in = self.tcp || side == AclSide::Public;
+        if !is_reply_built_in {
             self.add(side, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, vpc);
         }
     }
@@ -142,39 +145,41 @@ fn entries_for_rule(vpc: Ipv4Net, number: u16, rule: &TrafficRule) -> Vec<ExtraA
         ProtocolPorts::Tcp(ports) => (true, ports),
         ProtocolPorts::Udp(ports) => (false, ports),
         ProtocolPorts::Icmp(message) => return icmp_entries(vpc, number, rule, message),
+        // Extra rules always name a protocol; only built-in rules use `All`.
         ProtocolPorts::All => return Vec::new(),
     };
 
-    let mut needs = RuleEntries { number, tcp, ports, entries: Vec::new() };
+    let mut required = RuleEntries { number, tcp, ports, entries: Vec::new() };
     let own_acl = AclSide::of(rule.group);
     let peer = locate_peer(vpc, rule);
-    needs.add(own_acl, rule.direction, EntryPurpose::Own, ports, peer.cidr);
+    required.add(own_acl, rule.direction, EntryPurpose::Own, ports, peer.cidr);
 
     match rule.direction {
         Direction::In => {
-            // Built-in entries already allow TCP replies from public subnets to anywhere, and from private ones to the
-            // VPC.
+            let is_peer_in_vpc = !peer.is_external;
             let is_reply_built_in = match own_acl {
-                AclSide::Public => tcp || !peer.is_external,
-                AclSide::Private => tcp && !peer.is_external,
+                // The public ACL already lets TCP replies out to anywhere, and UDP replies to the VPC.
+                AclSide::Public => tcp || is_peer_in_vpc,
+                // The private ACL lets out only TCP replies to the VPC.
+                AclSide::Private => tcp && is_peer_in_vpc,
             };
             if !is_reply_built_in {
-                needs.add(own_acl, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, peer.cidr);
+                required.add(own_acl, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, peer.cidr);
             }
             for &side in &peer.acls {
-                needs.allow_outbound(side, vpc);
+                required.allow_outbound(side, vpc);
             }
         }
         Direction::Out => {
             for &side in &peer.acls {
-                needs.allow_inbound(side, vpc);
+                required.allow_inbound(side, vpc);
             }
             if peer.is_external && own_acl == AclSide::Private {
-                allow_through_nat(&mut needs, vpc, &peer);
+                allow_through_nat(&mut required, vpc, &peer);
             }
         }
     }
-    needs.entries
+    required.entries
 }
 
 /// Where the peer of a rule may be.
@@ -214,12 +219,14 @@ fn icmp_entries(vpc: Ipv4Net, number: u16, rule: &TrafficRule, message: PortRang
     let own_acl = AclSide::of(rule.group);
     let mut peer = locate_peer(vpc, rule);
     let through_nat = rule.direction == Direction::Out && own_acl == AclSide::Private && peer.is_external;
+    // A peer outside the VPC is behind neither ACL, but the message still enters the NAT gateway's public subnet.
     if through_nat && peer.acls.is_empty() {
         peer.acls.push(AclSide::Public);
     }
 
     let mut entries = Vec::new();
     let mut allow_with_reply = |side: AclSide, direction: Direction, purpose: EntryPurpose, cidr: Ipv4Net| {
+        // Each purpose has a fixed offset from the rule's first entry number.
         let request = ExtraAclEntry {
             side,
             direction,
@@ -253,14 +260,20 @@ const fn opposite(direction: Direction) -> Direction {
 }
 
 /// Allows the path through the NAT gateway, inbound from the instance and outbound to the internet, where necessary.
-fn allow_through_nat(needs: &mut RuleEntries, vpc: Ipv4Net, peer: &PeerLocation) {
-    let ports = needs.ports;
-    // If the peer overlaps the VPC, `allow_inbound` has already added this entry.
-    if peer.acls.is_empty() && !needs.has_only_high_ports() {
-        needs.add(AclSide::Public, Direction::In, EntryPurpose::Peer, ports, vpc);
+fn allow_through_nat(required: &mut RuleEntries, vpc: Ipv4Net, peer: &PeerLocation) {
+    let ports = required.ports;
+
+    // The public ACL already admits high ports. If the peer overlaps the VPC, `allow_inbound` has admitted the others.
+    let peer_overlaps_vpc = !peer.acls.is_empty();
+    let can_enter = required.has_only_high_ports() || peer_overlaps_vpc;
+    if !can_enter {
+        required.add(AclSide::Public, Direction::In, EntryPurpose::Peer, ports, vpc);
     }
-    if !(needs.tcp && needs.has_only_high_ports()) {
-        needs.add(AclSide::Public, Direction::Out, EntryPurpose::Forwarded, ports, peer.cidr);
+
+    // The public ACL already lets TCP out to high ports anywhere.
+    let can_leave = required.tcp && required.has_only_high_ports();
+    if !can_leave {
+        required.add(AclSide::Public, Direction::Out, EntryPurpose::Forwarded, ports, peer.cidr);
     }
 }
 
@@ -268,19 +281,19 @@ fn allow_through_nat(needs: &mut RuleEntries, vpc: Ipv4Net, peer: &PeerLocation)
 pub(super) fn has_room_for_path_mtu_entry(
     vpc: Ipv4Net,
     rules: &[TrafficRule],
-    clients: usize,
+    client_count: usize,
     side: AclSide,
     direction: Direction,
 ) -> bool {
     let extra = entries(vpc, rules).iter().filter(|entry| (entry.side, entry.direction) == (side, direction)).count();
-    side.built_in_entries(direction, clients) + extra < MAX_ACL_ENTRIES
+    side.built_in_entries(direction, client_count) + extra < MAX_ACL_ENTRIES
 }
 
 /// Rejects rules that need more entries than an ACL can hold.
 pub(super) fn check_entry_quota(
     vpc: Ipv4Net,
     rules: &[TrafficRule],
-    clients: usize,
+    client_count: usize,
     errors: &mut Vec<ValidationError>,
 ) {
     let mut counts: BTreeMap<(AclSide, Direction), usize> = BTreeMap::new();
@@ -289,9 +302,9 @@ pub(super) fn check_entry_quota(
     }
     let over_quota = counts
         .into_iter()
-        .find(|((side, direction), count)| side.built_in_entries(*direction, clients) + count > MAX_ACL_ENTRIES);
+        .find(|((side, direction), count)| side.built_in_entries(*direction, client_count) + count > MAX_ACL_ENTRIES);
     if let Some(((side, direction), count)) = over_quota {
-        let room = MAX_ACL_ENTRIES.saturating_sub(side.built_in_entries(direction, clients));
+        let room = MAX_ACL_ENTRIES.saturating_sub(side.built_in_entries(direction, client_count));
         let reason =
             format!("the rules need {count} entries in one direction of a network ACL, which has room for {room}");
         errors.push(validation_error("rules", reason, "merge them into wider port or address ranges"));

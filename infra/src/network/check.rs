@@ -247,15 +247,20 @@ fn suggest_zone(region: &str, zone: &str) -> String {
     format!("for example {region}{letter}")
 }
 
-fn check_subnet_capacity(draft: &NetworkSpec, pairs: &[(Ipv4Net, Ipv4Net)], errors: &mut Vec<ValidationError>) {
-    for (index, (AwsZoneSpec { nodes, .. }, (private, _))) in draft.zones.iter().zip(pairs).enumerate() {
-        // The last address is the broadcast address, which no instance can have.
-        let addresses = 1_u32 << (32 - private.prefix_len()).min(31);
-        let capacity = addresses.saturating_sub(FIRST_NODE_ADDRESS + 2);
+/// Checks that each zone's nodes fit in its private subnet.
+fn check_subnet_capacity(draft: &NetworkSpec, subnets: &[(Ipv4Net, Ipv4Net)], errors: &mut Vec<ValidationError>) {
+    // No node can have the addresses at offsets `0..=FIRST_NODE_ADDRESS`, or the broadcast address at the end.
+    let reserved_at_start = FIRST_NODE_ADDRESS + 1;
+    let reserved_at_end = 1;
+
+    for (index, (AwsZoneSpec { nodes, .. }, (private, _))) in draft.zones.iter().zip(subnets).enumerate() {
+        let host_bits = u32::from(32 - private.prefix_len());
+        let addresses = 2_u32.saturating_pow(host_bits);
+        let capacity = addresses.saturating_sub(reserved_at_start + reserved_at_end);
         if u32::from(*nodes) > capacity {
             let reason = format!(
-                "{nodes} nodes do not fit; {private} has room for {capacity} (the first {} addresses are reserved)",
-                FIRST_NODE_ADDRESS + 1
+                "{nodes} nodes do not fit; {private} has room for {capacity} \
+                 (the first {reserved_at_start} addresses are reserved)"
             );
             errors.push(validation_error(
                 format!("zones[{index}].nodes"),
@@ -289,8 +294,8 @@ pub(super) fn survives_zone_loss(draft: &NetworkSpec) -> bool {
 
 fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let mut local = to_local_spec(draft);
-    let bad_zones = errors.iter().any(|error| error.path.starts_with("zones"));
-    if bad_zones {
+    let has_zone_errors = errors.iter().any(|error| error.path.starts_with("zones"));
+    if has_zone_errors {
         // The node count is unknown, so assume enough nodes to avoid a redundant error.
         let full_zone = |name: &str| topology::LocalZoneSpec { name: name.to_owned(), nodes: MAX_NODES_PER_ZONE };
         local.zones = ["a", "b", "c"].map(full_zone).to_vec();
@@ -298,22 +303,23 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
 
     let errors_before = errors.len();
     layout::check_replication(&local, errors);
-    let is_layout_valid = errors.len() == errors_before && !bad_zones;
+    let is_layout_valid = errors.len() == errors_before && !has_zone_errors;
 
     layout::check_ports(local.ports, errors);
-    let ports =
-        [("ports.api", local.ports.api), ("ports.peer", local.ports.peer), ("ports.gossip", local.ports.gossip)];
-    for (path, port) in ports {
+    let api = ("ports.api", local.ports.api);
+    let peer = ("ports.peer", local.ports.peer);
+    let gossip = ("ports.gossip", local.ports.gossip);
+    for (path, port) in [api, peer, gossip] {
         if EPHEMERAL.contains(&port) {
             let reason = format!("port {port} is in Linux's ephemeral port range");
             errors.push(validation_error(path, reason, "choose one between 1024 and 32767"));
         }
     }
     // Prometheus and the node exporter use TCP, so the gossip port (UDP) cannot clash with them.
-    for (path, port) in &ports[..2] {
-        if [PROMETHEUS_PORT, NODE_EXPORTER_PORT].contains(port) {
+    for (path, port) in [api, peer] {
+        if [PROMETHEUS_PORT, NODE_EXPORTER_PORT].contains(&port) {
             let reason = format!("port {port} is used by Prometheus or the node exporter");
-            errors.push(validation_error(*path, reason, "choose another port"));
+            errors.push(validation_error(path, reason, "choose another port"));
         }
     }
 
@@ -420,11 +426,14 @@ fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
 
 /// A DNS name of two labels or more; the first may be `*`.
 fn is_hostname(text: &str) -> bool {
-    let label = |label: &str| {
-        let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        (1..=63).contains(&label.len()) && label.bytes().all(inner) && !label.starts_with('-') && !label.ends_with('-')
+    let is_label = |label: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        (1..=63).contains(&label.len())
+            && label.bytes().all(is_allowed)
+            && !label.starts_with('-')
+            && !label.ends_with('-')
     };
     let rest = text.strip_prefix("*.").unwrap_or(text);
     // A certificate's common name has 64 characters at most.
-    text.len() <= 64 && rest.contains('.') && rest.split('.').all(label)
+    text.len() <= 64 && rest.contains('.') && rest.split('.').all(is_label)
 }

@@ -38,10 +38,15 @@ pub struct DeniedTraffic {
 impl DeniedTraffic {
     /// The forbidden packets, given the addresses of each group's members.
     pub(crate) fn forbidden(&self, members: &dyn Fn(ClusterGroup) -> Vec<IpNet>) -> PacketSet {
-        // Instances are in both the nodes and the monitoring group.
-        let is_balancer = |group| group == ClusterGroup::LoadBalancer;
+        // Every instance is in both the nodes and the monitoring group, so those two are the same destination.
+        let has_same_members = |group: ClusterGroup| match self.to {
+            ClusterGroup::LoadBalancer => group == ClusterGroup::LoadBalancer,
+            ClusterGroup::Nodes | ClusterGroup::Monitoring => {
+                matches!(group, ClusterGroup::Nodes | ClusterGroup::Monitoring)
+            }
+        };
         self.row.forbidden(&GroupNames {
-            is_destination: &|name| named_groups(name).into_iter().any(|to| is_balancer(to) == is_balancer(self.to)),
+            is_destination: &|name| named_groups(name).into_iter().any(has_same_members),
             members: &|name| named_groups(name).into_iter().flat_map(members).collect(),
         })
     }
@@ -190,6 +195,7 @@ pub(super) fn find_contradictions(network: &Network) -> Vec<ValidationError> {
         Some(validation_error(format!("denied[{}]", row.index), reason, "narrow the rule or the denied row"))
     };
     let mut errors: Vec<ValidationError> = network.denied.iter().filter_map(contradiction).collect();
+    // A row of the file is expanded for each of its ports and groups, but is reported only once.
     errors.dedup_by(|error, previous| error.path == previous.path);
     errors
 }

@@ -32,11 +32,16 @@ impl DeniedRow {
     /// The packets that the row's exceptions allow.
     pub(crate) fn excepted(&self, names: &GroupNames<'_>) -> PacketSet {
         let mut allowed = Vec::new();
-        for exception in self.except.iter().filter(|exception| exception.to.as_deref().is_none_or(names.is_destination))
-        {
+        for exception in &self.except {
+            let covers_destination = exception.to.as_deref().is_none_or(names.is_destination);
+            if !covers_destination {
+                continue;
+            }
             let from = exception.from.as_ref().map_or_else(PacketSet::all, |from| senders(from, names));
             allowed.push(from.intersection(&to_ports(exception.packets)));
         }
+
+        // Any router on the internet may have to report that a packet is too big. Those messages grant no access.
         if self.from == DeniedSource::Internet {
             allowed.push(PacketSet::of(&PATH_MTU_DISCOVERY.map(|(protocol, messages)| block(protocol, messages))));
         }
@@ -56,7 +61,8 @@ fn senders(source: &DeniedSource, names: &GroupNames<'_>) -> PacketSet {
     }
 }
 
-/// ICMP stands for all its messages, in both address families.
+/// Returns the packets with this protocol and these destination ports. For ICMP, it ignores the type and code, and
+/// returns all ICMP and ICMPv6 messages.
 pub(super) fn to_ports(packets: ProtocolPorts) -> PacketSet {
     let port = |number: i32| u16::try_from(number).unwrap_or(u16::MAX);
     let range = |ports: PortRange| port(ports.from)..=port(ports.to);

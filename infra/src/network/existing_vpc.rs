@@ -89,27 +89,28 @@ pub(super) fn parse_subnets(
     for (number, zone) in (0_u8..).zip(&draft.zones) {
         let known = existing.zones.get(&zone.name).unwrap_or(&empty_zone);
         let path = format!("zones[{number}]");
-        let keys = [
-            (
-                "private_subnet",
-                &known.private_subnet,
-                true,
-                "add it; `kvctl cluster init` with --vpc finds the subnets",
-            ),
-            ("public_subnet", &known.public_subnet, needs_public, "add it, or set load_balancer: internal"),
-        ];
-        for (key, id, is_needed, fix) in keys {
-            match id {
-                None if is_needed => {
-                    errors.push(validation_error(path.clone(), format!("{} has no {key}", zone.name), fix));
-                }
-                Some(id) if !is_id(id, "subnet-") => errors.push(validation_error(
-                    format!("{path}.{key}"),
-                    format!("{id:?} is not a subnet ID"),
-                    "for example subnet-0123456789abcdef0",
-                )),
-                _ => {}
+
+        let subnet_id_error = |key: &str, id: &str| {
+            (!is_id(id, "subnet-")).then(|| {
+                let reason = format!("{id:?} is not a subnet ID");
+                validation_error(format!("{path}.{key}"), reason, "for example subnet-0123456789abcdef0")
+            })
+        };
+        let missing_error =
+            |key: &str, fix: &str| validation_error(path.clone(), format!("{} has no {key}", zone.name), fix);
+        match &known.private_subnet {
+            Some(id) => errors.extend(subnet_id_error("private_subnet", id)),
+            None => {
+                let fix = "add it; `kvctl cluster init` with --vpc finds the subnets";
+                errors.push(missing_error("private_subnet", fix));
             }
+        }
+        match &known.public_subnet {
+            Some(id) => errors.extend(subnet_id_error("public_subnet", id)),
+            None if needs_public => {
+                errors.push(missing_error("public_subnet", "add it, or set load_balancer: internal"));
+            }
+            None => {}
         }
 
         let mut parse_block =
@@ -118,7 +119,7 @@ pub(super) fn parse_subnets(
         let public = parse_block(&zone.public_cidr, "public_cidr");
         check_addresses(&known.addresses, private, &path, errors);
 
-        // A block from the reserved range stands in until `placement` has filled in the real one.
+        // A block from the reserved range 240.0.0.0/4 stands in until `placement` has filled in the real one.
         let private = private.unwrap_or_else(|| Ipv4Net::new_assert([240, 0, number, 0].into(), 24));
         pairs.push((private, public.unwrap_or(private)));
     }

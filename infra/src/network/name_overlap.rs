@@ -8,12 +8,17 @@ use super::Network;
 const PREFIX_WORDS: [(&str, &str); 2] = [("alarm", "alarms"), ("tg", "target group")];
 
 impl Network {
-    /// Describes what the cluster's name exposes, if anything.
+    /// Returns a warning if the cluster's name lets one cluster's IAM policy reach the resources of another.
     #[doc(hidden)]
     #[must_use]
     pub fn name_overlap(&self) -> Option<String> {
         let cluster = self.cluster();
-        if self.record_bucket("") == self.state_bucket("") {
+
+        // Both names contain the account, so its value does not affect the comparison.
+        let any_account = "";
+        let cluster_state_bucket = self.record_bucket(any_account);
+        let terraform_state_bucket = self.state_bucket(any_account);
+        if cluster_state_bucket == terraform_state_bucket {
             return Some(format!(
                 "the IAM policy of {cluster} reaches the Terraform states of all clusters of project {}, because their \
                  bucket has the name of its state bucket",
@@ -21,7 +26,8 @@ impl Network {
             ));
         }
 
-        // The other cluster's name has at least a project and an environment.
+        // The policy of a cluster OTHER covers `OTHER-WORD-*` for each of `PREFIX_WORDS`, which may match this
+        // cluster's name. OTHER has at least two words: a project and an environment.
         let words: Vec<&str> = cluster.split('-').collect();
         words.iter().enumerate().skip(2).find_map(|(index, word)| {
             let (_, resources) = PREFIX_WORDS.iter().find(|(prefix, _)| prefix == word)?;

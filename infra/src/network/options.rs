@@ -132,7 +132,9 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
 fn check_arns(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let mut check_arn = |key: &str, arn: &str, prefix: &str, kind: &str| {
         let parts = arn.strip_prefix(prefix).and_then(|rest| rest.split_once(&format!(":{kind}/")));
-        if parts.is_none_or(|(account, name)| account.is_empty() || name.is_empty()) || arn.contains(['*', '?', '$']) {
+        let is_complete = parts.is_some_and(|(account, name)| !account.is_empty() && !name.is_empty());
+        let has_wildcard_or_variable = arn.contains(['*', '?', '$']);
+        if !is_complete || has_wildcard_or_variable {
             let reason = format!("{arn:?} is not the ARN of a {kind} that can be used here");
             errors.push(validation_error(key, reason, format!("use {prefix}ACCOUNT:{kind}/…, or omit it")));
         }

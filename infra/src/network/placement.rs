@@ -54,6 +54,7 @@ impl ExistingResources {
         if self.vpc_id != known.existing.vpc_id {
             return;
         }
+        // In a VPC that kvctl creates, the nodes' addresses follow from the blocks, so only those need keeping.
         if self.vpc_id.is_none() {
             return draft.keep_addresses(known.draft());
         }
@@ -65,10 +66,10 @@ impl ExistingResources {
 
             if current.private_subnet == previous.private_subnet {
                 zone.private_cidr.clone_from(&previous_spec.private_cidr);
+                // Addresses are in node order. The nodes after those that the file lists keep their previous ones.
                 let explicit_count = current.addresses.len();
-                current
-                    .addresses
-                    .extend(previous.addresses.iter().take(zone.nodes.into()).skip(explicit_count).cloned());
+                let addresses_of_staying_nodes = previous.addresses.iter().take(zone.nodes.into());
+                current.addresses.extend(addresses_of_staying_nodes.skip(explicit_count).cloned());
             }
             if current.public_subnet == previous.public_subnet {
                 zone.public_cidr.clone_from(&previous_spec.public_cidr);
@@ -112,6 +113,7 @@ impl VpcLayout {
         if errors.is_empty() { Network::parse_with(draft, existing) } else { Err(errors) }
     }
 
+    /// Fills in the zone's CIDR blocks and its nodes' missing addresses. The error is a reason and a suggested fix.
     fn place_zone(
         &self,
         network: &Network,
@@ -136,13 +138,18 @@ impl VpcLayout {
 
         let mut free_private = private.free;
         for (index, node) in zone.node_names(network.region()).enumerate() {
-            if index == existing.addresses.len() {
+            let lacks_address = index == existing.addresses.len();
+            if lacks_address {
                 // A node that already has an address in this subnet keeps it, and takes none of the free ones.
                 let current = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
-                let address = current.or_else(|| {
-                    free_private = free_private.checked_sub(1)?;
-                    self.free_address(private.cidr, &existing.addresses)
-                });
+                let address = match current {
+                    Some(address) => Some(address),
+                    None if free_private == 0 => None,
+                    None => {
+                        free_private -= 1;
+                        self.free_address(private.cidr, &existing.addresses)
+                    }
+                };
                 let address = address
                     .ok_or_else(|| (format!("{} has no free address for {node}", private.id), "use another subnet"))?;
                 existing.addresses.push(address.to_string());
@@ -162,7 +169,8 @@ impl VpcLayout {
             Some(public) if public.id != private.id => (&public.id, public.free),
             _ => (&private.id, free_private),
         };
-        if network.has_load_balancer() && free < MIN_FREE_BALANCER_ADDRESSES && !self.balancer_subnets.contains(id) {
+        let balancer_will_join = network.has_load_balancer() && !self.balancer_subnets.contains(id);
+        if balancer_will_join && free < MIN_FREE_BALANCER_ADDRESSES {
             let reason = format!(
                 "{id} leaves {free} free addresses for the load balancer, which needs {MIN_FREE_BALANCER_ADDRESSES}"
             );

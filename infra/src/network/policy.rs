@@ -6,9 +6,9 @@ use std::fmt;
 
 use ipnet::IpNet;
 
+use super::rules::ALL_ICMP_MESSAGES;
 use super::spec::{DeniedSpec, ExceptionSpec, NetworkSpec};
 use super::{ClusterGroup, Network, ProtocolPorts, Waiver, denied, waivers};
-use crate::resource::PortRange;
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
@@ -89,8 +89,10 @@ impl GroupPolicy {
     /// The policy in a cluster's specification, with its three groups under their names in AWS.
     #[must_use]
     pub fn of(network: &Network) -> Self {
+        // A `Network` is already validated, so parsing its rows again yields no errors.
         let mut denied = denied::parse_rows(network.draft(), &mut Vec::new(), parse_row).concat();
         for row in &mut denied {
+            // A group can be named as the source or the destination, of the row or of any exception.
             let mut names = vec![&mut row.to];
             let mut sources = vec![&mut row.from];
             for exception in &mut row.except {
@@ -111,7 +113,7 @@ impl GroupPolicy {
     }
 }
 
-/// A row with a list of ports gives one row for each.
+/// Parses one row of the file into a [`DeniedRow`] for each port or range that it lists.
 pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Vec<DeniedRow>> {
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
@@ -131,8 +133,16 @@ pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<Validati
     let except: Vec<Option<Vec<DeniedException>>> = spec.except.iter().enumerate().map(parse).collect();
     let except = except.into_iter().collect::<Option<Vec<_>>>()?.concat();
 
-    let row = DeniedRow { from: from?, to: spec.to.clone(), packets: ProtocolPorts::All, reason: reason?, except };
-    Some(packets?.into_iter().map(|packets| DeniedRow { packets, ..row.clone() }).collect())
+    let from = from?;
+    let reason = reason?;
+    let row_for = |packets| DeniedRow {
+        from: from.clone(),
+        to: spec.to.clone(),
+        packets,
+        reason: reason.clone(),
+        except: except.clone(),
+    };
+    Some(packets?.into_iter().map(row_for).collect())
 }
 
 fn parse_exception(
@@ -146,10 +156,10 @@ fn parse_exception(
     }
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
-    let names_source = !spec.from.is_empty();
-    let from = if names_source { parse_source(&spec.from, &mut refuse) } else { None };
+    let has_source = !spec.from.is_empty();
+    let from = if has_source { parse_source(&spec.from, &mut refuse) } else { None };
     let packets = match spec.protocol.as_str() {
-        "icmp" if spec.ports.is_empty() => vec![ProtocolPorts::Icmp(PortRange { from: -1, to: -1 })],
+        "icmp" if spec.ports.is_empty() => vec![ProtocolPorts::Icmp(ALL_ICMP_MESSAGES)],
         "icmp" => {
             refuse("ports", "ICMP has no ports".to_owned(), "remove ports");
             return None;
@@ -157,8 +167,8 @@ fn parse_exception(
         protocol => denied::parse_packets(protocol, &spec.ports, &mut refuse)?,
     };
 
-    // An invalid source ends the exception only now, so that errors in its ports are reported too.
-    if names_source && from.is_none() {
+    // The return for an invalid source comes after the ports are parsed, so that their errors are reported too.
+    if has_source && from.is_none() {
         return None;
     }
     let to = (!spec.to.is_empty()).then(|| spec.to.clone());

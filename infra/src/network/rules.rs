@@ -19,6 +19,9 @@ pub const MAX_EXTRA_RULES: usize = 8;
 const MIN_PEER_PORT_PREFIX: u8 = 8;
 /// AWS's limit on the length of a rule description.
 const MAX_DESCRIPTION_LENGTH: usize = 255;
+/// AWS's wildcard for an ICMP type or code.
+pub(super) const ICMP_ANY: i32 = -1;
+pub(super) const ALL_ICMP_MESSAGES: PortRange = PortRange { from: ICMP_ANY, to: ICMP_ANY };
 pub const PROMETHEUS_PORT: u16 = 9090;
 pub const NODE_EXPORTER_PORT: u16 = 9100;
 
@@ -224,7 +227,9 @@ fn node_api_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clients: &[Ipv4
     }
 
     // 0.0.0.0/0 would open the nodes to the whole VPC, so such clients must use the load balancer if there is one.
-    let direct_clients = clients.iter().filter(|client| client.prefix_len() > 0 || draft.zones.len() == 1);
+    let has_load_balancer = draft.zones.len() != 1;
+    let must_use_balancer = |client: &Ipv4Net| has_load_balancer && client.prefix_len() == 0;
+    let direct_clients = clients.iter().filter(|client| !must_use_balancer(client));
     rules.extend(direct_clients.map(|client| allow(RulePeer::Cidr(*client), "REST from clients")));
     rules
 }
@@ -257,12 +262,9 @@ fn reject_public_peer_ports(draft: &NetworkSpec, rule: &TrafficRule, path: &str,
     let internal_ports = [ProtocolPorts::tcp(draft.ports.peer), ProtocolPorts::udp(draft.ports.gossip)];
     let opens_internal_port = internal_ports.into_iter().any(|port| rule.packets.overlaps(port));
     let is_too_wide = cidr.prefix_len() < MIN_PEER_PORT_PREFIX;
-    // Every instance is in both groups.
-    if opens_internal_port
-        && is_too_wide
-        && matches!(rule.group, ClusterGroup::Nodes | ClusterGroup::Monitoring)
-        && rule.direction == Direction::In
-    {
+    // A rule of the monitoring group opens the nodes too, because every instance is also in that group.
+    let applies_to_nodes = matches!(rule.group, ClusterGroup::Nodes | ClusterGroup::Monitoring);
+    if rule.direction == Direction::In && applies_to_nodes && opens_internal_port && is_too_wide {
         let reason = format!(
             "this rule would open the peer and gossip ports ({}, {}) to {cidr}",
             draft.ports.peer, draft.ports.gossip
@@ -346,11 +348,16 @@ fn parse_packets(spec: &RuleSpec, refuse: &mut dyn FnMut(&str, String, &str)) ->
 /// Parses an ICMP type and optional code, such as `8` or `3/4`. An empty string matches all.
 fn parse_icmp(text: &str) -> Option<PortRange> {
     if text.is_empty() {
-        return Some(PortRange { from: -1, to: -1 });
+        return Some(ALL_ICMP_MESSAGES);
     }
-    let (kind, code) = text.split_once('/').map_or((text, None), |(kind, code)| (kind, Some(code)));
-    let number = |text: &str| text.trim().parse::<u8>().ok().map(i32::from);
-    Some(PortRange { from: number(kind)?, to: code.map_or(Some(-1), number)? })
+
+    let parse_number = |text: &str| text.trim().parse::<u8>().ok().map(i32::from);
+    let (icmp_type, code) = match text.split_once('/') {
+        Some((icmp_type, code)) => (parse_number(icmp_type)?, parse_number(code)?),
+        None => (parse_number(text)?, ICMP_ANY),
+    };
+    // AWS stores the type and the code in the two ends of a rule's port range.
+    Some(PortRange { from: icmp_type, to: code })
 }
 
 /// Parses a group name, or a CIDR block without host bits.

@@ -77,11 +77,12 @@ impl Network {
     /// Returns the ARN of the topic that alarms notify.
     #[must_use]
     pub fn alert_topic(&self, account: &str) -> Option<String> {
-        match self.alert_email() {
-            Some(_) => {
-                Some(format!("arn:{}:sns:{}:{account}:{}", self.partition(), self.region(), self.name("alerts")))
-            }
-            None => self.alert_recipient().map(str::to_owned),
+        // An email address is subscribed to a topic that kvctl creates. Any other recipient is already a topic's ARN.
+        let recipient = self.alert_recipient()?;
+        if is_email(recipient) {
+            Some(format!("arn:{}:sns:{}:{account}:{}", self.partition(), self.region(), self.name("alerts")))
+        } else {
+            Some(recipient.to_owned())
         }
     }
 
@@ -119,9 +120,18 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         errors.push(validation_error("prometheus", reason, "write off, and run your own Prometheus"));
     }
 
-    let Some(recipient) = draft.alerts.as_deref().filter(|text| *text != OFF && !is_email(text)) else { return };
-    let start = format!("arn:{}:sns:{}:", aws_partition(&draft.region), draft.region);
-    match recipient.strip_prefix(&start).and_then(|rest| rest.split_once(':')) {
+    check_alert_recipient(draft, errors);
+}
+
+/// Checks that `alerts` is `off`, an email address, or the ARN of the user's own SNS topic in the cluster's region.
+fn check_alert_recipient(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+    let Some(recipient) = draft.alerts.as_deref() else { return };
+    if recipient == OFF || is_email(recipient) {
+        return;
+    }
+
+    let arn_prefix = format!("arn:{}:sns:{}:", aws_partition(&draft.region), draft.region);
+    match recipient.strip_prefix(&arn_prefix).and_then(|rest| rest.split_once(':')) {
         Some((_, name)) if name == format!("{}-{}-alerts", draft.project, draft.environment) => {
             let reason = format!("{name} is the name of the topic that kvctl creates and deletes");
             errors.push(validation_error("alerts", reason, "use another topic, or an email address"));
@@ -133,7 +143,7 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
             errors.push(validation_error(
                 "alerts",
                 reason,
-                format!("write ops@example.com, {start}ACCOUNT:NAME or off"),
+                format!("write ops@example.com, {arn_prefix}ACCOUNT:NAME or off"),
             ));
         }
     }

@@ -70,10 +70,14 @@ impl Plan {
         blockers.extend(immutable_setting_blockers(desired, &owned, &matching));
 
         // This must follow `order_steps`, which can turn an update into a replacement, whose old id must not be used.
-        let ids = (0..desired.len())
-            .filter(|index| decisions.actions[*index].keeps_resource())
-            .filter_map(|index| Some((desired[index].key.clone(), owned.found[matching.kept[index]?].id.clone())))
-            .collect();
+        let mut ids = Vec::new();
+        for (index, resource) in desired.iter().enumerate() {
+            if decisions.actions[index].keeps_resource()
+                && let Some(found) = matching.kept[index]
+            {
+                ids.push((resource.key.clone(), owned.found[found].id.clone()));
+            }
+        }
 
         Self {
             format: FORMAT,
@@ -133,6 +137,8 @@ fn order_steps(decisions: &mut PlanDecisions<'_>) -> Vec<PlanStep> {
     build_steps(decisions, &graph, &order)
 }
 
+/// Turns the updates in a dependency cycle into replacements, and returns whether there were any. Volumes are exempt,
+/// because a replacement would lose their data.
 fn replace_updates_in_cycle(decisions: &mut PlanDecisions<'_>, cycle: &[StepNode]) -> bool {
     let mut changed = false;
     for node in cycle {
@@ -169,6 +175,7 @@ fn build_steps(decisions: &PlanDecisions<'_>, graph: &StepGraph<'_, '_>, order: 
         .collect()
 }
 
+/// Builds the step that creates, updates or awaits the desired resource at `index`.
 fn desired_step(decisions: &PlanDecisions<'_>, index: usize, after: BTreeSet<StepId>) -> PlanStep {
     let resource = decisions.desired[index].clone();
     let id = || decisions.matching.kept[index].map(|found| decisions.owned.found[found].id.clone()).unwrap_or_default();
@@ -186,6 +193,7 @@ fn desired_step(decisions: &PlanDecisions<'_>, index: usize, after: BTreeSet<Ste
         PlannedAction::Create(why) | PlannedAction::Replace(why) => {
             (StepAction::Create { resource }, why.clone(), Risk::Safe)
         }
+        // This arm is never reached, because the step graph has no nodes for these actions.
         PlannedAction::Same | PlannedAction::Blocked => (StepAction::Create { resource }, String::new(), Risk::Safe),
     };
     PlanStep { key, name, action, because, risk, after }
@@ -209,18 +217,21 @@ fn delete_step(decisions: &PlanDecisions<'_>, index: ObservedIndex, after: BTree
     }
 }
 
-/// Returns whether a resource is a duplicate that is used only by its own children and by other idle duplicates. The
+/// Returns whether a resource is a duplicate that is used only by its own children and by unused duplicates. The
 /// recursion ends because references point to earlier kinds.
 fn is_unused_duplicate(decisions: &PlanDecisions<'_>, index: ObservedIndex) -> bool {
     let owned = decisions.owned;
     let is_duplicate = matches!(decisions.matching.statuses[index], MatchStatus::Duplicate(_));
-    let is_child = |user: ObservedIndex| {
-        owned.deleted_with[user] == Some(index) && owned.found[user].kind() != Kind::VolumeAttachment
+    // Every VPC has a default security group, so an unused one does not put a duplicate VPC in use.
+    let is_redundant = is_duplicate || is_default_group(&owned.found[index].spec);
+
+    let is_unused_child = |user: ObservedIndex| {
+        let is_child = owned.deleted_with[user] == Some(index);
+        // An attachment is deleted with its instance, but shows that the instance holds a data volume.
+        let is_attachment = owned.found[user].kind() == Kind::VolumeAttachment;
+        is_child && !is_attachment && owned.users[user].is_empty()
     };
-    let is_idle = |user: &ObservedIndex| {
-        is_unused_duplicate(decisions, *user) || (is_child(*user) && owned.users[*user].is_empty())
-    };
-    (is_duplicate || is_default_group(&owned.found[index].spec)) && owned.users[index].iter().all(is_idle)
+    is_redundant && owned.users[index].iter().all(|&user| is_unused_duplicate(decisions, user) || is_unused_child(user))
 }
 
 /// Returns `desired` with its `ManagedBy` tags set to `manager`, for comparison with a cluster built by that engine.
@@ -252,6 +263,7 @@ fn name_conflicts(
     matching: &Matching,
     cluster: &str,
 ) -> Vec<Blocker> {
+    // For some kinds, such as roles, the AWS name is the id, so resources are indexed under both.
     let by_name: std::collections::HashMap<(Kind, &str), &ObservedResource> = owned
         .foreign
         .iter()
@@ -313,19 +325,23 @@ fn immutable_setting_blockers(
         Spec::Instance(instance) => instance.started_with,
         _ => None,
     };
-    let settings = desired.iter().zip(&matching.kept).filter_map(|(resource, kept)| {
-        let desired = boot_settings(&resource.spec)?;
-        let formed = boot_settings(&owned.found[(*kept)?].spec)?;
-        Some([
-            ("replicas", u32::from(formed.replicas), u32::from(desired.replicas)),
-            ("partitions", formed.partitions, desired.partitions),
-        ])
-    });
-    let changed: BTreeSet<(&str, u32, u32)> =
-        settings.flatten().filter(|(_, formed, desired)| formed != desired).collect();
-    let blocker = |(what, formed, desired): (&str, u32, u32)| Blocker::Fixed {
-        what: what.to_owned(),
-        formed: formed.to_string(),
+
+    // The set reports a change once, however many instances it affects.
+    let mut changed: BTreeSet<(&str, u32, u32)> = BTreeSet::new();
+    for (resource, kept) in desired.iter().zip(&matching.kept) {
+        let Some(wanted) = boot_settings(&resource.spec) else { continue };
+        let Some(current) = kept.and_then(|found| boot_settings(&owned.found[found].spec)) else { continue };
+        if current.replicas != wanted.replicas {
+            changed.insert(("replicas", u32::from(current.replicas), u32::from(wanted.replicas)));
+        }
+        if current.partitions != wanted.partitions {
+            changed.insert(("partitions", current.partitions, wanted.partitions));
+        }
+    }
+
+    let blocker = |(setting, current, desired): (&str, u32, u32)| Blocker::Fixed {
+        what: setting.to_owned(),
+        formed: current.to_string(),
         desired: desired.to_string(),
     };
     changed.into_iter().map(blocker).collect()

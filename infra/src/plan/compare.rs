@@ -13,6 +13,8 @@ const USER_DATA_TAG: &str = "kvstore:user-data";
 
 /// Returns all differences. `spec` is that of `found`, with references to kept resources translated to keys.
 pub(super) fn differences(desired: &DesiredResource, found: &ObservedResource, spec: &Spec) -> Vec<FieldDifference> {
+    // A role with an earlier release's policy is compared as if it were upgraded, because that upgrade is made outside
+    // the plan.
     let upgraded = role_upgrade::upgraded(spec, &desired.spec);
     let spec = upgraded.as_ref().unwrap_or(spec);
 
@@ -32,6 +34,8 @@ pub(super) fn differences(desired: &DesiredResource, found: &ObservedResource, s
             },
         })
         .collect();
+
+    // User data was compared as a field. Rewriting its digest tag would hide that the instance booted with other data.
     let wrong_tags =
         desired.tags.iter().filter(|(tag, value)| *tag != USER_DATA_TAG && found.tags.get(*tag) != Some(*value));
     differences.extend(wrong_tags.map(|(tag, value)| FieldDifference {

@@ -60,35 +60,37 @@ impl<'a> ResourceComparison<'a> {
     pub fn of(desired: &'a [DesiredResource], observed: &'a ObservedCluster) -> Self {
         let owned = OwnedResources::of(observed);
         let matching = Matching::of(desired, &owned);
-        let mut comparison =
-            Self { kept: BTreeMap::new(), missing: Vec::new(), seconds: Vec::new(), extras: Vec::new() };
 
+        let mut matched = BTreeMap::new();
+        let mut missing = Vec::new();
         for (resource, kept) in desired.iter().zip(&matching.kept) {
             let Some(index) = *kept else {
-                comparison.missing.push(resource);
+                missing.push(resource);
                 continue;
             };
             let found = owned.found[index];
             let differences = differences(resource, found, &matching.spec_with_keys(&owned, desired, index));
-            comparison.kept.insert(&resource.key, MatchedResource { resource, found, differences });
+            matched.insert(&resource.key, MatchedResource { resource, found, differences });
         }
 
+        let mut duplicates = Vec::new();
+        let mut extras = Vec::new();
         for (index, status) in matching.statuses.iter().enumerate() {
             let found = owned.found[index];
             match status {
                 MatchStatus::Kept(_) | MatchStatus::Deleting => {}
                 MatchStatus::Duplicate(kept) => {
-                    comparison.seconds.push(DuplicateResource { found, kept: owned.found[*kept] });
+                    duplicates.push(DuplicateResource { found, kept: owned.found[*kept] });
                 }
                 MatchStatus::Extra => {
                     let spec = matching.spec_with_keys(&owned, desired, index);
-                    let follows = has_undesired_parent(&owned, &matching, index);
-                    comparison.extras.push(ExtraResource { found, spec, follows });
+                    let is_deleted_with_parent = has_undesired_parent(&owned, &matching, index);
+                    extras.push(ExtraResource { found, spec, follows: is_deleted_with_parent });
                 }
             }
         }
 
-        comparison
+        Self { kept: matched, missing, seconds: duplicates, extras }
     }
 }
 

@@ -96,7 +96,12 @@ impl<'a> PlanDecisions<'a> {
                 decisions.note_found(index, format!("it is already being deleted ({state})"));
             } else if keep_data && may_hold_data(found.kind()) {
                 decisions.note_found(index, "it is kept, because it holds data".to_owned());
-            } else if matching.statuses[index] != MatchStatus::Deleting && !decisions.attaches_retained_volume(index) {
+            } else {
+                // The resource itself is not being deleted, so this status comes from its parent.
+                let is_parent_being_deleted = matching.statuses[index] == MatchStatus::Deleting;
+                if is_parent_being_deleted || decisions.attaches_retained_volume(index) {
+                    continue;
+                }
                 decisions.deletions[index] = Some("the cluster is being removed".to_owned());
             }
         }
@@ -148,11 +153,12 @@ impl<'a> PlanDecisions<'a> {
         }
     }
 
+    /// Returns the action that creates a missing resource. Its reason names any predecessor that is being deleted.
     fn create(&mut self, index: DesiredIndex) -> PlannedAction {
-        let Some(old) = self.matching.deleting.get(&index) else {
+        let Some(predecessor) = self.matching.deleting.get(&index) else {
             return PlannedAction::Create("it does not exist".to_owned());
         };
-        let found = self.owned.found[*old];
+        let found = self.owned.found[*predecessor];
         let state = match &found.condition {
             ResourceStatus::Deleting { state } => state,
             _ => "together with its parent resource",
@@ -189,19 +195,23 @@ impl<'a> PlanDecisions<'a> {
     fn stays_with_parent(&self, index: ObservedIndex) -> bool {
         let found = self.owned.found[index];
         let parent = self.owned.deleted_with[index];
+        let parent_stays = parent.is_none_or(|parent| self.deletions[parent].is_none());
         match &found.spec {
-            // Other objects in a bucket are the user's data.
-            Spec::Object(_) => parent.is_none_or(|bucket| self.deletions[bucket].is_none()),
-            Spec::SecurityGroup(group) if group.default => parent.is_none_or(|vpc| self.deletions[vpc].is_none()),
-            Spec::SecurityGroupRule(_) => parent.is_some_and(|group| {
-                is_default_group(&self.owned.found[group].spec)
-                    && !self.is_kept(group)
-                    && self.deletions[group].is_none()
-            }),
-            // Deleting an association reverts the subnet to the VPC's default ACL, which it may already use.
+            // Objects that kvctl does not ask for are the user's data.
+            Spec::Object(_) => parent_stays,
+            // AWS deletes a default security group only together with its VPC.
+            Spec::SecurityGroup(group) if group.default => parent_stays,
+            // A default group that stays only for that reason keeps its rules too.
+            Spec::SecurityGroupRule(_) => {
+                let is_undesired_default =
+                    |group: ObservedIndex| is_default_group(&self.owned.found[group].spec) && !self.is_desired(group);
+                parent_stays && parent.is_some_and(is_undesired_default)
+            }
+            // Deleting an association moves the subnet to the VPC's default ACL. An ACL that the cluster does not own
+            // may be that default already.
             Spec::NetworkAclAssociation(association) => {
-                self.owned.find(Kind::NetworkAcl, &association.acl).is_none()
-                    && parent.is_none_or(|subnet| self.deletions[subnet].is_none())
+                let is_foreign_acl = self.owned.find(Kind::NetworkAcl, &association.acl).is_none();
+                parent_stays && is_foreign_acl
             }
             Spec::VolumeAttachment(_) => self.attaches_retained_volume(index),
             _ => false,
@@ -214,11 +224,12 @@ impl<'a> PlanDecisions<'a> {
         let is_volume_retained = self
             .owned
             .find(Kind::Volume, &attachment.volume)
-            .is_some_and(|volume| !self.is_kept(volume) && self.deletions[volume].is_none());
-        is_volume_retained && self.owned.deleted_with[index].is_none_or(|instance| self.deletions[instance].is_none())
+            .is_some_and(|volume| !self.is_desired(volume) && self.deletions[volume].is_none());
+        let instance_stays = self.owned.deleted_with[index].is_none_or(|instance| self.deletions[instance].is_none());
+        is_volume_retained && instance_stays
     }
 
-    fn is_kept(&self, index: ObservedIndex) -> bool {
+    fn is_desired(&self, index: ObservedIndex) -> bool {
         matches!(self.matching.statuses[index], MatchStatus::Kept(_))
     }
 
@@ -227,9 +238,15 @@ impl<'a> PlanDecisions<'a> {
         let Some(parent) = self.owned.deleted_with[index].filter(|parent| self.deletions[*parent].is_some()) else {
             return false;
         };
-        // Groups that refer to each other cannot be deleted in any order, so such rules are deleted first.
-        self.owned.found[index].kind() != Kind::SecurityGroupRule
-            || !self.owned.uses[index].iter().any(|used| *used != parent && self.deletions[*used].is_some())
+        if self.owned.found[index].kind() != Kind::SecurityGroupRule {
+            return true;
+        }
+
+        // AWS refuses to delete a group that another group's rule refers to, and two groups may refer to each other.
+        // Such a rule therefore gets a step of its own.
+        let refers_to_other_deleted_group =
+            self.owned.uses[index].iter().any(|used| *used != parent && self.deletions[*used].is_some());
+        !refers_to_other_deleted_group
     }
 
     /// Cascades replacements and deletions to the resources that refer to the affected ones.
@@ -261,7 +278,9 @@ impl<'a> PlanDecisions<'a> {
     /// replaced, and otherwise records any update that it needs.
     fn cascade_to_dependent(&mut self, deleted: ObservedIndex, user: ObservedIndex) -> Option<String> {
         let MatchStatus::Kept(index) = self.matching.statuses[user] else { return None };
-        if self.deletions[user].is_some() || self.desired[index].key.kind == Kind::Volume {
+        let is_already_deleted = self.deletions[user].is_some();
+        // A volume may hold data, so no cascade replaces it.
+        if is_already_deleted || self.desired[index].key.kind == Kind::Volume {
             return None;
         }
 
@@ -270,6 +289,7 @@ impl<'a> PlanDecisions<'a> {
             return Some(format!("it is deleted together with {name}"));
         }
 
+        // A deleted resource that is still desired is being replaced, so the fields that refer to it need its new id.
         let MatchStatus::Kept(replaced) = self.matching.statuses[deleted] else { return None };
         let reference = Reference::Key(self.desired[replaced].key.clone());
         // `fields` has references as keys, for matching. The observed fields have the ids, for the old value.

@@ -75,7 +75,9 @@ impl Matching {
             let desired_index = self.desired_of(owned, lookup, desired, index);
             if self.is_being_deleted(owned, index) {
                 self.statuses[index] = MatchStatus::Deleting;
-                self.deleting.extend(desired_index.map(|desired_index| (desired_index, index)));
+                if let Some(desired_index) = desired_index {
+                    self.deleting.insert(desired_index, index);
+                }
             } else if let Some(desired_index) = desired_index {
                 candidates.entry(desired_index).or_default().push(index);
             } else {
@@ -83,8 +85,8 @@ impl Matching {
             }
         }
 
-        // If the `kvstore:role` tag was changed, match by name, unless another resource has that role. Several may
-        // match.
+        // A resource whose `kvstore:role` tag was changed is matched by name, unless another one has that role. These
+        // matches are collected separately, so that the first does not shut out its duplicates.
         let mut by_name: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
         for index in unmatched {
             let found = owned.found[index];
@@ -108,6 +110,7 @@ impl Matching {
             || owned.deleted_with[index].is_some_and(|parent| self.statuses[parent] == MatchStatus::Deleting)
     }
 
+    /// Returns the desired resource that the observed one at `index` is a candidate for.
     fn desired_of(
         &self,
         owned: &OwnedResources<'_>,
@@ -117,6 +120,7 @@ impl Matching {
     ) -> Option<DesiredIndex> {
         let found = owned.found[index];
         let kind = found.kind();
+        // Every VPC has a default security group, and only that of the kept VPC is the desired one.
         if is_default_group(&found.spec) {
             let vpc = owned.deleted_with[index]?;
             let is_vpc_kept = matches!(self.statuses[vpc], MatchStatus::Kept(_));
@@ -124,6 +128,7 @@ impl Matching {
         }
         match kind.identity() {
             IdentifiedBy::Tag => lookup.key(&ResourceKey::new(kind, found.role()?)),
+            // The id is tried too, because it is the AWS name for kinds such as roles.
             IdentifiedBy::Name => lookup.named(kind, &found.name).or_else(|| lookup.named(kind, &found.id)),
             IdentifiedBy::Content => {
                 lookup.key(&ResourceKey::new(kind, self.spec_with_keys(owned, desired, index).derived_role()?))
@@ -177,8 +182,12 @@ impl Matching {
     ) -> DuplicateRank<'s> {
         let found = owned.found[index];
         let spec = self.spec_with_keys(owned, desired, index);
-        // A VPC has one internet gateway, which cannot be detached while public addresses are in use.
-        let is_attached = !matches!(&spec, Spec::InternetGateway(_)) || spec == desired[desired_index].spec;
+        // Among internet gateways, the one attached to the desired VPC is preferred, because it cannot be detached
+        // while public addresses are in use. Other kinds all tie on this criterion.
+        let is_attached = match &spec {
+            Spec::InternetGateway(_) => spec == desired[desired_index].spec,
+            _ => true,
+        };
         DuplicateRank {
             is_intact: !matches!(found.condition, ResourceStatus::Failed { .. }),
             can_update_in_place: can_update_in_place(&desired[desired_index], &spec),

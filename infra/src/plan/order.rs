@@ -154,7 +154,9 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         let Some(step) = self.deleting_step(index) else { return };
         let owned = self.decisions.owned;
         let kind = owned.found[index].kind();
-        let replaced = self.successor(index).is_some_and(|desired| self.will_be_created(desired));
+        let is_replaced = self.successor(index).is_some_and(|desired| self.will_be_created(desired));
+        let is_recreated_after_deletion = is_replaced && !creates_before_delete(kind);
+
         for user in &owned.users[index] {
             if self.decisions.deletions[*user].is_some() {
                 self.add_dependency(Some(step), self.deleting_step(*user));
@@ -166,8 +168,9 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             }
             let update = self.make_steps[desired];
             match owned.found[*user].kind() {
-                // A route may dangle briefly, but is updated first if its new target can already exist.
-                Kind::Route if replaced && !creates_before_delete(kind) => {}
+                // The route's new target exists only after this deletion, so the route has to dangle briefly.
+                Kind::Route if is_recreated_after_deletion => {}
+                // Any other route is updated first, unless that would form a cycle.
                 Kind::Route => self.add_soft_dependency(Some(step), update),
                 _ => self.add_dependency(Some(step), update),
             }
@@ -210,6 +213,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         let mut deleted_subnets = Vec::new();
         for (index, found) in owned.found.iter().enumerate() {
             let Some(step) = self.deleting_step(index) else { continue };
+            // The replacement of such a resource is created first, so it must not wait for this deletion.
             if creates_before_delete(found.kind()) {
                 continue;
             }
@@ -239,6 +243,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
+    /// Returns the unique name, address or attachment that becomes free when an observed resource is deleted.
     fn released_claim(&self, index: ObservedIndex) -> Option<ExclusiveClaim<'a>> {
         let owned = self.decisions.owned;
         let desired_index =
@@ -263,6 +268,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
+    /// Returns the unique name, address or attachment that must be free before a desired resource can take it.
     fn required_claim(&self, index: DesiredIndex) -> Option<ExclusiveClaim<'a>> {
         let resource = &self.decisions.desired[index];
         let desired_index =
@@ -282,12 +288,14 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
-    /// Deletes the alarms on the nodes' own metrics before any instance, whose silence would raise them.
+    /// Deletes the alarms on metrics that the nodes publish before any instance, so that missing data does not fire
+    /// them.
     fn delete_alarms_first(&mut self) {
         let deletions = |is_chosen: fn(&Spec) -> bool| -> Vec<StepIndex> {
             let steps = self.decisions.owned.found.iter().zip(&self.delete_steps);
             steps.filter(|(found, _)| is_chosen(&found.spec)).filter_map(|(_, step)| *step).collect()
         };
+        // Only the alarms on AWS's own metrics have a `watched` resource.
         let alarms = deletions(|spec| matches!(spec, Spec::Alarm(alarm) if alarm.watched.is_none()));
         for instance in deletions(|spec| matches!(spec, Spec::Instance(_))) {
             self.after[instance].extend(&alarms);
@@ -298,13 +306,13 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     /// allowed both before and after is never interrupted.
     fn add_rules_first(&mut self) {
         let mut additions_by_container: BTreeMap<DesiredIndex, Vec<StepIndex>> = BTreeMap::new();
-        for (index, resource) in
-            self.decisions.desired.iter().enumerate().filter(|(index, _)| self.will_be_created(*index))
-        {
-            if let (Some(parent), Some(step)) = (resource.spec.rule_container(), self.make_steps[index])
-                && let Some(parent) = parent.key().and_then(|key| self.desired_by_key.get(key))
+        for (index, resource) in self.decisions.desired.iter().enumerate() {
+            let Some(container_key) = resource.spec.rule_container().and_then(Reference::key) else { continue };
+            if self.will_be_created(index)
+                && let Some(step) = self.make_steps[index]
+                && let Some(container) = self.desired_by_key.get(container_key)
             {
-                additions_by_container.entry(*parent).or_default().push(step);
+                additions_by_container.entry(*container).or_default().push(step);
             }
         }
 

@@ -50,26 +50,39 @@ impl Plan {
         let remaining_nodes: BTreeSet<&str> =
             self.ids.iter().map(|(key, _)| key).chain(created.keys().copied()).filter_map(instance_role).collect();
 
-        let spare = usize::from(replicas.saturating_sub(1) / 2);
-        let mut outage = Outage { anew: Vec::new(), gone: Vec::new(), missing: 0, spare, other_ports: false };
+        let mut replaced = Vec::new();
+        let mut removed = Vec::new();
+        let mut changes_ports = false;
         for step in instances() {
             let StepAction::Delete { found } = &step.action else { continue };
             let Some(old) = serving_instance(step, &found.spec) else { continue };
+            // Deleting a duplicate instance does not remove its node.
+            let node_remains = found.tags.get(ROLE_TAG).is_some_and(|role| remaining_nodes.contains(role.as_str()));
             if let Some(new) = created.get(&step.key) {
-                outage.anew.push(step.key.role.clone());
-                let ports = new.started_with.zip(old.started_with);
-                outage.other_ports |= ports.is_some_and(|(new, old)| new.ports() != old.ports());
-            } else if !found.tags.get(ROLE_TAG).is_some_and(|role| remaining_nodes.contains(role.as_str())) {
-                // The node keeps no other instance, so this is not just a duplicate.
-                outage.gone.push(step.name.clone());
+                replaced.push(step.key.role.clone());
+                let boot_settings = new.started_with.zip(old.started_with);
+                changes_ports |= boot_settings.is_some_and(|(new, old)| new.ports() != old.ports());
+            } else if !node_remains {
+                removed.push(step.name.clone());
             }
         }
 
         // A replaced instance also has a create step, and must not be counted twice.
-        outage.missing =
-            instances().filter(|step| is_down_before(step) && !outage.anew.contains(&step.key.role)).count();
-        let loses_quorum = !outage.anew.is_empty() && outage.anew.len() + outage.missing > spare;
-        (loses_quorum || !outage.gone.is_empty()).then_some(outage)
+        let already_down =
+            instances().filter(|step| is_down_before(step) && !replaced.contains(&step.key.role)).count();
+        // A majority of the replicas must stay up.
+        let tolerated_down = usize::from(replicas.saturating_sub(1) / 2);
+        let keeps_quorum = replaced.is_empty() || replaced.len() + already_down <= tolerated_down;
+        if keeps_quorum && removed.is_empty() {
+            return None;
+        }
+        Some(Outage {
+            anew: replaced,
+            gone: removed,
+            missing: already_down,
+            spare: tolerated_down,
+            other_ports: changes_ports,
+        })
     }
 }
 
@@ -106,17 +119,17 @@ fn is_down_before(step: &PlanStep) -> bool {
 
 impl fmt::Display for Outage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { anew, gone, missing, spare, .. } = self;
-        if !anew.is_empty() {
-            write!(f, "the instances of {} would be replaced at the same time", anew.join(", "))?;
-            if *missing > 0 {
-                write!(f, ", while {missing} other instances are not running")?;
+        let Self { anew: replaced, gone: removed, missing: already_down, spare: tolerated_down, .. } = self;
+        if !replaced.is_empty() {
+            write!(f, "the instances of {} would be replaced at the same time", replaced.join(", "))?;
+            if *already_down > 0 {
+                write!(f, ", while {already_down} other instances are not running")?;
             }
-            write!(f, "; the cluster tolerates {spare} down")?;
+            write!(f, "; the cluster tolerates {tolerated_down} down")?;
         }
-        if !gone.is_empty() {
-            let separator = if anew.is_empty() { "" } else { "; " };
-            write!(f, "{separator}{} would be removed permanently, together with their replicas", gone.join(", "))?;
+        if !removed.is_empty() {
+            let separator = if replaced.is_empty() { "" } else { "; " };
+            write!(f, "{separator}{} would be removed permanently, together with their replicas", removed.join(", "))?;
         }
         Ok(())
     }

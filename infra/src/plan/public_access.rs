@@ -33,6 +33,7 @@ impl Plan {
     pub fn openings(&self, drift: &Self) -> Vec<NewPublicAccess> {
         let opening = |rule: &SecurityGroupRule| {
             let group = rule.group.key()?;
+            // `ids` lists only existing resources, so the rules of a new group are skipped.
             let (_, id) = self.ids.iter().find(|(key, _)| key == group)?;
             let from = public_source(rule)?.to_owned();
             Some(NewPublicAccess {
@@ -67,13 +68,15 @@ fn public_source(rule: &SecurityGroupRule) -> Option<&str> {
     (rule.direction == Direction::In && !private).then_some(cidr)
 }
 
-fn current_sources(drift: &Plan, group: &str, desired: &SecurityGroupRule) -> Vec<String> {
+/// Returns the sources that `group` now allows in place of `desired`: those of its rules for the same traffic that the
+/// plan deletes.
+fn current_sources(full_plan: &Plan, group: &str, desired: &SecurityGroupRule) -> Vec<String> {
     let group_id = Reference::Id(group.to_owned());
     let covers_same_traffic = |rule: &SecurityGroupRule| {
         (&rule.group, rule.direction, &rule.protocol, rule.ports)
             == (&group_id, desired.direction, &desired.protocol, desired.ports)
     };
-    let deleted_peers = drift.steps.iter().filter_map(|step| match &step.action {
+    let deleted_peers = full_plan.steps.iter().filter_map(|step| match &step.action {
         StepAction::Delete { found } => match &found.spec {
             Spec::SecurityGroupRule(rule) if covers_same_traffic(rule) => Some(&rule.peer),
             _ => None,
@@ -97,13 +100,14 @@ fn format_packets(rule: &SecurityGroupRule) -> String {
 
 impl fmt::Display for NewPublicAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group, packets, from, now } = self;
-        let key = if group == "lb" { "client_cidrs" } else { "rules" };
-        let now = if now.is_empty() { "nobody".to_owned() } else { now.join(", ") };
+        let Self { group, packets, from, now: current_sources } = self;
+        let is_load_balancer = group == "lb";
+        let setting = if is_load_balancer { "client_cidrs" } else { "rules" };
+        let allowed = if current_sources.is_empty() { "nobody".to_owned() } else { current_sources.join(", ") };
         write!(
             f,
             "security group {group} will allow {from} ({packets}), as cluster.yaml specifies; it currently allows \
-             {now}. To keep the current rules, change {key} in cluster.yaml"
+             {allowed}. To keep the current rules, change {setting} in cluster.yaml"
         )
     }
 }

@@ -121,6 +121,7 @@ fn row(step: &PlanStep, replaced: &BTreeSet<&ResourceKey>) -> StepRow {
         Risk::Disruptive => "  (DISRUPTIVE)",
         Risk::Destructive => "  (DESTRUCTIVE)",
     };
+    // A replaced resource that has no settings to describe leaves a leading separator.
     let detail = format!("{}{risk}", detail.trim_start_matches("; "));
     StepRow { verb, noun: step.kind().noun(), name: step.name.clone(), detail, changes }
 }

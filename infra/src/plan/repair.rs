@@ -62,8 +62,8 @@ impl TransitionState {
 
 #[doc(hidden)]
 impl Plan {
-    /// Returns two plans, to apply in order and under either engine: one deregisters and terminates the instances of
-    /// `instances`, and one deletes the volumes of `volumes`.
+    /// Returns two plans to apply in order. The first deregisters and terminates the instances of the nodes in
+    /// `instances`, and the second deletes the volumes of the nodes in `volumes`.
     #[must_use]
     pub fn discarding(
         desired: &[DesiredResource],
@@ -74,9 +74,14 @@ impl Plan {
         let terminations = Self::replacing(desired, observed, instances).filtered(
             |step| matches!(&step.action, StepAction::Delete { found } if belongs_to(found, Kind::Instance, instances)),
         );
-        let mut lost = observed.clone();
-        lost.found.retain(|found| belongs_to(found, Kind::Volume, volumes));
-        [terminations, Self::removal(&lost, false)].map(|mut plan| {
+
+        let mut lost_volumes = observed.clone();
+        lost_volumes.found.retain(|found| belongs_to(found, Kind::Volume, volumes));
+        let keep_data = false;
+        let volume_deletions = Self::removal(&lost_volumes, keep_data);
+
+        // A repair also applies to a cluster that Terraform manages, so another manager does not block it.
+        [terminations, volume_deletions].map(|mut plan| {
             plan.blockers.retain(|blocker| !matches!(blocker, Blocker::OtherManager { .. }));
             plan
         })

@@ -16,12 +16,13 @@ fn field_change_risk(kind: Kind, change: &FieldDifference) -> Risk {
         return Risk::Safe;
     }
 
+    let was_unset = change.from == "none";
     match kind {
-        // CloudWatch deletes log events older than the new retention period.
-        Kind::LogGroup if shortens_retention(change) => Risk::Destructive,
-        Kind::Bucket if shortens_retention(change) => Risk::Destructive,
+        // AWS deletes the log events and backups that are older than the new retention period.
+        Kind::LogGroup | Kind::Bucket if shortens_retention(change) => Risk::Destructive,
         Kind::Topic | Kind::Alarm => Risk::Safe,
-        Kind::InternetGateway if change.from == "none" => Risk::Safe,
+        // A gateway that was attached to no VPC carried no traffic.
+        Kind::InternetGateway if was_unset => Risk::Safe,
         Kind::SecurityGroupRule
         | Kind::Vpc
         | Kind::Subnet
@@ -33,9 +34,12 @@ fn field_change_risk(kind: Kind, change: &FieldDifference) -> Risk {
         | Kind::Object
         | Kind::Parameter
         | Kind::Volume => Risk::Safe,
-        // The old name stops resolving for clients.
-        Kind::LoadBalancer if change.field == "alias" && change.from != "none" => Risk::Disruptive,
-        Kind::LoadBalancer if !matches!(change.field.as_str(), "subnets" | "groups") => Risk::Safe,
+        Kind::LoadBalancer => match change.field.as_str() {
+            "alias" if was_unset => Risk::Safe,
+            // Clients lose the old DNS name, or may lose their path to the load balancer.
+            "alias" | "subnets" | "groups" => Risk::Disruptive,
+            _ => Risk::Safe,
+        },
         _ => Risk::Disruptive,
     }
 }

@@ -71,11 +71,11 @@ impl Plan {
     fn sort_deletions_last(&self, steps: &BTreeSet<StepId>) -> Vec<StepId> {
         let mut remaining = steps.clone();
         let mut order = Vec::with_capacity(steps.len());
-        while !remaining.is_empty() {
+        let is_deletion = |step: StepId| matches!(self.steps[step].action, StepAction::Delete { .. });
+        while let Some(&earliest) = remaining.first() {
             let ready = remaining.iter().copied().filter(|step| self.steps[*step].after.is_disjoint(&remaining));
-            let next = ready.min_by_key(|step| (matches!(self.steps[*step].action, StepAction::Delete { .. }), *step));
-            // Steps depend only on earlier ones, so the first remaining step is always ready.
-            let next = next.or_else(|| remaining.first().copied()).unwrap_or_default();
+            // Steps depend only on earlier ones, so `ready` always includes `earliest`.
+            let next = ready.min_by_key(|step| (is_deletion(*step), *step)).unwrap_or(earliest);
             remaining.remove(&next);
             order.push(next);
         }

@@ -67,28 +67,36 @@ impl NodeTransition {
     /// Computes the transition from the saved and observed state to `desired`.
     #[must_use]
     pub fn between(origin: &TransitionState, desired: &Network, observed: &ObservedCluster) -> Self {
+        let saved = origin;
         let mut next = TransitionState::at_rest(desired);
 
         let mut leaving = Vec::new();
-        // Without a volume there is no ring, whatever was desired before.
-        if observed.of(Kind::Volume).any(|volume| volume.role().is_some()) {
+        // The ring is stored on the nodes' volumes. Without any, no node has to leave it, whatever was saved.
+        let may_have_ring = observed.of(Kind::Volume).any(|volume| volume.role().is_some());
+        if may_have_ring {
+            // The next state lists every node that may be in the ring: desired, saved or observed.
             let observed_zones =
                 live_instances(observed).filter_map(|(found, _)| observed_zone_of(found.role()?, desired, observed));
-            for zone in origin.network.zones.iter().cloned().chain(observed_zones) {
+            for zone in saved.network.zones.iter().cloned().chain(observed_zones) {
                 merge_zone(&mut next.network, zone);
             }
 
             leaving = undesired_nodes(&next.network, desired);
-            let grows = desired.draft().zones.iter().any(|zone| zone.nodes > node_count(&origin.network, &zone.name));
-            next.ring_unsettled = origin.ring_unsettled || grows || !leaving.is_empty();
+            let grows = desired.draft().zones.iter().any(|zone| zone.nodes > node_count(&saved.network, &zone.name));
+            next.ring_unsettled = saved.ring_unsettled || grows || !leaving.is_empty();
         }
-        next.retired = leaving.iter().map(ToString::to_string).filter(|node| origin.retired.contains(node)).collect();
+        next.retired = leaving.iter().map(ToString::to_string).filter(|node| saved.retired.contains(node)).collect();
 
         let NetworkSpec { image, instance_type, .. } = desired.draft();
         for (found, instance) in live_instances(observed) {
-            next.replaced.extend(origin.replaced.get(&found.id).cloned());
-            let launch_image = origin.images.get(&found.id).unwrap_or(&origin.network.image);
-            if launch_image != image && instance.image != *image {
+            // An operator's request to replace an instance holds for as long as that instance exists.
+            if saved.replaced.contains(&found.id) {
+                next.replaced.insert(found.id.clone());
+            }
+            // `image` may name an SSM parameter, but AWS reports only an AMI id, so the saved setting is compared too.
+            let launch_image = saved.images.get(&found.id).unwrap_or(&saved.network.image);
+            let has_desired_image = launch_image == image || instance.image == *image;
+            if !has_desired_image {
                 next.images.insert(found.id.clone(), launch_image.clone());
             }
         }
@@ -105,10 +113,9 @@ impl NodeTransition {
             if !instance.running || !has_volume(found, observed) {
                 absent.push(node.name.clone());
             }
-            if instance.instance_type != *instance_type
-                || next.images.contains_key(&found.id)
-                || next.replaced.contains(&found.id)
-            {
+            let has_old_image = next.images.contains_key(&found.id);
+            let is_replacement_requested = next.replaced.contains(&found.id);
+            if instance.instance_type != *instance_type || has_old_image || is_replacement_requested {
                 outdated.push(node.name.clone());
             }
         }
@@ -141,6 +148,9 @@ impl NodeTransition {
         let down: Vec<NodeName> = self.leaving.iter().filter(|node| is_down(node)).cloned().collect();
         let network = &self.origin.network;
         let replicas = usize::from(network.replicas);
+
+        // A key's replicas are spread over the zones. At worst, each down node holds one, up to its zone's share.
+        // Retired nodes have already left the ring, and hold none.
         let replicas_per_zone = replicas.div_ceil(before.network.zones.len().max(1));
         let is_down_in_ring =
             |name: &String| !self.origin.retired.contains(name) && down.iter().any(|node| node.as_str() == name);
@@ -148,7 +158,9 @@ impl NodeTransition {
             zone.node_names(&network.region).filter(is_down_in_ring).count().min(replicas_per_zone)
         };
         let replicas_down: usize = network.zones.iter().map(replicas_down_in).sum();
-        if 2 * replicas_down < replicas { down } else { Vec::new() }
+
+        let is_majority_up = 2 * replicas_down < replicas;
+        if is_majority_up { down } else { Vec::new() }
     }
 
     /// The outdated nodes that may be serving, and those that certainly are not.
@@ -161,15 +173,17 @@ impl NodeTransition {
 impl Plan {
     /// Plans one stage: applies all of `desired`, except that only the `replaced` nodes get their new type and image.
     ///
-    /// No target is registered or awaited: it becomes healthy only when its node is in the ring.
-    /// Alarms are written after the last stage too, because their actions depend on the final instance type.
+    /// Load balancer targets and alarms are only deleted here, and are written after the last stage: a target is
+    /// healthy only once its node is in the ring, and an alarm's actions depend on the final instance type.
     #[must_use]
     pub fn stage(desired: &[DesiredResource], observed: &ObservedCluster, replaced: &[NodeName]) -> Self {
+        // The other nodes are given their current instance type, so that the plan leaves them alone.
         let mut desired = desired.to_vec();
-        for resource in
-            desired.iter_mut().filter(|resource| replaced.iter().all(|node| node.as_str() != resource.key.role))
-        {
+        for resource in &mut desired {
             let Spec::Instance(spec) = &mut resource.spec else { continue };
+            if replaced.iter().any(|node| node.as_str() == resource.key.role) {
+                continue;
+            }
             if let Some((_, current)) =
                 live_instances(observed).find(|(found, _)| found.role() == Some(&resource.key.role))
             {
@@ -177,24 +191,29 @@ impl Plan {
             }
         }
 
-        let plan = Self::replacing(&desired, observed, replaced);
-        let stage_steps = plan.steps.iter().enumerate().filter(|(_, step)| {
-            !matches!(step.kind(), Kind::TargetRegistration | Kind::Alarm)
-                || matches!(step.action, StepAction::Delete { .. })
-        });
-        plan.only(&stage_steps.map(|(id, _)| id).collect::<BTreeSet<_>>())
+        Self::replacing(&desired, observed, replaced).filtered(|step| match step.kind() {
+            Kind::TargetRegistration | Kind::Alarm => matches!(step.action, StepAction::Delete { .. }),
+            _ => true,
+        })
     }
 
     /// Returns the plan without the steps for `nodes`, and for the zones that have no other nodes.
     #[doc(hidden)]
     #[must_use]
     pub fn avoiding(&self, nodes: &[NodeName], network: &Network) -> Self {
-        let zones = network.zones().iter().map(|zone| &zone.name);
-        let avoided_zones: Vec<_> = zones
-            .filter(|zone| network.nodes().iter().all(|node| node.zone != **zone || nodes.contains(&node.name)))
-            .collect();
+        let mut avoided_zones = Vec::new();
+        for zone in network.zones() {
+            let mut zone_nodes = network.nodes().iter().filter(|node| node.zone == zone.name);
+            if zone_nodes.all(|node| nodes.contains(&node.name)) {
+                avoided_zones.push(zone.name.as_str());
+            }
+        }
+
         self.filtered(|step| {
-            !is_machine_of(&step.key, nodes) && !avoided_zones.iter().any(|zone| step.key.role.contains(zone.as_str()))
+            // The role of a zone's resource contains the zone's name, as in `private-us-east-1a`.
+            let is_in_avoided_zone = avoided_zones.iter().any(|&zone| step.key.role.contains(zone));
+            let is_avoided = is_in_avoided_zone || is_machine_of(&step.key, nodes);
+            !is_avoided
         })
     }
 
@@ -208,7 +227,8 @@ impl Plan {
         };
         let mut remains = observed.clone();
         remains.found.retain(|found| retired.iter().any(|node| belongs(found, node)));
-        Self::removal(&remains, false)
+        let keep_data = false;
+        Self::removal(&remains, keep_data)
     }
 }
 
@@ -261,17 +281,18 @@ pub(super) fn has_volume(instance: &ObservedResource, observed: &ObservedCluster
 
 /// Reconstructs the zone of `node` from the observed subnets, with just enough nodes to include it.
 fn observed_zone_of(node: &str, network: &Network, observed: &ObservedCluster) -> Option<AwsZoneSpec> {
+    // A node's name is its zone's letter and its number in that zone: `b2` is the second node of `us-east-1b`.
     let (letter, ordinal) = node.split_at_checked(1)?;
     let name = format!("{}{letter}", network.region());
-    let block = |side: &str| {
+    let subnet_cidr = |role_prefix: &str| {
         observed.found.iter().find_map(|found| match &found.spec {
-            Spec::Subnet(subnet) if subnet.zone == name && found.role()?.starts_with(side) => {
+            Spec::Subnet(subnet) if subnet.zone == name && found.role()?.starts_with(role_prefix) => {
                 Some(subnet.cidr.to_string())
             }
             _ => None,
         })
     };
-    let private_cidr = Some(block("private")?);
-    let public_cidr = block("public");
+    let private_cidr = Some(subnet_cidr("private")?);
+    let public_cidr = subnet_cidr("public");
     Some(AwsZoneSpec { name, nodes: ordinal.parse().ok()?, private_cidr, public_cidr })
 }

@@ -144,6 +144,7 @@ impl ProcessPlan {
                 Some(ObservedProcess::NotSeen { why }) => {
                     Err(ProcessBlocker::NotSeen { node: node.name.clone(), why: why.clone() })
                 }
+                // Once the ring has been formed, the usual reason for an absent node, "never started", may be untrue.
                 Some(ObservedProcess::Absent) if observation.formed => {
                     Ok((ProcessAction::Start, "it has no data directory".to_owned()))
                 }

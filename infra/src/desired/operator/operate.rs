@@ -22,12 +22,18 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let zones = &scope.network.existing().zones;
 
     let subnets = zones.values().filter_map(|zone| zone.private_subnet.as_ref());
-    // Terraform cannot tag an instance's interface. The launch still needs the cluster's subnet and security groups.
+    // A launch may use these resources although they lack the cluster's tag: Terraform cannot tag an instance's
+    // interface, for example. The launch still needs the cluster's subnet and security groups.
     let mut untagged = vec!["network-interface/*".to_owned(), "volume/*".to_owned()];
     untagged.extend(subnets.map(|id| format!("subnet/{id}")));
-    if !draft.image.starts_with("/aws/service/ami-amazon-linux") {
-        untagged.push(format!("image/{}", if draft.image.starts_with('/') { "*" } else { &draft.image }));
+    // `LaunchAmazonImages` below covers Amazon Linux. Any other SSM parameter may resolve to any image id.
+    let is_amazon_linux = draft.image.starts_with("/aws/service/ami-amazon-linux");
+    if !is_amazon_linux {
+        let is_parameter = draft.image.starts_with('/');
+        let image_id = if is_parameter { "*" } else { &draft.image };
+        untagged.push(format!("image/{image_id}"));
     }
+
     vec![
         scope
             .on_new("CreateWithClusterTag")
@@ -37,7 +43,7 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
         scope.on_tagged("ChangeInstancesAndVolumes", "ec2", INSTANCE_CHANGES),
         scope.on_tagged("ChangeCertificates", "acm", CERTIFICATE_CHANGES),
         Statement::new("Launch", untagged.iter().map(|resource| scope.ec2_arn(resource))).allow("ec2", "RunInstances"),
-        // Only images and their snapshots have an owner.
+        // Despite the `*`, this matches only images and their snapshots, because nothing else has `ec2:Owner`.
         Statement::new("LaunchAmazonImages", ["*"]).allow("ec2", "RunInstances").when(
             "StringEquals",
             "ec2:Owner",
@@ -62,10 +68,10 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
 
 fn alerts(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let [alarms, topic] = scope.alerts();
-    // An alarm can name any instance, so it may reboot and recover, but neither stop nor terminate.
+    // An alarm can act on any instance in the account, so `re*` allows only reboot and recover, not stop or terminate.
     let actions = ["sns:*", "automate:*:ec2:re*"].map(|action| format!("arn:{}:{action}", scope.network.partition()));
     vec![
-        // An alarm names its instance, and is replaced with it.
+        // Replacing an instance rewrites its alarms, because they contain its id.
         Statement::new("WriteAlarms", [&alarms]).allow("cloudwatch", "PutMetricAlarm").when(
             "ForAllValues:StringLike",
             "cloudwatch:AlarmActions",
@@ -74,7 +80,7 @@ fn alerts(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("ChangeAlarms", [alarms])
             .allow("cloudwatch", "DeleteAlarms TagResource UntagResource")
             .condensed_to("cloudwatch:*Resource"),
-        // SNS drops an unconfirmed subscription, and the next `up` restores it, even if that is a repair.
+        // SNS drops a subscription that is not confirmed in time, and any later `kvctl cluster up` subscribes again.
         Statement::new("RestoreSubscription", [topic]).allow("sns", "Subscribe").condensed_to("sns:*"),
     ]
 }
@@ -150,6 +156,8 @@ pub(super) fn shared_secrets(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .condensed_to("secretsmanager:*"),
     ];
 
+    // `kvctl cluster share` may also need a customer's KMS key, and the SSM parameters in which release 0.3.0 stored
+    // the secrets.
     if scope.shared {
         let parameters = scope.regional_arn("ssm", &format!("parameter{}/*", scope.network.shared_path()));
         // `share --kms-key` takes any key or alias, so the key is limited by what it encrypts.

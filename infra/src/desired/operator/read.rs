@@ -30,10 +30,13 @@ const BUCKET_READS: &str = "GetAccelerateConfiguration GetBucketAcl GetBucketCOR
 
 pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let [alarms, topic] = scope.alerts();
-    // Not the whole artifact bucket, because it may hold backups.
+    // A reader gets only the binaries in the artifact bucket, because the bucket may also hold backups.
     let objects = [("artifacts", "kvnode/*"), ("state", "state.json")];
-    // Terraform waits until its change has reached all name servers.
+    // Terraform polls the Route 53 change until it has reached all name servers.
     let dns = scope.hosted_zone().into_iter().flat_map(|zone| [zone, scope.arn("route53", "", "", "change/*")]);
+    let owns_profile = scope.network.existing().instance_profile.is_none();
+    let profile_reads = if owns_profile { "ListInstanceProfileTags" } else { "" };
+    let existing_topic = scope.network.draft().alerts.iter().filter(|recipient| recipient.starts_with("arn:"));
 
     vec![
         Statement::new("ListResources", ["*"])
@@ -49,10 +52,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         scope.on_tagged("ReadInstances", "ec2", "DescribeInstanceAttribute GetConsoleOutput"),
         Statement::new("ReadRoles", scope.own_identities())
             .allow("iam", "GetRolePolicy ListAttachedRolePolicies ListInstanceProfilesForRole ListRolePolicies")
-            .allow(
-                "iam",
-                if scope.network.existing().instance_profile.is_none() { "ListInstanceProfileTags" } else { "" },
-            )
+            .allow("iam", profile_reads)
             .condensed_to("iam:List*"),
         Statement::new("ReadBucketSettings", scope.own_buckets()).allow("s3", BUCKET_READS).condensed_to("s3:*"),
         Statement::new("ReadTerraformBucketSettings", [scope.terraform_bucket()])
@@ -70,13 +70,10 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("ReadAlertTopic", [topic])
             .allow("sns", "GetSubscriptionAttributes GetTopicAttributes ListSubscriptionsByTopic ListTagsForResource")
             .condensed_to("sns:*"),
-        Statement::new(
-            "CheckExistingTopic",
-            scope.network.draft().alerts.iter().filter(|text| text.starts_with("arn:")),
-        )
-        .allow("sns", "GetTopicAttributes ListSubscriptionsByTopic"),
+        Statement::new("CheckExistingTopic", existing_topic)
+            .allow("sns", "GetTopicAttributes ListSubscriptionsByTopic"),
         Statement::new("ResolveImage", image_parameters(scope)).allow("ssm", "GetParameter"),
-        // Terraform passes an image's id to this action for instances.
+        // Terraform calls this action with an image's id in place of an instance's, hence the odd ARN.
         Statement::new("ReadImageFirmware", [scope.ec2_arn("instance/ami-*")]).allow("ec2", "GetInstanceUefiData"),
         Statement::new("ReadDns", dns)
             .allow("route53", "GetChange GetHostedZone ListResourceRecordSets")
@@ -84,16 +81,20 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     ]
 }
 
+/// Returns the ARNs of the SSM parameters that may hold the id of the nodes' image.
 fn image_parameters(scope: &PolicyScope<'_>) -> Vec<String> {
     let image = &scope.network.draft().image;
+    // AWS's public parameters have no account in their ARNs.
     let mut arns = vec![scope.arn("ssm", scope.network.region(), "", "parameter/aws/service/*")];
-    if image.starts_with('/') && !image.starts_with("/aws/service/") {
+    let is_own_parameter = image.starts_with('/') && !image.starts_with("/aws/service/");
+    if is_own_parameter {
         arns.push(scope.regional_arn("ssm", &format!("parameter{image}")));
     }
     arns
 }
 
-/// The provider decrypts every parameter that it refreshes, and the state holds the load balancer's key.
+/// Returns the additional statements that `terraform plan` needs. They expose secrets: Terraform decrypts every SSM
+/// parameter that it refreshes, and its state holds the load balancer's private key.
 pub(super) fn terraform_plan(scope: &PolicyScope<'_>) -> Vec<Statement> {
     vec![
         Statement::new("ReadTerraformState", [scope.terraform_object("*")]).allow("s3", "GetObject"),

@@ -22,6 +22,9 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
 }
 
 fn identities(scope: &PolicyScope<'_>) -> Vec<Statement> {
+    let owns_profile = scope.network.existing().instance_profile.is_none();
+    let profile_changes = if owns_profile { PROFILE_CHANGES } else { "" };
+
     let roles = scope.own_roles();
     let grants = match &scope.network.draft().permissions_boundary {
         Some(boundary) => Statement::new("WriteRolesWithinBoundary", roles).when(
@@ -35,7 +38,7 @@ fn identities(scope: &PolicyScope<'_>) -> Vec<Statement> {
         grants.allow("iam", ROLE_GRANTS).condensed_to("iam:*RolePolicy"),
         Statement::new("MaintainRoles", scope.own_identities())
             .allow("iam", "DeleteRole DeleteRolePolicy DetachRolePolicy TagRole UntagRole")
-            .allow("iam", if scope.network.existing().instance_profile.is_none() { PROFILE_CHANGES } else { "" })
+            .allow("iam", profile_changes)
             .condensed_to("iam:*InstanceProfile"),
     ]
 }
@@ -56,16 +59,19 @@ fn buckets(scope: &PolicyScope<'_>) -> Vec<Statement> {
     ]
 }
 
+/// Returns the statements for creating and deleting the VPC. A cluster in an existing VPC needs none.
 fn vpc(scope: &PolicyScope<'_>) -> Vec<Statement> {
     if scope.network.vpc_id().is_some() {
         return Vec::new();
     }
     vec![
-        // A VPC's default group has no tags, and the VPC has no id yet.
+        // AWS creates a VPC's default security group without tags. The right to tag it cannot be limited to the VPC,
+        // whose id is unknown when the policy is written.
         scope.tag_unnamed("TagUnnamedGroups", "security-group"),
         scope.on_new("CreateVpc").allow("ec2", "CreateVpc"),
         scope.on_tagged("DeleteVpc", "ec2", "DeleteVpc"),
-        // EC2 associates an endpoint's private hosted zone on the caller's behalf.
+        // EC2 associates an endpoint's private hosted zone on the caller's behalf. Only an offline cluster has such
+        // endpoints; for others the statement has no resource and is omitted.
         Statement::new("ResolveEndpoints", scope.network.is_offline().then_some("*"))
             .allow("route53", "AssociateVPCWithHostedZone"),
     ]

@@ -33,9 +33,10 @@ impl StepGraph<'_, '_> {
                 Ok(order) => return order,
                 Err(cycle) => {
                     for step in &cycle {
-                        self.after[*step].retain(|dependency| !(cycle.contains(dependency) && *dependency > *step));
+                        // Within the cycle, only edges to lower indexes are kept, because those alone cannot form a
+                        // cycle.
+                        self.after[*step].retain(|dependency| dependency < step || !cycle.contains(dependency));
                         self.soft_after[*step].clear();
-                        self.after[*step].remove(step);
                     }
                 }
             }

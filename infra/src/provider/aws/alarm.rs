@@ -38,7 +38,11 @@ pub(super) async fn observe(
     let mut all = Vec::new();
     for batch in alarms.chunks(CONCURRENT_READS) {
         let tags = try_join_all(batch.iter().map(|alarm| read_tags(clients, alarm))).await?;
-        all.extend(batch.iter().zip(tags).filter_map(|(alarm, tags)| Some(to_observed(alarm, tags?))));
+        for (alarm, tags) in batch.iter().zip(tags) {
+            // The tags are `None` if the alarm was deleted after it was listed.
+            let Some(tags) = tags else { continue };
+            all.push(to_observed(alarm, tags));
+        }
     }
     Ok(all)
 }
@@ -65,12 +69,15 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
     let text = |text: Option<&str>| text.unwrap_or_default().to_owned();
     let count = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
 
+    // A dimension that names an AWS resource becomes a reference to it. The others are kept as text.
     let mut watched = None;
     let mut dimensions = BTreeSet::new();
     for (name, value) in alarm.dimensions().iter().filter_map(|dimension| dimension.name().zip(dimension.value())) {
         match RESOURCE_DIMENSIONS.into_iter().find(|(_, known)| *known == name) {
             Some((kind, _)) => watched = Some((kind, Reference::Id(watched_id(alarm, kind, value)))),
-            None => dimensions.extend([format!("{name}={value}")]),
+            None => {
+                dimensions.insert(format!("{name}={value}"));
+            }
         }
     }
 
@@ -78,6 +85,7 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
         metric: text(alarm.metric_name()),
         statistic: alarm.statistic().map(ToString::to_string).unwrap_or_default(),
         comparison: alarm.comparison_operator().map(ToString::to_string).unwrap_or_default(),
+        // Parsing the float's text yields an integer only if it is a whole number, as all desired thresholds are.
         threshold: alarm.threshold.and_then(|threshold| threshold.to_string().parse().ok()),
         period_seconds: count(alarm.period),
         periods: count(alarm.evaluation_periods),
@@ -113,7 +121,8 @@ fn to_sdk_tags(tags: &Tags) -> Vec<Tag> {
 }
 
 pub(super) async fn create(cx: ResourceContext<'_>, spec: &Alarm, _token: &str) -> Result<String, CloudFailure> {
-    // The first data must not end the warm-up: a node that waits for the ring reports that it is not ready.
+    // The alarm waits out its whole warm-up period even if data arrives earlier, because a new node reports "not ready"
+    // until it has joined the ring.
     let warm_up = WarmUpConfiguration::builder()
         .warm_up_period_duration_in_minutes(WARM_UP_MINUTES)
         .only_start_evaluating_after_warm_up_period_ends(true)
@@ -127,6 +136,7 @@ async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfig
     let mut dimensions: Vec<(&str, &str)> = spec.dimensions.iter().filter_map(|pair| pair.split_once('=')).collect();
     if let Some((kind, reference)) = &spec.watched {
         let id = cx.resolve(PUT, reference)?;
+        // CloudWatch identifies a load balancer by the end of its ARN, and any other resource by its whole id.
         let value = id.split_once(LOAD_BALANCER_MARKER).map_or(id, |(_, suffix)| suffix);
         if let Some((_, name)) = RESOURCE_DIMENSIONS.iter().find(|(known, _)| known == kind) {
             dimensions.push((*name, value));
@@ -171,8 +181,11 @@ pub(super) async fn configure(
     spec: &Alarm,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    if changes.unwrap_or_default().iter().any(|change| !change.field.starts_with("tag ")) {
-        put(cx, spec, None).await?;
+    let settings_differ = changes.unwrap_or_default().iter().any(|change| !change.field.starts_with("tag "));
+    if settings_differ {
+        // Only a new alarm gets a warm-up period.
+        let warm_up = None;
+        put(cx, spec, warm_up).await?;
     }
     if tags_differ(changes) {
         let alarm = find_by_name(cx.clients, id).await?.ok_or_else(|| not_found(TAG, id))?;

@@ -55,9 +55,13 @@ pub async fn check_topic(clients: &AwsClients, arn: &str) -> Result<Option<Topic
         return Ok(Some(TopicProblem::Missing));
     };
     let attributes = response.attributes.unwrap_or_default();
+
+    // CloudWatch cannot publish to a topic that is encrypted with the AWS managed key.
     if attributes.get("KmsMasterKeyId").is_some_and(|key| key.ends_with("alias/aws/sns")) {
         return Ok(Some(TopicProblem::ManagedKey));
     }
+
+    // A policy that is missing or cannot be parsed proves no problem, so it is skipped.
     let policy = attributes.get("Policy").and_then(|text| serde_json::from_str(text).ok());
     if policy.is_some_and(|policy| !may_admit_cloudwatch(&policy)) {
         return Ok(Some(TopicProblem::Forbidden));

@@ -17,6 +17,8 @@ use crate::provider::{CloudFailure, FailureClass};
 
 /// Maximum attempts of a retried call. The delays between them total 13 to 24 seconds.
 const MAX_ATTEMPTS: u32 = 7;
+/// Jitter lengthens a delay by one of this many evenly spaced fractions of it.
+const JITTER_STEPS: u8 = 8;
 /// The first retry delay, which doubles after each attempt.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -114,8 +116,9 @@ impl AwsClients {
             match self.call(action, effect, call()).await {
                 Err(failure) if tries < MAX_ATTEMPTS && classes.contains(&failure.class) => {
                     // Derive jitter from the call count, so that concurrent callers do not retry together.
-                    let jitter = u32::try_from(self.log().count() % 8).unwrap_or(0);
-                    pause(wait + wait / 8 * jitter).await;
+                    let jitter_step = u32::try_from(self.log().count() % usize::from(JITTER_STEPS)).unwrap_or(0);
+                    let jitter = wait / u32::from(JITTER_STEPS) * jitter_step;
+                    pause(wait + jitter).await;
                     wait *= 2;
                     tries += 1;
                 }

@@ -233,14 +233,17 @@ async fn profile_exists(name: &str) -> bool {
 /// Follows `source_profile` to a role that needs an MFA code. The SDK ignores `mfa_serial`, so STS denies that role.
 #[expect(clippy::default_trait_access, reason = "aws-config does not export these types")]
 async fn find_mfa_profile(selected: Option<String>) -> Option<String> {
+    // The defaults are the real file system, environment and profile files. The result only improves an error message,
+    // so a failure to load them is ignored.
     let selected = selected.map(Into::into);
     let profiles =
         aws_config::profile::load(&Default::default(), &Default::default(), &Default::default(), selected).await;
     let profiles = profiles.ok()?;
     let first = profiles.get_profile(profiles.selected_profile());
-    // The limit ends a cycle of profiles.
+
+    // Profiles may refer to each other in a cycle, so the walk visits no more than there are.
     std::iter::successors(first, |profile| profiles.get_profile(profile.get("source_profile")?))
         .take(profiles.profiles().count())
-        .find(|profile| profile.get("role_arn").and(profile.get("mfa_serial")).is_some())
+        .find(|profile| profile.get("role_arn").is_some() && profile.get("mfa_serial").is_some())
         .map(|profile| profile.name().to_owned())
 }

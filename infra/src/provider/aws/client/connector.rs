@@ -105,8 +105,9 @@ pub(crate) fn build_client(
     }
     let tls = TlsContext::builder().with_trust_store(store).build().map_err(std::io::Error::other)?;
 
-    let has_remote_proxy = loopback_only && names_remote_proxy(|name| std::env::var(name).ok());
-    let proxy = if has_remote_proxy { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
+    // A remote proxy would carry even requests for loopback off this machine.
+    let must_bypass_proxy = loopback_only && names_remote_proxy(|name| std::env::var(name).ok());
+    let proxy = if must_bypass_proxy { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
     // The client's builder has no proxy setting; the SDK builds its own default client this way.
     let inner = Builder::new().build_with_connector_fn(move |settings, components| {
         let mut connector = Connector::builder().tls_provider(Provider::Rustls(CryptoMode::Ring));
@@ -128,7 +129,7 @@ impl HttpClient for GatedClient {
 impl HttpConnector for GatedConnector {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
         if self.gate.loopback_only && !is_loopback(request.uri()) {
-            let host = request.uri().split('/').nth(2).unwrap_or_default().to_owned();
+            let host = uri_authority(request.uri()).to_owned();
             return HttpConnectorFuture::ready(Err(ConnectorError::user(NotLoopback { host }.into())));
         }
         let inner = self.inner.clone();
@@ -139,6 +140,11 @@ impl HttpConnector for GatedConnector {
             inner.call(request).await
         })
     }
+}
+
+/// Returns the `host:port` part of `scheme://host:port/path`.
+fn uri_authority(uri: &str) -> &str {
+    uri.split('/').nth(2).unwrap_or_default()
 }
 
 /// Whether the environment names a proxy on another machine, through which even requests to loopback would leave.
@@ -154,12 +160,12 @@ fn names_remote_proxy(variable: impl Fn(&str) -> Option<String>) -> bool {
 #[doc(hidden)]
 #[must_use]
 pub fn is_loopback(uri: &str) -> bool {
-    let authority = uri.split('/').nth(2).unwrap_or_default();
+    let authority = uri_authority(uri);
     let host = match authority.strip_prefix('[') {
-        Some(rest) => rest.split(']').next().unwrap_or_default(),
+        Some(ipv6_and_port) => ipv6_and_port.split(']').next().unwrap_or_default(),
         None => authority.rsplit_once(':').map_or(authority, |(host, _)| host),
     };
-    // A bucket's name may stand before the host.
+    // S3 may put a bucket's name before the host, as in `bucket.localhost`.
     host == "localhost"
         || host.ends_with(".localhost")
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
