@@ -112,14 +112,16 @@ struct PartialBox {
 
 impl Boxes {
     pub(super) fn of(nodes: Arc<[DecisionNode]>, root: DecisionNodeId) -> Self {
+        // The last argument only sets the width of addresses, so either family will do for the family bit.
         let family_intervals = field_intervals(&nodes, root, FAMILY, AddressFamily::V4);
 
         // IPv4 is pushed last, so that its boxes come first.
         let mut stack = Vec::new();
         for family in [AddressFamily::V6, AddressFamily::V4] {
             let family_bit = family as u128;
-            if let Some(interval) =
-                family_intervals.iter().find(|interval| (interval.low..=interval.high).contains(&family_bit))
+            let interval =
+                family_intervals.iter().find(|interval| (interval.low..=interval.high).contains(&family_bit));
+            if let Some(interval) = interval
                 && interval.then != NONE
             {
                 stack.push(PartialBox { family, settled: Vec::new(), rest: interval.then });

@@ -18,6 +18,11 @@ const TERMINAL_VARIABLE: u16 = u16::MAX;
 
 /// The initial size of a hash table; a power of two. Most sets consist of a few rules.
 const INITIAL_TABLE_SLOTS: usize = 256;
+const TABLE_GROWTH_FACTOR: usize = 4;
+/// Marks a free slot of the unique table, which never holds a terminal.
+const FREE_SLOT: DecisionNodeId = NONE;
+/// The variable in the cache key of an operation that depends only on its two sets.
+const NO_VARIABLE: u16 = 0;
 
 /// Tests one bit, which selects the set that the rest of the packet must be in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -75,7 +80,7 @@ impl SetOperation {
 /// An arena in which many sets share one node list, with cached results of the operations on them.
 pub(super) struct Diagram {
     nodes: Vec<DecisionNode>,
-    /// A hash table from node content to id. 0 marks a free slot, because terminals are never looked up.
+    /// A hash table from node content to id.
     unique_table: Vec<DecisionNodeId>,
     caches: [OperationCache; 3],
 }
@@ -83,7 +88,7 @@ pub(super) struct Diagram {
 impl Diagram {
     pub(super) fn new() -> Self {
         let caches = [OperationCache::new(), OperationCache::new(), OperationCache::new()];
-        Self { nodes: TERMINALS.to_vec(), unique_table: vec![0; INITIAL_TABLE_SLOTS], caches }
+        Self { nodes: TERMINALS.to_vec(), unique_table: vec![FREE_SLOT; INITIAL_TABLE_SLOTS], caches }
     }
 
     pub(super) fn nodes(&self) -> &[DecisionNode] {
@@ -102,13 +107,14 @@ impl Diagram {
 
         let node = DecisionNode { variable, zero, one };
         let slot = self.slot_of(&node);
-        if self.unique_table[slot] != 0 {
+        if self.unique_table[slot] != FREE_SLOT {
             return self.unique_table[slot];
         }
         let id = DecisionNodeId::try_from(self.nodes.len()).expect("invariant: memory runs out long before 2^32 nodes");
         self.unique_table[slot] = id;
         self.nodes.push(node);
-        if self.nodes.len() * 2 > self.unique_table.len() {
+        let is_over_half_full = self.nodes.len() * 2 > self.unique_table.len();
+        if is_over_half_full {
             self.grow_unique_table();
         }
         id
@@ -118,14 +124,14 @@ impl Diagram {
     fn slot_of(&self, node: &DecisionNode) -> usize {
         let mask = self.unique_table.len() - 1;
         let mut slot = hash_key((node.variable, node.zero, node.one)) & mask;
-        while self.unique_table[slot] != 0 && self.nodes[self.unique_table[slot] as usize] != *node {
+        while self.unique_table[slot] != FREE_SLOT && self.nodes[self.unique_table[slot] as usize] != *node {
             slot = (slot + 1) & mask;
         }
         slot
     }
 
     fn grow_unique_table(&mut self) {
-        self.unique_table = vec![0; self.unique_table.len() * 4];
+        self.unique_table = vec![FREE_SLOT; self.unique_table.len() * TABLE_GROWTH_FACTOR];
         for (id, node) in (0..).zip(&self.nodes).skip(TERMINALS.len()) {
             let slot = self.slot_of(node);
             self.unique_table[slot] = id;
@@ -188,7 +194,7 @@ impl Diagram {
         // Both orders of a commutative operation share one cache entry.
         let swap = operation != SetOperation::Difference && right < left;
         let (left, right) = if swap { (right, left) } else { (left, right) };
-        if let Some(result) = self.caches[operation as usize].get((0, left, right)) {
+        if let Some(result) = self.caches[operation as usize].get((NO_VARIABLE, left, right)) {
             return result;
         }
 
@@ -200,17 +206,18 @@ impl Diagram {
         let zero = self.combine(operation, left_zero, right_zero);
         let one = self.combine(operation, left_one, right_one);
         let result = self.node(variable, zero, one);
-        self.caches[operation as usize].put((0, left, right), result);
+        self.caches[operation as usize].put((NO_VARIABLE, left, right), result);
         result
     }
 
     /// Returns the union of many sets, merged pairwise. It is fastest if adjacent sets are similar.
     pub(super) fn union_of(&mut self, mut sets: Vec<DecisionNodeId>) -> DecisionNodeId {
         while sets.len() > 1 {
-            sets = sets
-                .chunks(2)
-                .map(|pair| self.combine(SetOperation::Union, pair[0], *pair.last().unwrap_or(&NONE)))
-                .collect();
+            let merge = |pair: &[DecisionNodeId]| {
+                let second = pair.get(1).copied().unwrap_or(NONE);
+                self.combine(SetOperation::Union, pair[0], second)
+            };
+            sets = sets.chunks(2).map(merge).collect();
         }
         sets.pop().unwrap_or(NONE)
     }
@@ -285,6 +292,7 @@ impl OperationCache {
         Self { slots: vec![None; INITIAL_TABLE_SLOTS], taken: 0 }
     }
 
+    /// Finds the key's slot, or the free slot for it, by linear probing. The table's size is a power of two.
     fn slot_of(&self, key: CacheKey) -> usize {
         let mask = self.slots.len() - 1;
         let mut slot = hash_key(key) & mask;
@@ -299,8 +307,9 @@ impl OperationCache {
     }
 
     fn put(&mut self, key: CacheKey, result: DecisionNodeId) {
-        if self.taken * 2 > self.slots.len() {
-            let wider = vec![None; self.slots.len() * 4];
+        let is_over_half_full = self.taken * 2 > self.slots.len();
+        if is_over_half_full {
+            let wider = vec![None; self.slots.len() * TABLE_GROWTH_FACTOR];
             for entry in std::mem::replace(&mut self.slots, wider).into_iter().flatten() {
                 let slot = self.slot_of(entry.0);
                 self.slots[slot] = Some(entry);

@@ -87,13 +87,14 @@ pub(super) const fn max_value(bits: u16) -> u128 {
     }
 }
 
-/// Returns the subset of `then` in which this field lies in `range`. `then` must test only later fields.
+/// Returns the subset of `later_fields` in which a field lies in `range`. The field consists of `bits` variables from
+/// `first_variable` on, and `later_fields` must test only variables after them.
 pub(super) fn restrict_to_range(
     diagram: &mut Diagram,
-    first: u16,
+    first_variable: u16,
     bits: u16,
     range: &RangeInclusive<u128>,
-    then: DecisionNodeId,
+    later_fields: DecisionNodeId,
 ) -> DecisionNodeId {
     let low = *range.start();
     let high = *range.end();
@@ -101,23 +102,25 @@ pub(super) fn restrict_to_range(
         return NONE;
     }
     if low == 0 && high == max_value(bits) {
-        return then;
+        return later_fields;
     }
 
     // The most significant bit splits the range in two, and each part is a range of the remaining bits.
     let half = max_value(bits) / 2 + 1;
     let lower = if low < half {
-        restrict_to_range(diagram, first + 1, bits - 1, &(low..=high.min(half - 1)), then)
+        let in_lower_half = low..=high.min(half - 1);
+        restrict_to_range(diagram, first_variable + 1, bits - 1, &in_lower_half, later_fields)
     } else {
         NONE
     };
     let upper = if high >= half {
-        restrict_to_range(diagram, first + 1, bits - 1, &(low.max(half) - half..=high - half), then)
+        let in_upper_half = low.saturating_sub(half)..=high - half;
+        restrict_to_range(diagram, first_variable + 1, bits - 1, &in_upper_half, later_fields)
     } else {
         NONE
     };
 
-    diagram.node(first, lower, upper)
+    diagram.node(first_variable, lower, upper)
 }
 
 /// Returns the value and bit width of each field, in the order of [`DIMENSIONS`].
@@ -125,8 +128,8 @@ fn field_values(packet: &Packet) -> [(u128, u16); 6] {
     let family = AddressFamily::of(packet.source);
     let bits = family.address_bits();
     [
-        (if family == AddressFamily::V4 { 0 } else { 1 }, 1),
-        (packet.protocol.into(), 8),
+        (if family == AddressFamily::V4 { 0 } else { 1 }, FAMILY.bits),
+        (packet.protocol.into(), PROTOCOL.bits),
         (address_to_bits(packet.source), bits),
         (address_to_bits(packet.destination), bits),
         (packet.destination_port.into(), PORT_BITS),
@@ -144,7 +147,8 @@ pub(super) fn contains_packet(nodes: &[DecisionNode], root: DecisionNodeId, pack
     for (dimension, (value, bits)) in DIMENSIONS.into_iter().zip(values) {
         while dimension.contains(node_of(nodes, id).variable) {
             let node = node_of(nodes, id);
-            let shift = bits.saturating_sub(1 + node.variable - dimension.first);
+            let bits_from_top = node.variable - dimension.first;
+            let shift = bits.saturating_sub(bits_from_top + 1);
             id = if (value >> shift) & 1 == 0 { node.zero } else { node.one };
         }
     }

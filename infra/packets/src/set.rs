@@ -214,6 +214,7 @@ fn restrict_to_networks(
     then: DecisionNodeId,
 ) -> DecisionNodeId {
     let mut nets: Vec<&IpNet> = nets.iter().filter(|net| AddressFamily::of(net.addr()) == family).collect();
+    // The union is fastest if similar networks are adjacent.
     nets.sort();
     let mut set_of = |net: &IpNet| {
         let bits = if family == AddressFamily::V4 { 32 } else { 128 };

@@ -65,12 +65,19 @@ fn preferences() -> Vec<Vec<PacketBlock>> {
     let of_protocol = |protocol: u8| PacketBlock { protocols: protocol..=protocol, ..any() };
     let from = |nets: Vec<IpNet>| vec![PacketBlock { sources: nets, ..any() }];
     let to = |nets: Vec<IpNet>| vec![PacketBlock { destinations: nets, ..any() }];
-    let icmp_message = |protocol, kind| PacketBlock { destination_ports: kind..=kind, ..of_protocol(protocol) };
+    // An ICMP packet has its type and code in the place of the destination port.
+    let icmp_message = |protocol, type_and_code| PacketBlock {
+        destination_ports: type_and_code..=type_and_code,
+        ..of_protocol(protocol)
+    };
     let to_nonzero_port = |protocol| PacketBlock { destination_ports: 1..=u16::MAX, ..of_protocol(protocol) };
     let from_client_port =
         |protocol| PacketBlock { source_ports: PREFERRED_SOURCE_PORT..=PREFERRED_SOURCE_PORT, ..of_protocol(protocol) };
+
+    let (first_unicast, last_unicast) = UNICAST_V4;
+    let min_prefix_len = 0;
     let unicast: Vec<IpNet> =
-        Ipv4Subnets::new(UNICAST_V4.0, UNICAST_V4.1, 0).map(IpNet::V4).chain(hosts_v6()).collect();
+        Ipv4Subnets::new(first_unicast, last_unicast, min_prefix_len).map(IpNet::V4).chain(hosts_v6()).collect();
 
     let mut ranked = vec![
         vec![of_protocol(TCP)],
@@ -96,14 +103,19 @@ fn all_addresses_of(family: AddressFamily) -> Vec<IpNet> {
     all_addresses().into_iter().filter(|net| AddressFamily::of(net.addr()) == family).collect()
 }
 
+/// Picks a low value for each field in turn, among the packets that the earlier picks leave (an interval's `then`). The
+/// source port is instead the one nearest to a typical client port.
 fn lowest_packet(diagram: &Diagram, set: DecisionNodeId) -> Option<Packet> {
     let nodes = diagram.nodes();
+    // The family is not known yet, but the last argument matters only for address fields.
     let family_bit = *field_intervals(nodes, set, FAMILY, AddressFamily::V4).first()?;
     let family = if family_bit.low == 0 { AddressFamily::V4 } else { AddressFamily::V6 };
+
     let protocol = *field_intervals(nodes, family_bit.then, PROTOCOL, family).first()?;
     let (source, rest) = first_host_address(&field_intervals(nodes, protocol.then, SOURCE, family))?;
     let (destination, rest) = first_host_address(&field_intervals(nodes, rest, DESTINATION, family))?;
     let destination_ports = *field_intervals(nodes, rest, DESTINATION_PORT, family).first()?;
+
     let has_ports = protocol.low == u128::from(TCP) || protocol.low == u128::from(UDP);
     let preferred_port = if has_ports { PREFERRED_SOURCE_PORT } else { 0 };
     let source_port =

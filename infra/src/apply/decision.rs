@@ -10,6 +10,21 @@ use crate::observed::ResourceStatus;
 use crate::provider::FailureClass;
 use crate::resource::Kind;
 
+/// The first and the longest delay of an exponential backoff.
+#[derive(Clone, Copy)]
+struct BackoffRange {
+    first_ms: u64,
+    max_ms: u64,
+}
+
+const NOT_FOUND_BACKOFF: BackoffRange = BackoffRange { first_ms: 1_000, max_ms: 4_000 };
+const THROTTLED_BACKOFF: BackoffRange = BackoffRange { first_ms: 1_000, max_ms: 20_000 };
+const PROPAGATION_BACKOFF: BackoffRange = BackoffRange { first_ms: 500, max_ms: 5_000 };
+const TRANSIENT_BACKOFF: BackoffRange = BackoffRange { first_ms: 500, max_ms: 10_000 };
+
+const FIRST_LOOKUP_DELAY_MS: u64 = 500;
+const MAX_LOOKUP_DELAY_DOUBLINGS: u32 = 4;
+
 /// The kind of operation that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationKind {
@@ -57,6 +72,7 @@ pub fn decide_after_failure(
     history: RetryHistory,
     limits: &ApplyLimits,
 ) -> RetryDecision {
+    let not_found_responses_needed = limits.gone_voices;
     match (operation, class) {
         (
             _,
@@ -68,11 +84,12 @@ pub fn decide_after_failure(
         ) => RetryDecision::Stop,
         (OperationKind::Create, FailureClass::Unknown | FailureClass::Exists) => RetryDecision::Find,
         // AWS is eventually consistent: a single "not found" may only mean that a new resource is not visible yet.
-        (OperationKind::Delete, FailureClass::Gone) if history.attempt < limits.gone_voices => {
-            RetryDecision::Again { after: backoff(history, 1_000, 4_000) }
+        (OperationKind::Delete, FailureClass::Gone) if history.attempt < not_found_responses_needed => {
+            RetryDecision::Again { after: backoff(history, NOT_FOUND_BACKOFF) }
         }
         // Still confirm by polling: a code like `InvalidRoute.NotFound` may refer to another resource.
         (OperationKind::Delete, FailureClass::Gone) => RetryDecision::Poll,
+        // Before each retry, the step asks the cloud which resources block the deletion.
         (OperationKind::Delete, FailureClass::InUse) => {
             match retry_within(history, limits.blocked, limits.in_use_interval) {
                 RetryDecision::Again { after } => RetryDecision::Ask { after },
@@ -80,13 +97,13 @@ pub fn decide_after_failure(
             }
         }
         (_, FailureClass::InUse) => retry_within(history, limits.busy, limits.in_use_interval),
-        (_, FailureClass::Throttled) => retry_within(history, limits.throttled, backoff(history, 1_000, 20_000)),
-        (_, FailureClass::NotYet) => retry_within(history, limits.not_yet, backoff(history, 500, 5_000)),
+        (_, FailureClass::Throttled) => retry_within(history, limits.throttled, backoff(history, THROTTLED_BACKOFF)),
+        (_, FailureClass::NotYet) => retry_within(history, limits.not_yet, backoff(history, PROPAGATION_BACKOFF)),
         // A referenced resource is either too new to be visible or really deleted.
-        (_, FailureClass::Gone) => retry_within(history, limits.invisible, backoff(history, 500, 5_000)),
+        (_, FailureClass::Gone) => retry_within(history, limits.invisible, backoff(history, PROPAGATION_BACKOFF)),
         // All operations except creation are idempotent, so an unknown outcome can be retried.
         (_, FailureClass::Transient | FailureClass::Unknown | FailureClass::Exists) => {
-            retry_within(history, limits.transient, backoff(history, 500, 10_000))
+            retry_within(history, limits.transient, backoff(history, TRANSIENT_BACKOFF))
         }
     }
 }
@@ -106,10 +123,13 @@ pub(super) enum DenialCause {
 /// Returns the action to take after a denial that may not mean a missing permission.
 pub(super) fn decide_after_denial(cause: DenialCause, history: RetryHistory, limits: &ApplyLimits) -> RetryDecision {
     match cause {
+        // A tag added to an existing resource takes a while to reach the policies. The first attempts ignore the time
+        // limit, which waiting behind other steps may have used up.
         DenialCause::LateTag if history.attempt < MIN_LATE_TAG_ATTEMPTS => {
-            RetryDecision::Again { after: backoff(history, 500, 5_000) }
+            RetryDecision::Again { after: backoff(history, PROPAGATION_BACKOFF) }
         }
-        DenialCause::LateTag => retry_within(history, limits.invisible, backoff(history, 500, 5_000)),
+        DenialCause::LateTag => retry_within(history, limits.invisible, backoff(history, PROPAGATION_BACKOFF)),
+        // The resource may be deleted already, and so lack the tag that the policies require.
         DenialCause::RepeatedDeletion => RetryDecision::Poll,
     }
 }
@@ -119,7 +139,7 @@ fn retry_within(history: RetryHistory, limit: Duration, after: Duration) -> Retr
 }
 
 /// Returns a delay that doubles from `first_ms` up to `max_ms` milliseconds, with jitter of 50 to 100 %.
-fn backoff(history: RetryHistory, first_ms: u64, max_ms: u64) -> Duration {
+fn backoff(history: RetryHistory, BackoffRange { first_ms, max_ms }: BackoffRange) -> Duration {
     let doubled = first_ms.saturating_mul(1 << history.attempt.saturating_sub(1).min(16)).min(max_ms);
     let half = doubled / 2;
     Duration::from_millis(half + history.jitter % (doubled - half + 1))
@@ -165,13 +185,15 @@ pub fn decide_after_lookup(
         return LookupDecision::Adopt;
     }
 
+    // A new resource may not be visible yet, so an empty result is believed only after a timeout.
     let timeout = match cause {
         LookupCause::Unknown => limits.soak,
         LookupCause::Exists => limits.invisible,
     };
     if waited < timeout {
-        let doubled = Duration::from_millis(500 << polled.saturating_sub(1).min(4));
-        return LookupDecision::Again { after: doubled.min(timeout - waited) };
+        let doublings = polled.saturating_sub(1).min(MAX_LOOKUP_DELAY_DOUBLINGS);
+        let delay = Duration::from_millis(FIRST_LOOKUP_DELAY_MS << doublings);
+        return LookupDecision::Again { after: delay.min(timeout - waited) };
     }
 
     match cause {
@@ -215,19 +237,15 @@ pub fn decide_readiness(
     waited: Duration,
     limits: &ApplyLimits,
 ) -> ReadyDecision {
-    let wait = |what: String, limit: Duration| match waited < limit {
-        true => ReadyDecision::Again { after: poll_interval(waited), what },
-        false => ReadyDecision::TimedOut { what },
-    };
+    let poll_again = |what: String| ReadyDecision::Again { after: poll_interval(waited), what };
     match condition {
         ResourceStatus::Ready => ReadyDecision::Done,
-        ResourceStatus::Pending { state } => wait(state, limits.ready(kind)),
+        ResourceStatus::Pending { state } if waited < limits.ready(kind) => poll_again(state),
+        ResourceStatus::Pending { state } => ReadyDecision::TimedOut { what: state },
         ResourceStatus::Failed { reason } => ReadyDecision::Broken { reason },
         ResourceStatus::Deleting { state } => ReadyDecision::Leaving { state },
-        ResourceStatus::Gone => match wait("to become visible".to_owned(), limits.invisible) {
-            ReadyDecision::TimedOut { .. } => ReadyDecision::Vanished,
-            other => other,
-        },
+        ResourceStatus::Gone if waited < limits.invisible => poll_again("to become visible".to_owned()),
+        ResourceStatus::Gone => ReadyDecision::Vanished,
     }
 }
 

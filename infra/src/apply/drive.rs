@@ -112,9 +112,9 @@ async fn run_operation<C: Cloud>(cloud: &C, plan: &Plan, command: StepCommand) -
             OperationResult::Made(cloud.create(desired, &command.ids, &token).await)
         }
         (CloudOperation::Find, Some(desired)) => OperationResult::Found(cloud.find(desired, &command.ids).await),
-        (CloudOperation::Configure { id, fresh }, Some(desired)) => {
+        (CloudOperation::Configure { id, fresh: applies_all_settings }, Some(desired)) => {
             let changes = match &step.action {
-                StepAction::Update { changes, .. } if !fresh => Some(changes.as_slice()),
+                StepAction::Update { changes, .. } if !applies_all_settings => Some(changes.as_slice()),
                 _ => None,
             };
             OperationResult::Configured(cloud.configure(&id, desired, changes, &command.ids).await)

@@ -67,6 +67,7 @@ impl Default for ApplyLimits {
             transient: minutes(2),
             not_yet: minutes(2),
             invisible: minutes(1),
+            // A create call with an unknown outcome is repeated if its resource is not found for this long.
             soak: Duration::from_secs(20),
             recreations: 4,
             replacements: 2,
@@ -75,6 +76,7 @@ impl Default for ApplyLimits {
             blocked: minutes(10),
             in_use_interval: Duration::from_secs(4),
             delete_again: Duration::from_secs(15),
+            // A delete call is repeated until the cloud has answered "not found" this many times.
             gone_voices: 3,
             #[cfg(test)]
             disabled_safeguard: None,

@@ -382,10 +382,12 @@ impl<'p> ApplyMachine<'p> {
         let Some(progress) = self.active.remove(&step) else { return };
         let key = &self.plan.steps[step].key;
         if matches!(self.plan.steps[step].action, StepAction::Delete { .. }) {
+            // The key may already name another resource, whose id must stay.
             if self.ids.get(key).is_some_and(|known| *known == id) {
                 Arc::make_mut(&mut self.ids).remove(key);
             }
-            // A resource identified by name or content may be recreated with the same id.
+            // Lookups ignore the ids in `planned_deletions`. A resource that is identified by name or content, not by a
+            // tag, may be recreated with the same id, so that id must be found again.
             if key.kind.identity() != IdentifiedBy::Tag {
                 self.planned_deletions.remove(&(key.kind, id.clone()));
             }
@@ -420,6 +422,8 @@ impl<'p> ApplyMachine<'p> {
         }
     }
 
+    /// Leaves a waiting step of a stopping run to the next run. If that could lose track of a resource, the step is
+    /// scheduled to continue at `at` instead.
     fn defer_or_schedule(&mut self, step: StepId, at: Duration, now: Duration) {
         if !self.active.get(&step).is_some_and(StepProgress::can_defer) {
             self.timers.insert((at, step));
