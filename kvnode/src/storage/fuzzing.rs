@@ -16,14 +16,18 @@ pub(crate) fn fuzz_row_parsers(data: &[u8]) -> bool {
     fuzz_row_names(&Bytes::copy_from_slice(data));
     let mut stored = data.to_vec();
     let checksum = record::checksum(ROW, data);
-    if let Some(field) = stored.get_mut(2..6) {
+    if let Some(field) = stored.get_mut(record::CHECKSUM) {
         field.copy_from_slice(&checksum.to_be_bytes());
     }
     let stored = Bytes::from(stored);
+
+    // Votes are stored as the value of a record, so they have no checksum to correct.
     let votes = proposal::decode(Bytes::copy_from_slice(data));
     if let Some(votes) = &votes {
         assert_eq!(proposal::decode(proposal::encode(votes)).as_ref(), Some(votes));
     }
+
+    // Unlike `||`, `|` runs every parser.
     votes.is_some()
         | fuzz_record_head(&stored)
         | wal::fuzz(data)

@@ -44,6 +44,8 @@ use super::{
 };
 use crate::runtime::worker;
 
+/// For [`Storage::admit`]: a value that is stored by itself, not inside a vote, may have the full length.
+const NO_OVERHEAD_BYTES: usize = 0;
 /// Most bytes of one operation made of several writes, so that a batch stays bounded.
 const MAX_OPERATION_BYTES: usize = 1 << 20;
 
@@ -120,11 +122,14 @@ impl Storage {
         origin: WriteOrigin,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) {
-        let admitted = self.admit(Some(record), origin == WriteOrigin::Client && self.disk_full(), 0);
-        match admitted.map(|()| EncodedRecord::new(keyspace::record_row(partition, key), record)) {
-            Ok(write) => self.submit(Mutation::Write(write), QueueClass::External, Some(Box::new(done))),
-            Err(error) => done(Err(error)),
+        // Only client writes are refused this early. The node's own may use some of the space that it keeps free.
+        let is_full = origin == WriteOrigin::Client && self.disk_full();
+        if let Err(error) = self.admit(Some(record), is_full, NO_OVERHEAD_BYTES) {
+            return done(Err(error));
         }
+
+        let write = EncodedRecord::new(keyspace::record_row(partition, key), record);
+        self.submit(Mutation::Write(write), QueueClass::External, Some(Box::new(done)));
     }
 
     /// Merges several records, not atomically. Succeeds once all are durable; after an error, some of them may be.
@@ -136,16 +141,20 @@ impl Storage {
         self.repair_many(records, None, done);
     }
 
-    /// Like [`Storage::write_many`]. Values that are live at the wall time `now` also replace their erased copies.
+    /// Like [`Storage::write_many`], but can restore values that this node expired too early.
+    ///
+    /// Expiry erases a value by turning it into a tombstone with the same stamp, which an ordinary write does not
+    /// replace. A value that is still live at the wall time `restore_live_at` does. With `None`, nothing is restored.
     pub(crate) fn repair_many(
         &self,
         records: Vec<(PartitionId, Key, Record)>,
-        now: Option<u64>,
+        restore_live_at: Option<u64>,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) {
         let encoded = records.into_iter().map(|(partition, key, record)| {
-            let restores_erased = now.is_some_and(|now| record.version().is_live(now));
-            Ok(EncodedRecord { restores_erased, ..encode(keyspace::record_row(partition, &key), &record)? })
+            let mut write = encode(keyspace::record_row(partition, &key), &record)?;
+            write.restores_erased = restore_live_at.is_some_and(|now| record.version().is_live(now));
+            Ok(write)
         });
         let encoded: Result<Vec<EncodedRecord>, WriteError> = encoded.collect();
         let operations = match encoded {
@@ -153,6 +162,7 @@ impl Storage {
             Ok(writes) => split_into_operations(writes),
             Err(error) => return done(Err(error)),
         };
+
         let joined = JoinedCompletion::new(operations.len(), Box::new(done));
         for writes in operations {
             let joined = Arc::clone(&joined);
@@ -292,10 +302,10 @@ impl Storage {
     pub(crate) fn maintain_space(&self) {
         let shared = self.shared();
         let Some(disk) = &shared.disk else { return };
-        if shared.guard.files.check() {
+        if shared.guard.files.detect_loss() {
             return;
         }
-        // The flusher reports a final error.
+        // Any error but a full disk is fatal. The log records it, and its flusher thread then fails the store.
         if matches!(disk.wal.revive_engine(), Ok(()) | Err(engine::Error::Full)) {
             disk.wal.retry_if_due();
             shared.guard.refill_reserve(shared.store.size_on_disk());
@@ -393,7 +403,8 @@ impl Storage {
         if let Some(done) = operation.done {
             done(Err(error));
         }
-        // These readers saw an earlier submission of the same stamp, not this one.
+        // The refused write never reached the engine, so these readers saw an earlier write with the same stamp. That
+        // write is no longer in flight, so what they read is durable and their reads succeed.
         for waiter in woken {
             waiter(Ok(()));
         }

@@ -178,9 +178,7 @@ impl SharedStore {
             let outcome = outcome.map_err(|reason| ReadError::Failed { reason });
             done(outcome.and_then(|()| shared.check_not_rolled_back(generation)).map(|()| value));
         });
-        if let Err(waiter) = self.in_flight.wait_for(row, stamp, waiter) {
-            waiter(Ok(()));
-        }
+        self.in_flight.call_when_durable(row, stamp, waiter);
     }
 
     /// Returns the store's generation. Take it before reading the engine, to detect a rollback.

@@ -106,6 +106,8 @@ impl StorageCounters {
             refused_disk_full: read(&self.refused_disk_full),
             damaged_reads: read(&self.corrupt_reads),
             refused_hints: read(&self.refused_hints),
+            // These three fields keep their released names. They count values written with a TTL, expired values that
+            // were reclaimed, and collected tombstones.
             ending: read(&self.expiring),
             emptied: read(&self.expired),
             forgotten: read(&self.collected),

@@ -48,16 +48,16 @@ pub(in crate::storage) struct Committer {
     /// When a reopen last failed; none while the engine is up.
     down_since: Option<Instant>,
     /// Dirty marks in the current batch. They are requeued if it fails.
-    marking: BTreeSet<(NodeId, PartitionId)>,
+    uncommitted_dirty_marks: BTreeSet<(NodeId, PartitionId)>,
     /// Number of dirty marks made so far.
-    marks: u64,
+    dirty_mark_count: u64,
     /// The batch that the next step syncs.
     unsynced: Option<UnsyncedBatch>,
     /// The number of operations taken for the current batch.
-    taken: usize,
+    batch_size: usize,
     /// The thread that moves the log to the engine.
     flusher: Option<worker::Thread>,
-    _alarm: FailOnPanic,
+    _fail_on_panic: FailOnPanic,
 }
 
 /// A batch that is visible in the engine but not yet durable.
@@ -93,7 +93,7 @@ impl Worker for Committer {
             self.sync(batch);
         } else if let Some(operations) = self.shared.queue.take() {
             self.shared.set_busy(true);
-            self.taken = operations.iter().map(|operation| operation.mutation.operations()).sum();
+            self.batch_size = operations.iter().map(|operation| operation.mutation.operations()).sum();
             self.apply(operations);
         } else {
             self.close();
@@ -102,7 +102,8 @@ impl Worker for Committer {
 
         // Without a sync to wait for, the batch has ended.
         if self.unsynced.is_none() {
-            if LINGER_BATCH_SIZES.contains(&self.taken) {
+            // A few operations indicate concurrent writers, so a pause lets more of them share the next sync.
+            if LINGER_BATCH_SIZES.contains(&self.batch_size) {
                 clock::pause_thread(self.shared.counters.last_sync().min(MAX_LINGER));
             }
             self.shared.set_busy(false);
@@ -118,14 +119,14 @@ impl Committer {
         let flusher = flusher.map(|flusher| worker::spawn("storage-flush", flusher)).transpose()?;
         let ledger = shared.ledger.lock().clone();
         Ok(Self {
-            _alarm: FailOnPanic(Arc::clone(&shared)),
+            _fail_on_panic: FailOnPanic(Arc::clone(&shared)),
             shared,
             ledger,
             down_since: None,
-            marking: BTreeSet::new(),
-            marks: 0,
+            uncommitted_dirty_marks: BTreeSet::new(),
+            dirty_mark_count: 0,
             unsynced: None,
-            taken: 0,
+            batch_size: 0,
             flusher,
         })
     }
@@ -166,6 +167,7 @@ impl Committer {
 
         let operations = self.refuse_client_data_if_files_are_lost(operations);
         self.reopen_if_down();
+        // `retry_if_due` resumes a stalled flush, and returns whether the engine behind the log is still down.
         let is_engine_down =
             self.down_since.is_some() || self.shared.disk.as_ref().is_some_and(|disk| disk.wal.retry_if_due());
         if is_engine_down {
@@ -179,11 +181,12 @@ impl Committer {
         }
 
         if let Some(disk) = &shared.disk {
-            // A log entry is atomic anyway, and a joined batch spares the tally its list of changes.
+            // A log entry is atomic. Marking the batch as atomic too lets its tally (the row that summarizes the store)
+            // omit the list of changed rows.
             batch.join();
             match disk.wal.make_room(batch.bytes()) {
                 Ok(()) => {}
-                // Nothing was written, so it may be reported as not applied.
+                // Nothing was written yet, so callers get the error which promises that their write had no effect.
                 Err(engine::Error::Full) if shared.guard.is_full() => {
                     return self.reject(&WriteError::BelowFloor, completions);
                 }
@@ -221,10 +224,13 @@ impl Committer {
         }
     }
 
-    /// Documents are still written, because the node must follow the ring for others to be rebuilt from it. That is
-    /// safe: without its files the node comes back under a new id, and no peer relies on the promises of the old one.
+    /// Refuses client data while files of the store are missing, and returns the remaining operations.
+    ///
+    /// Documents are still written, because the node must follow changes of the ring so that other nodes can be rebuilt
+    /// from it. Losing them is safe: without its files the node restarts under a new id.
     fn refuse_client_data_if_files_are_lost(&self, operations: Vec<QueuedOperation>) -> Vec<QueuedOperation> {
-        if !self.shared.guard.files.check_log_paths() {
+        let has_lost_files = self.shared.guard.files.check_log_paths();
+        if !has_lost_files {
             return operations;
         }
         let (refused, rest) = operations.into_iter().partition(|operation| operation.mutation.stores_client_data());
@@ -260,6 +266,7 @@ impl Committer {
 
         let operations = completions.iter().map(|(operation, _)| operation.mutation.operations()).sum();
         self.shared.counters.committed(operations, bytes, written_at.elapsed());
+        // Only a self-test has no batch number. It changes nothing, so there is nothing to publish.
         if let Some(number) = number {
             debug_assert!(
                 self.shared.disk.as_ref().is_none_or(|disk| disk.wal.has_synced(number)),
@@ -288,7 +295,7 @@ impl Committer {
             limits,
             shared.guard.allowance(),
             clock::wall_micros(),
-            self.marks,
+            self.dirty_mark_count,
         );
         builder.reserve(operations.iter().map(|operation| operation.mutation.operations()).sum());
 
@@ -302,15 +309,17 @@ impl Committer {
             }
         }
 
+        // A partition whose hint could not be stored is marked dirty, so that all of it is pushed to the target.
         for (target, partition) in std::mem::take(&mut *shared.pending_dirty_marks.lock()) {
             // Marking reads nothing, so it cannot fail.
             let _marked = builder.add(&Mutation::MarkDirty { target, partition });
-            self.marking.insert((target, partition));
+            self.uncommitted_dirty_marks.insert((target, partition));
         }
 
         let (mut batch, mut effects) = builder.finish();
-        self.marks = effects.marks;
-        // This count triggers a scrub. Otherwise a job that retries such a change would fail until the daily scrub.
+        self.dirty_mark_count = effects.marks;
+        // A rise of `corrupt_reads` starts a scrub. Without it, changes to a corrupt row would keep failing until the
+        // daily scrub.
         shared.counters.corrupt_reads.fetch_add(effects.corrupt, Ordering::Relaxed);
         shared.counters.refused_disk_full.fetch_add(effects.refused, Ordering::Relaxed);
 
@@ -319,7 +328,9 @@ impl Committer {
         (batch, effects, completions)
     }
 
+    /// Applies a batch without syncing it, and updates the state in memory that mirrors the store.
     fn make_visible(&self, batch: Batch, tally: Tally, effects: &BatchEffects) -> Result<(), engine::Error> {
+        // Tombstone GC must learn of a write before it can read it, or it would take the record for an old one.
         self.shared.gc_run.note_writes(&effects.restamped);
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
@@ -329,8 +340,9 @@ impl Committer {
         Ok(())
     }
 
+    /// Shows the effects of a durable batch in the index, the counters, the hint counts and the documents.
     fn publish(&mut self, effects: BatchEffects) {
-        self.marking.clear();
+        self.uncommitted_dirty_marks.clear();
         let shared = &self.shared;
         shared.index.advance(&effects.restamped);
         *shared.counters.totals.lock() = effects.totals;
@@ -338,11 +350,14 @@ impl Committer {
         shared.counters.expired.fetch_add(effects.expired, Ordering::Relaxed);
         shared.counters.collected.fetch_add(effects.collected, Ordering::Relaxed);
         shared.counters.orphaned_votes.fetch_add(effects.orphaned_votes, Ordering::Relaxed);
+
         if !effects.targets.is_empty() {
+            let no_hints = super::hint::TargetHints::default();
             self.ledger.extend(effects.targets);
-            self.ledger.retain(|_, target| *target != super::hint::TargetHints::default());
+            self.ledger.retain(|_, hints| *hints != no_hints);
             shared.ledger.lock().clone_from(&self.ledger);
         }
+
         for (name, bytes) in effects.documents {
             match bytes {
                 Some(bytes) => shared.documents.write().insert(name, bytes),
@@ -354,8 +369,10 @@ impl Committer {
     /// Fails a batch that could not be made durable. Any error except a full disk also fails the store.
     fn abort_batch(&mut self, error: &engine::Error, completions: PendingCompletions) {
         let outcome = if *error == engine::Error::Full {
-            // The rows of this batch must be gone from the engine before any response. A log shows none of them.
-            if self.shared.disk.is_none() {
+            // A log never shows a failed batch, but an engine without one may. That engine is reopened before any
+            // response, and the new generation fails the reads that may have seen the batch.
+            let has_log = self.shared.disk.is_some();
+            if !has_log {
                 self.reopen();
                 self.shared.generation.fetch_add(1, Ordering::SeqCst);
             }
@@ -369,7 +386,7 @@ impl Committer {
     }
 
     fn reject(&mut self, outcome: &WriteError, completions: PendingCompletions) {
-        self.shared.pending_dirty_marks.lock().append(&mut self.marking);
+        self.shared.pending_dirty_marks.lock().append(&mut self.uncommitted_dirty_marks);
         self.refuse(completions.into_iter().map(|(operation, _)| operation).collect(), outcome);
     }
 
@@ -446,6 +463,7 @@ impl Committer {
 pub(in crate::storage) fn fail_store(shared: &SharedStore, reason: &str) {
     let reason: Arc<str> = reason.into();
     if shared.failure.set(Arc::clone(&reason)).is_ok() {
+        // A new generation fails the reads in progress, which may have seen data that will never be durable.
         shared.generation.fetch_add(1, Ordering::SeqCst);
         shared.queue.end(WriteError::Failed { reason: Arc::clone(&reason) });
         tracing::error!(%reason, "the store has failed");

@@ -72,8 +72,16 @@ impl InFlightWrites {
         versions.and_then(|versions| versions.max_by_key(|version| version.stamp)).unwrap_or(Version::NONE)
     }
 
+    /// Calls the waiter when the write of this stamp ends. A stamp that is no longer in flight counts as durable, so
+    /// its waiter is called at once.
+    pub(in crate::storage) fn call_when_durable(&self, row: &[u8], stamp: Stamp, waiter: Waiter) {
+        if let Err(waiter) = self.wait_for(row, stamp, waiter) {
+            waiter(Ok(()));
+        }
+    }
+
     /// Registers the waiter if this stamp is in flight, and otherwise returns it.
-    pub(in crate::storage) fn wait_for(&self, row: &[u8], stamp: Stamp, waiter: Waiter) -> Result<(), Waiter> {
+    fn wait_for(&self, row: &[u8], stamp: Stamp, waiter: Waiter) -> Result<(), Waiter> {
         let (mut shard, hash) = self.shard(row);
         match shard.find_mut(hash, |entry| entry.row == row) {
             Some(entry) if entry.has(stamp) => {
@@ -109,6 +117,8 @@ impl InFlightWrites {
             entry.versions.swap_remove(at);
         }
 
+        // A stamp can be submitted twice. A withdrawn submission made nothing durable, so readers keep waiting for the
+        // other one.
         if end == SubmissionEnd::Withdrawn && entry.has(stamp) {
             return;
         }

@@ -109,7 +109,8 @@ impl DiskGuard {
         }
     }
 
-    /// Measures the space for the next batch.
+    /// Returns the space that the next batch may use, so that values never take the room that deletes need. There is no
+    /// limit if free space is unknown, or if a test has turned the hard floor off.
     pub(in crate::storage) fn allowance(&self) -> BatchSpaceBudget {
         match self.measure() {
             Some(space) if Safeguard::HardFloor.is_on() => {

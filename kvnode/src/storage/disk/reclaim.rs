@@ -78,7 +78,13 @@ impl Storage {
         if let Some(disk) = &shared.disk {
             let wal = Arc::clone(&disk.wal);
             let engine = Arc::clone(&disk.engine);
-            let job = ReclaimJob { alarm: FailOnPanic(Arc::clone(shared)), wal, engine, limit: None, loan: None };
+            let job = ReclaimJob {
+                fail_on_panic: FailOnPanic(Arc::clone(shared)),
+                wal,
+                engine,
+                abort_threshold: None,
+                loan: None,
+            };
             match worker::spawn("storage-reclaim", job) {
                 Ok(thread) => {
                     state.thread = Some(thread);
@@ -122,11 +128,11 @@ impl AbortThreshold {
 }
 
 struct ReclaimJob {
-    alarm: FailOnPanic,
+    fail_on_panic: FailOnPanic,
     wal: Arc<Wal>,
     engine: Arc<dyn Rewrite>,
     /// The disk space threshold that aborts the reclaim; `None` before the first step.
-    limit: Option<AbortThreshold>,
+    abort_threshold: Option<AbortThreshold>,
     loan: Option<ReserveLoan>,
 }
 
@@ -141,17 +147,18 @@ impl ReclaimJob {
         }
 
         // The first step only prepares: it empties the log, and then derives the threshold from the free space.
-        let Some(limit) = self.limit else {
+        let Some(abort_threshold) = self.abort_threshold else {
             self.wal.revive_engine()?;
             self.empty_log(shared)?;
-            self.limit = Some(match guard.measure() {
+            self.abort_threshold = Some(match guard.measure() {
                 Some(space) => AbortThreshold::new(space, guard.reserve.target()),
                 None => AbortThreshold::Free(0),
             });
             return Ok(RewriteStep::More(0));
         };
 
-        self.loan = match limit {
+        // A `Spendable` threshold means that the disk is nearly full, so the copy has to borrow from the reserve.
+        self.loan = match abort_threshold {
             AbortThreshold::Spendable(_) => Some(guard.reserve.borrow(STEP_LOAN_BYTES)),
             AbortThreshold::Free(_) => None,
         };
@@ -159,17 +166,19 @@ impl ReclaimJob {
         // The copied rows may include unsynced changes of the log, which must be durable before the copy can take over.
         self.wal.sync()?;
 
-        let is_at_limit = || match limit {
+        let is_out_of_space = || match abort_threshold {
             AbortThreshold::Free(bytes) => guard.measure().is_some_and(|space| space.free_bytes < bytes),
             AbortThreshold::Spendable(bytes) => guard.reserve.spendable_bytes() < bytes,
         };
         match step {
-            RewriteStep::More(1..) if is_at_limit() => return Err(Error::Full),
+            RewriteStep::More(copied_bytes) if copied_bytes > 0 && is_out_of_space() => return Err(Error::Full),
             // A step that copies nothing may have switched to the new engine, whose cache is empty.
             RewriteStep::More(0) | RewriteStep::Done => shared.readers.expect_misses(shared.store.size_on_disk()),
             RewriteStep::More(_) => {}
         }
 
+        // On a nearly full disk, the space just freed repays the loan. It also makes room to empty the log, which the
+        // first step may have had to skip.
         if step == RewriteStep::Done && self.loan.take().is_some() {
             guard.refill_reserve(shared.store.size_on_disk());
             self.empty_log(shared)?;
@@ -190,7 +199,8 @@ impl Worker for ReclaimJob {
     }
 
     fn step(&mut self) -> bool {
-        let shared = Arc::clone(&self.alarm.0);
+        let FailOnPanic(shared) = &self.fail_on_panic;
+        let shared = Arc::clone(shared);
         let began = clock::monotonic_now();
         let outcome = match self.advance(&shared) {
             Ok(RewriteStep::More(bytes)) => {
@@ -206,6 +216,7 @@ impl Worker for ReclaimJob {
             Err(error) => Err(error.to_string()),
         };
 
+        // An aborted reclaim leaves a partial copy to delete. After a success there is nothing to abandon.
         self.engine.abandon_rewrite();
         self.loan = None;
         shared.guard.measure();

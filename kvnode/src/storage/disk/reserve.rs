@@ -29,6 +29,12 @@ const SLACK_BYTES: u64 = 128 << 10;
 const MAX_WITHHELD_BYTES: u64 = 128 << 20;
 /// The most that one step of a flush borrows, and so the most that another program can take meanwhile.
 const MAX_FLUSH_LOAN_BYTES: u64 = 8 << 20;
+/// A small reserve makes smaller loans to a flush, so that it holds this many.
+const MIN_LOANS_PER_RESERVE: u64 = 8;
+/// A flush waits once fewer loans than this are left, apart from the withheld bytes.
+const MIN_SPARE_LOANS: u64 = 2;
+/// A flush does not borrow while the space of this many loans is free.
+const AMPLE_FREE_LOANS: u64 = 4;
 
 /// The size that the reserve should have.
 fn target_bytes(store_bytes: u64, disk_bytes: u64) -> u64 {
@@ -54,7 +60,7 @@ pub(in crate::storage) struct DiskReserve {
 struct Loans {
     open: usize,
     /// Bytes that were lent out and not yet taken back.
-    bytes: u64,
+    owed_bytes: u64,
 }
 
 /// Keeps released space free until it is dropped.
@@ -62,11 +68,12 @@ pub(in crate::storage) struct ReserveLoan(Arc<DiskReserve>);
 
 impl Drop for ReserveLoan {
     fn drop(&mut self) {
-        let mut loans = self.0.loans.lock();
+        let Self(reserve) = &*self;
+        let mut loans = reserve.loans.lock();
         loans.open -= 1;
-        if loans.open == 0 && loans.bytes > 0 {
-            let wanted = loans.bytes;
-            self.0.grow(&mut loans, wanted, SLACK_BYTES);
+        if loans.open == 0 && loans.owed_bytes > 0 {
+            let wanted = loans.owed_bytes;
+            reserve.grow(&mut loans, wanted, SLACK_BYTES);
         }
     }
 }
@@ -74,12 +81,17 @@ impl Drop for ReserveLoan {
 impl DiskReserve {
     /// Finds the reserve of a locked data directory, or deletes it if none is wanted.
     pub(in crate::storage) fn open(directory: &Path, is_wanted: bool, disk_bytes: u64) -> Self {
-        if !is_wanted || !Safeguard::DiskReserve.is_on() {
+        // Only tests turn the safeguard off, to show that a node needs the reserve on a full disk.
+        let keeps_reserve = is_wanted && Safeguard::DiskReserve.is_on();
+        if !keeps_reserve {
+            // The file usually does not exist, and one that cannot be deleted only wastes space.
             drop(std::fs::remove_file(directory.join(FILE)));
             return Self::default();
         }
         let held = file_bytes(directory);
-        let target = held.max(target_bytes(0, disk_bytes)).into();
+        // The store's size is not known yet; `fit_to` corrects the target once it is open.
+        let target_for_empty_store = target_bytes(0, disk_bytes);
+        let target = held.max(target_for_empty_store).into();
         Self { directory: Some(directory.to_owned()), target, held: held.into(), loans: Mutex::default() }
     }
 
@@ -107,10 +119,13 @@ impl DiskReserve {
     pub(in crate::storage) fn refill(&self, floor_bytes: u64) {
         let Some(directory) = &self.directory else { return };
         let mut loans = self.loans.lock();
-        // An operator may have deleted it.
+        // The file is measured again, because an operator may have deleted it.
         self.held.store(file_bytes(directory), Ordering::SeqCst);
-        if loans.open == 0 || loans.bytes == 0 {
-            self.grow(&mut loans, u64::MAX, floor_bytes);
+
+        let is_lent_space_in_use = loans.open > 0 && loans.owed_bytes > 0;
+        if !is_lent_space_in_use {
+            let no_limit = u64::MAX;
+            self.grow(&mut loans, no_limit, floor_bytes);
         }
         // An oversized reserve stays while the disk is short, because another program would take the difference.
         if self.free_bytes() > floor_bytes {
@@ -122,7 +137,7 @@ impl DiskReserve {
     pub(in crate::storage) fn borrow(self: &Arc<Self>, free_bytes: u64) -> ReserveLoan {
         let mut loans = self.loans.lock();
         loans.open += 1;
-        loans.bytes += self.shrink(free_bytes.saturating_sub(self.free_bytes()));
+        loans.owed_bytes += self.shrink(free_bytes.saturating_sub(self.free_bytes()));
         ReserveLoan(Arc::clone(self))
     }
 
@@ -133,18 +148,21 @@ impl DiskReserve {
         loan: &mut Option<ReserveLoan>,
         has_unsynced_rows: bool,
     ) -> bool {
-        let loan_bytes = MAX_FLUSH_LOAN_BYTES.min(self.target() / 8);
+        let loan_bytes = MAX_FLUSH_LOAN_BYTES.min(self.target() / MIN_LOANS_PER_RESERVE);
         let (free, held) = self.free_and_held();
-        let is_reserve_spent = free.saturating_add(held) < self.withheld_bytes() + 2 * loan_bytes;
+        // Some bytes are withheld for the next start and for reclaiming space.
+        let required_bytes = self.withheld_bytes() + MIN_SPARE_LOANS * loan_bytes;
+        let is_reserve_spent = free.saturating_add(held) < required_bytes;
         if is_reserve_spent && !has_unsynced_rows {
             return false;
         }
-        let has_ample_space = !is_reserve_spent && free >= 4 * loan_bytes;
+        let has_ample_space = !is_reserve_spent && free >= AMPLE_FREE_LOANS * loan_bytes;
         if has_ample_space {
             return true;
         }
 
         *loan = Some(self.borrow(loan_bytes));
+        // Another program may take the released space at once. The step runs if at least half of it is left.
         self.free_bytes() >= loan_bytes / 2
     }
 
@@ -200,14 +218,15 @@ impl DiskReserve {
         }
         self.change_file(|file| {
             let mut length = held + bytes;
-            // From the start, which also fills the holes of a file that was copied.
+            // Allocating from offset 0 also fills any holes, which a copied file may have.
             if posix_fallocate(file, 0, length.try_into().map_err(io::Error::other)?).is_err() {
-                // Less was free than reported. ext4 has then extended the file as far as it could.
+                // Less was free than reported, and ext4 has extended the file until the disk was full. The file gives
+                // `min_free_bytes` of that back.
                 length = file.metadata()?.len().saturating_sub(min_free_bytes).max(held);
                 file.set_len(length)?;
             }
             self.held.store(length, Ordering::SeqCst);
-            loans.bytes = loans.bytes.saturating_sub(length - held);
+            loans.owed_bytes = loans.owed_bytes.saturating_sub(length - held);
             Ok(())
         });
     }

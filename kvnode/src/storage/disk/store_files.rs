@@ -68,11 +68,12 @@ impl StoreFiles {
     }
 
     /// Compares all files with their paths, and returns whether one is lost.
-    pub(in crate::storage) fn check(&self) -> bool {
+    pub(in crate::storage) fn detect_loss(&self) -> bool {
         let watched = self.watched.lock();
+        // Only tests turn the safeguard off, to show that writes to a deleted file would be acknowledged and lost.
         let lost = watched.iter().find(|file| Safeguard::StoreFilesChecked.is_on() && file.is_lost());
-        let before = std::mem::replace(&mut *self.lost.lock(), lost.map(|file| file.role));
-        match (before, lost) {
+        let previously_lost = std::mem::replace(&mut *self.lost.lock(), lost.map(|file| file.role));
+        match (previously_lost, lost) {
             (None, Some(file)) => tracing::error!(
                 path = %file.path.display(),
                 "a file of the store was deleted, moved or replaced, so this node refuses writes; take a backup before \
@@ -84,12 +85,12 @@ impl StoreFiles {
         lost.is_some()
     }
 
-    /// Like [`StoreFiles::check`], but cheap enough for every batch. It only sees that the log's paths are gone.
+    /// Like [`StoreFiles::detect_loss`], but cheap enough for every batch. It only sees that the log's paths are gone.
     pub(in crate::storage) fn check_log_paths(&self) -> bool {
         // Not `stat`: after its times were read, Linux updates the inode at the file's next write.
         let is_gone =
             |file: &WatchedFile| file.role != StoreFile::Engine && access(&file.path, AccessFlags::F_OK).is_err();
         let is_suspect = self.watched.lock().iter().any(is_gone);
-        if is_suspect { self.check() } else { self.is_lost() }
+        if is_suspect { self.detect_loss() } else { self.is_lost() }
     }
 }

@@ -13,13 +13,15 @@ use std::path::{Path, PathBuf};
 use super::engine_dir::{OPEN_MARK, sync_dir};
 use crate::storage::integrity::{acknowledged, quarantine};
 
+/// The copy number that stands for the engine's own directory.
+pub(super) const OWN_DIRECTORY: u64 = 0;
 const PREFIX: &str = "copy-";
 const COMPLETE: &str = "complete";
 const MOVING: &str = "moving";
 
 /// Returns the directory of the engine copy with this number.
 pub(in crate::storage) fn path(engine: &Path, number: u64) -> PathBuf {
-    if number == 0 { engine.to_owned() } else { engine.join(OPEN_MARK).join(format!("{PREFIX}{number}")) }
+    if number == OWN_DIRECTORY { engine.to_owned() } else { engine.join(OPEN_MARK).join(format!("{PREFIX}{number}")) }
 }
 
 /// Creates the directory of the next engine copy.
@@ -50,8 +52,8 @@ pub(in crate::storage) fn unmark(engine: &Path, number: u64) -> io::Result<()> {
 pub(in crate::storage) fn remove_unused(engine: &Path, number: u64) -> io::Result<()> {
     let mut unused: Vec<PathBuf> =
         list_copies(engine)?.into_iter().filter(|(copy, _)| *copy != number).map(|(_, path)| path).collect();
-    if number > 0 {
-        // Copy 0 is the engine's own directory, which also holds the store's bookkeeping files.
+    if number != OWN_DIRECTORY {
+        // The engine's own directory is then unused too, except for the store's bookkeeping files.
         let is_bookkeeping = |path: &PathBuf| {
             [OPEN_MARK, acknowledged::FILE, quarantine::DISTRUSTED].iter().any(|name| path.ends_with(name))
         };
@@ -66,16 +68,16 @@ pub(in crate::storage) fn remove_unused(engine: &Path, number: u64) -> io::Resul
 
 /// Moves the store into the engine's own directory, and deletes all copies. No engine may be open.
 pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
-    let mark = engine.join(OPEN_MARK);
-    let found = if mark.is_dir() { list_copies(engine)? } else { Vec::new() };
+    let copies_dir = engine.join(OPEN_MARK);
+    let found = if copies_dir.is_dir() { list_copies(engine)? } else { Vec::new() };
     if found.is_empty() {
         return Ok(());
     }
 
     // A killed process may have left a marker that is not durable yet.
-    sync_dir(&mark)?;
+    sync_dir(&copies_dir)?;
     let markers = found.into_iter().filter(|(_, path)| path.extension().is_some());
-    let Some((number, marker)) = markers.max() else { return remove_unused(engine, 0) };
+    let Some((number, marker)) = markers.max() else { return remove_unused(engine, OWN_DIRECTORY) };
 
     // Once the marker says `moving`, the engine's directory may hold files of the copy, so it is not cleared again.
     let copy = path(engine, number);
@@ -83,7 +85,7 @@ pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
     if marker != moving {
         remove_unused(engine, number)?;
         fs::rename(marker, &moving)?;
-        sync_dir(&mark)?;
+        sync_dir(&copies_dir)?;
     }
 
     if copy.try_exists()? {
@@ -93,7 +95,7 @@ pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
         sync_dir(engine)?;
     }
 
-    remove_unused(engine, 0)
+    remove_unused(engine, OWN_DIRECTORY)
 }
 
 /// The directories and markers of copies, with their numbers.

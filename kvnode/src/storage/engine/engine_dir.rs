@@ -76,7 +76,8 @@ fn drop_page_cache(dir: &Path) -> io::Result<()> {
     for file in list_files(dir)? {
         let file = File::open(file)?;
         file.sync_all()?;
-        posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+        let to_end_of_file = 0;
+        posix_fadvise(&file, 0, to_end_of_file, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
     }
     for entry in dir.read_dir()? {
         let entry = entry?;
@@ -98,26 +99,29 @@ pub(in crate::storage) fn allocated_bytes(file: &Metadata) -> u64 {
     file.blocks() * STAT_BLOCK_BYTES
 }
 
-/// Bytes of the files of an engine that is not open, without the log and the copies.
+/// Bytes of the files of an engine that is not open, without the log and the copies. Unreadable files count as empty.
 pub(in crate::storage) fn engine_bytes(dir: &Path) -> u64 {
-    let entries = dir.read_dir().into_iter().flatten().flatten().filter(|entry| entry.file_name() != OPEN_MARK);
-    let bytes = |entry: std::fs::DirEntry| {
-        entry
-            .metadata()
-            .map_or(0, |found| if found.is_dir() { engine_bytes(&entry.path()) } else { allocated_bytes(&found) })
-    };
-    entries.map(bytes).sum()
+    let Ok(entries) = dir.read_dir() else { return 0 };
+    let mut bytes = 0;
+    for entry in entries.flatten().filter(|entry| entry.file_name() != OPEN_MARK) {
+        let Ok(metadata) = entry.metadata() else { continue };
+        bytes += if metadata.is_dir() { engine_bytes(&entry.path()) } else { allocated_bytes(&metadata) };
+    }
+    bytes
 }
 
 /// Removes group and other permissions. A path owned by another user, such as a mounted volume, is left unchanged.
 pub(in crate::storage) fn restrict_to_owner(path: &Path, mode: u32) -> io::Result<()> {
-    let found = path.metadata()?.permissions().mode();
-    if found & 0o077 == 0 {
+    const GROUP_BITS: u32 = 0o070;
+    const OTHER_BITS: u32 = 0o007;
+
+    let current_mode = path.metadata()?.permissions().mode();
+    if current_mode & (GROUP_BITS | OTHER_BITS) == 0 {
         return Ok(());
     }
     match std::fs::set_permissions(path, Permissions::from_mode(mode)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            if found & 0o007 != 0 {
+            if current_mode & OTHER_BITS != 0 {
                 tracing::warn!(path = %path.display(), "this path is accessible to all users, and cannot be restricted because another user owns it");
             }
             Ok(())

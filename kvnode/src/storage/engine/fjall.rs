@@ -30,10 +30,15 @@ const KEYSPACE: &str = "rows";
 const MAX_MEMTABLE_BYTES: u64 = 64 << 20;
 /// Minimum memtable size: a quarter of the smallest cache.
 const MIN_MEMTABLE_BYTES: u64 = 256 << 10;
+/// A memtable takes at most the disk's size, and the cache's size, divided by these.
+const MEMTABLES_PER_DISK: u64 = 128;
+const MEMTABLES_PER_CACHE: u64 = 4;
 /// Tables kept open, so that a large store leaves descriptors to clients.
 const OPEN_TABLES: usize = 128;
-/// Full memtables that may wait for the worker. fjall itself stalls at four, without a deadline.
+/// Full memtables that may wait for the worker.
 const MAX_SEALED: usize = 2;
+/// The sealed memtables at which fjall itself makes writes wait, without a deadline.
+const STALLING_SEALED: usize = 4;
 /// The memtable of a paused store may grow to this size. Then the worker runs, whatever the free space.
 const MAX_PAUSED_MEMTABLE_BYTES: u64 = 2 * MAX_MEMTABLE_BYTES;
 /// The runs in level 0 at which fjall makes writes wait for its worker.
@@ -79,10 +84,11 @@ impl Fjall {
         cache_bytes: u64,
         work: BackgroundWork,
     ) -> ::fjall::Result<Self> {
-        // A table must fit below the floor of a small disk.
-        let limit = (disk_bytes(files.parent().unwrap_or(files)) / 128)
-            .clamp(MIN_MEMTABLE_BYTES, MAX_MEMTABLE_BYTES)
-            .min(cache_bytes / 4);
+        // A memtable is flushed as one file, which must fit into the space that the node keeps free on a small disk.
+        let share_of_disk = disk_bytes(files.parent().unwrap_or(files)) / MEMTABLES_PER_DISK;
+        let share_of_cache = cache_bytes / MEMTABLES_PER_CACHE;
+        let memtable_limit = share_of_disk.clamp(MIN_MEMTABLE_BYTES, MAX_MEMTABLE_BYTES).min(share_of_cache);
+
         // Use at most one worker: a second one would spin while the first compacts.
         let is_paused = work == BackgroundWork::Paused;
         let workers = if is_paused { 0 } else { 1 };
@@ -91,13 +97,13 @@ impl Fjall {
 
         // With filters and indexes in memory a read takes one block from the disk.
         let options = KeyspaceCreateOptions::default()
-            .max_memtable_size(limit)
+            .max_memtable_size(memtable_limit)
             .filter_block_partitioning_policy(PartitioningPolicy::all(false))
             .index_block_partitioning_policy(PartitioningPolicy::all(false))
             .filter_block_pinning_policy(PinningPolicy::all(true))
             .index_block_pinning_policy(PinningPolicy::all(true));
         let rows = db.keyspace(KEYSPACE, || options)?;
-        let memtable = Mutex::new(Memtable { id: rows.tree.active_memtable().id(), bytes: 0, limit });
+        let memtable = Mutex::new(Memtable { id: rows.tree.active_memtable().id(), bytes: 0, limit: memtable_limit });
         Ok(Self { rows, db, files: files.to_owned(), memtable, max_stall: MAX_STALL, is_paused })
     }
 
@@ -108,11 +114,14 @@ impl Fjall {
     /// ever.
     fn make_room(&self, memtable: &mut Memtable) -> Result<(), Error> {
         let active = self.rows.tree.active_memtable();
-        if active.id() != memtable.id && memtable.bytes >= MIN_MEMTABLE_BYTES {
-            // A store keeps the limit that it was created with, which fjall does not disclose. It is at most this.
+        let was_sealed_since_last_commit = active.id() != memtable.id;
+        if was_sealed_since_last_commit && memtable.bytes >= MIN_MEMTABLE_BYTES {
+            // fjall keeps the limit that the store was created with, and does not disclose it. The size at which it
+            // sealed the last memtable is an upper bound, unless that is too small to be any store's limit.
             memtable.limit = memtable.limit.min(memtable.bytes);
         }
 
+        // A paused database has no worker to flush a sealed memtable, so its active one keeps growing.
         if active.size() <= memtable.limit || self.is_paused {
             return Ok(());
         }
@@ -120,7 +129,7 @@ impl Fjall {
 
         let began = clock::monotonic_now();
         while self.rows.sealed_memtable_count() >= MAX_SEALED {
-            // Fails if the worker has given up.
+            // This call serves as a health check: it fails if fjall's worker has stopped with an error.
             self.db.persist(PersistMode::Buffer).map_err(|error| self.write_error(&error))?;
             if began.elapsed() >= self.max_stall {
                 let reason = format!("fjall wrote no memtable to disk for {} s", self.max_stall.as_secs());
@@ -152,7 +161,8 @@ impl Fjall {
     }
 
     /// Recovers from a torn last journal entry. fjall drops an entry whose end is missing but rejects one with a hole,
-    /// so this zeroes the last byte. If that batch was acknowledged, the tally detects the loss.
+    /// so this zeroes the last byte. If that batch was acknowledged, the tally detects the loss. The outer error is
+    /// from editing the journal, and the inner one from fjall.
     fn load_without_last_entry(
         files: &Path,
         cache_bytes: u64,
@@ -160,14 +170,14 @@ impl Fjall {
     ) -> io::Result<::fjall::Result<Self>> {
         let (_, path) = list_journals(files)?.pop_last().ok_or(io::ErrorKind::NotFound)?;
         let bytes = std::fs::read(&path)?;
-        let last = bytes.iter().rposition(|byte| *byte != 0);
-        let Some(last) = last else { return Ok(Self::load(files, cache_bytes, work)) };
+        let last_nonzero = bytes.iter().rposition(|byte| *byte != 0);
+        let Some(last_nonzero) = last_nonzero else { return Ok(Self::load(files, cache_bytes, work)) };
         let journal = OpenOptions::new().write(true).open(path)?;
-        journal.write_all_at(&[0], last as u64)?;
+        journal.write_all_at(&[0], last_nonzero as u64)?;
         let loaded = Self::load(files, cache_bytes, work);
         if matches!(loaded, Err(::fjall::Error::JournalRecovery(_))) {
             // The corruption is elsewhere, so restore the byte.
-            journal.write_all_at(&bytes[last..=last], last as u64)?;
+            journal.write_all_at(&bytes[last_nonzero..=last_nonzero], last_nonzero as u64)?;
         }
         Ok(loaded)
     }
@@ -197,18 +207,18 @@ impl Database for Fjall {
         Self::recover(dir, cache_bytes, BackgroundWork::Running)
     }
 
+    /// Opens the database without its background worker, to save space on a full disk. It gets the worker anyway if it
+    /// could take no writes without it.
     fn open_paused(dir: &Path, cache_bytes: u64) -> Result<Self, Error> {
         let paused = Self::recover(dir, cache_bytes, BackgroundWork::Paused)?;
         let would_stall_writes =
-            paused.rows.sealed_memtable_count() > MAX_SEALED + 1 || paused.rows.tree.l0_run_count() >= STALLING_RUNS;
+            paused.rows.sealed_memtable_count() >= STALLING_SEALED || paused.rows.tree.l0_run_count() >= STALLING_RUNS;
         let is_short_of_space = true;
-        if !would_stall_writes && !paused.must_resume(is_short_of_space) {
-            return Ok(paused);
+        if would_stall_writes || paused.must_resume(is_short_of_space) {
+            drop(paused);
+            return Self::open(dir, cache_bytes);
         }
-
-        // The store cannot take writes without its worker.
-        drop(paused);
-        Self::open(dir, cache_bytes)
+        Ok(paused)
     }
 
     fn must_resume(&self, is_short_of_space: bool) -> bool {
@@ -222,17 +232,20 @@ impl Database for Fjall {
 
     fn apply(&self, batch: Batch) -> Result<(), Error> {
         // All changes of an entry have one sequence number, so only the last one of each row may go in.
-        let mut last = BTreeMap::new();
-        last.extend(batch.into_changes());
+        let mut last_change_by_row = BTreeMap::new();
+        last_change_by_row.extend(batch.into_changes());
         let mut entry = self.db.batch();
-        for (row, value) in last {
+        for (row, value) in last_change_by_row {
             match value {
                 Some(value) => entry.insert(&self.rows, &row[..], &value[..]),
                 None => entry.remove(&self.rows, &row[..]),
             }
         }
+
         let mut memtable = self.memtable.lock();
         self.make_room(&mut memtable)?;
+        // The next `make_room` needs the id and size of the memtable that takes this entry. It is looked up before the
+        // commit, because fjall may seal it right afterwards.
         let active = self.rows.tree.active_memtable();
         entry.commit().map_err(|error| self.write_error(&error))?;
         memtable.id = active.id();

@@ -127,13 +127,14 @@ impl Store for MemoryStore {
         if state.full {
             return Err(Error::Full);
         }
-        // Unrelated changes may be lost one by one.
-        let joined = batch.is_joined();
+        // A power cut undoes whole elements of `unsynced`. An atomic batch is one element; in any other batch, each
+        // change is its own.
+        let is_atomic = batch.is_joined();
         let mut undo = Undo::new();
         for (row, value) in batch.into_changes() {
-            if !joined && !undo.is_empty() {
-                let single = std::mem::take(&mut undo);
-                state.unsynced.push(single);
+            if !is_atomic && !undo.is_empty() {
+                let previous_change = std::mem::take(&mut undo);
+                state.unsynced.push(previous_change);
             }
             let before = match value {
                 Some(value) => state.rows.insert(row.clone(), value),

@@ -68,7 +68,7 @@ pub(in crate::storage) struct DiskEngine<D> {
     /// Held during every write, and while rows are copied. Taken before `database`.
     rewrite: Mutex<Option<RewriteStage<D>>>,
     /// Set if it is unknown whether a copy's marker is on the disk. No files may be deleted then.
-    is_undecided: AtomicBool,
+    is_active_copy_unknown: AtomicBool,
     /// A reference count of open scans: every scan of `database` holds a clone.
     scans: Mutex<Arc<()>>,
 }
@@ -77,17 +77,17 @@ impl<D: Database> DiskEngine<D> {
     /// Opens or creates; everything found is durable when this returns.
     pub(in crate::storage) fn open(dir: PathBuf, cache_bytes: u64, guard: Arc<DiskGuard>) -> Result<Self, Error> {
         engine_copies::finish_switch(&dir).map_err(|error| from_io(&error))?;
-        let database = RwLock::new(Ok(Self::load(&dir, 0, cache_bytes, &guard)?));
+        let database = RwLock::new(Ok(Self::load(&dir, engine_copies::OWN_DIRECTORY, cache_bytes, &guard)?));
         Ok(Self {
             dir,
             cache_bytes,
             guard,
             database,
             failed: AtomicBool::new(false),
-            copy_number: AtomicU64::new(0),
+            copy_number: AtomicU64::new(engine_copies::OWN_DIRECTORY),
             files: Mutex::default(),
             rewrite: Mutex::default(),
-            is_undecided: AtomicBool::new(false),
+            is_active_copy_unknown: AtomicBool::new(false),
             scans: Mutex::default(),
         })
     }
@@ -97,9 +97,12 @@ impl<D: Database> DiskEngine<D> {
         // Do not touch the files, or drop them from the cache, while another instance uses them.
         D::wait_until_unused(&files)?;
         engine_dir::prepare(dir).map_err(|error| from_io(&error))?;
-        if copy_number > 0 {
+        // `prepare` cleans only `dir` itself, but a rewritten engine lives in a subdirectory.
+        if copy_number != engine_copies::OWN_DIRECTORY {
             engine_dir::remove_leftovers(&files).map_err(|error| from_io(&error))?;
         }
+
+        // On a nearly full disk, the engine's background work would use up the reserved space.
         let open = if guard.is_below_hard_floor() { D::open_paused } else { D::open };
         let database = catch_engine_panic(|| open(&files, cache_bytes))?;
         guard.files.watch(StoreFile::Engine, files.join(DATA_ENTRY));
@@ -166,9 +169,11 @@ impl<D: Database> Store for DiskEngine<D> {
 
     fn reopen(&self) -> Result<(), Error> {
         let _files = self.files.lock();
-        self.interrupt(Some(Error::Full));
+        // An engine is reopened after it ran out of space, so a running rewrite fails with that reason.
+        self.end_rewrite(Some(Error::Full));
+
         let mut database = self.database.write();
-        if matches!(&*database, Err(Error::Closed)) || self.is_undecided.load(Ordering::Relaxed) {
+        if matches!(&*database, Err(Error::Closed)) || self.is_active_copy_unknown.load(Ordering::Relaxed) {
             return Err(Error::Closed);
         }
         // Drop the old instance first, so that it releases its files.
@@ -181,8 +186,11 @@ impl<D: Database> Store for DiskEngine<D> {
         self.abandon_rewrite();
         self.guard.files.forget(StoreFile::Engine);
         let Ok(database) = std::mem::replace(&mut *self.database.write(), Err(Error::Closed)) else { return };
-        if catch_engine_panic(|| database.close()).is_ok() && !self.failed.load(Ordering::Relaxed) {
-            // If the marker stays, the next start merely rereads the files from disk.
+
+        let is_clean_close = catch_engine_panic(|| database.close()).is_ok() && !self.failed.load(Ordering::Relaxed);
+        if is_clean_close {
+            // An error only leaves the open marker in place. The next start then moves a rewritten engine into place
+            // itself, and rereads the files from disk.
             let _released = engine_copies::finish_switch(&self.dir).and_then(|()| engine_dir::mark_closed(&self.dir));
         }
     }

@@ -97,12 +97,15 @@ impl Database for Sled {
     /// background write, which can be some time after it was dropped.
     fn wait_until_unused(dir: &Path) -> Result<(), Error> {
         for _ in 0..UNLOCK_POLL_ATTEMPTS {
-            let tried = File::open(dir.join("db")).map(|file| file.try_lock());
-            match tried {
-                Ok(Err(TryLockError::WouldBlock)) => clock::pause_thread(UNLOCK_POLL_INTERVAL),
-                Ok(Err(TryLockError::Error(error))) => return Err(from_io(&error)),
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(from_io(&error)),
-                Ok(Ok(())) | Err(_) => return Ok(()),
+            let lock_attempt = match File::open(dir.join("db")) {
+                Ok(file) => file.try_lock(),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+                Err(error) => return Err(from_io(&error)),
+            };
+            match lock_attempt {
+                Ok(()) => return Ok(()),
+                Err(TryLockError::WouldBlock) => clock::pause_thread(UNLOCK_POLL_INTERVAL),
+                Err(TryLockError::Error(error)) => return Err(from_io(&error)),
             }
         }
         Err(Error::Busy)

@@ -71,16 +71,17 @@ pub(crate) fn join(
 
 fn encode(row: &[u8], data: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(HEADER_BYTES + data.len());
-    out.extend_from_slice(&[FORMAT, 0, 0, 0, 0, 0]);
+    out.extend_from_slice(&[FORMAT, record::NO_FLAGS]);
+    out.put_u32(record::CHECKSUM_PLACEHOLDER);
     out.put_slice(data);
     let checksum = record::checksum(row, &out);
-    out[2..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
+    out[record::CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
     out.into()
 }
 
 fn decode<'a>(row: &[u8], stored: &'a [u8]) -> Option<&'a [u8]> {
     let data = stored.get(HEADER_BYTES..)?;
-    let intact = stored[0] == FORMAT && record::checksum(row, stored).to_be_bytes() == stored[2..HEADER_BYTES];
+    let intact = stored[0] == FORMAT && record::checksum(row, stored).to_be_bytes() == stored[record::CHECKSUM];
     intact.then_some(data)
 }
 

@@ -4,33 +4,32 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::record::checksum;
+use super::record::{CHECKSUM, CHECKSUM_PLACEHOLDER, NO_FLAGS, checksum};
 
 const FORMAT: u8 = 1;
 const HEADER_BYTES: usize = 6;
 
 /// Encodes the numbers as `format 1 | 0 | CRC-32 4 | numbers`.
 pub(crate) fn encode<const N: usize>(row: &[u8], numbers: [u64; N]) -> Bytes {
-    let mut out = Vec::with_capacity(HEADER_BYTES + 8 * N);
-    out.extend_from_slice(&[FORMAT, 0, 0, 0, 0, 0]);
+    let mut out = Vec::with_capacity(HEADER_BYTES + size_of::<[u64; N]>());
+    out.extend_from_slice(&[FORMAT, NO_FLAGS]);
+    out.put_u32(CHECKSUM_PLACEHOLDER);
     numbers.into_iter().for_each(|number| out.put_u64(number));
     let checksum = checksum(row, &out);
-    out[2..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
+    out[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
     out.into()
 }
 
 /// Decodes the numbers, or returns `None` if the row is corrupt.
 pub(crate) fn decode<const N: usize>(row: &[u8], stored: &[u8]) -> Option<[u64; N]> {
     let numbers = stored.get(HEADER_BYTES..)?;
-    let intact = stored[0] == FORMAT && checksum(row, stored).to_be_bytes() == stored[2..HEADER_BYTES];
-    if !intact || numbers.len() != 8 * N {
+    let intact = stored[0] == FORMAT && checksum(row, stored).to_be_bytes() == stored[CHECKSUM];
+    if !intact || numbers.len() != size_of::<[u64; N]>() {
         return None;
     }
 
     let (numbers, _) = numbers.as_chunks::<8>();
-    let mut out = [0; N];
-    out.iter_mut().zip(numbers).for_each(|(out, number)| *out = u64::from_be_bytes(*number));
-    Some(out)
+    Some(std::array::from_fn(|index| u64::from_be_bytes(numbers[index])))
 }
 
 #[cfg(test)]

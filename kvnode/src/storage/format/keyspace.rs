@@ -32,6 +32,8 @@ pub(crate) const KEY_OFFSET: usize = 3;
 /// The offsets of the partition and of the key in a hint's row.
 const HINT_PARTITION_OFFSET: usize = 17;
 const HINT_KEY_OFFSET: usize = 19;
+/// The prefix, length, stamp and index in a chunk's row.
+const CHUNK_ROW_OVERHEAD_BYTES: usize = 1 + 2 + 20 + 4;
 
 /// A half-open range of rows: inclusive start, exclusive end.
 pub(crate) type RowRange = (Vec<u8>, Vec<u8>);
@@ -141,9 +143,9 @@ pub(crate) fn parse_document(row: &[u8]) -> Option<&str> {
 
 /// Returns the row of chunk `index` of the value with this head row and stamp.
 pub(crate) fn chunk_row(head: &[u8], stamp: Stamp, index: u32) -> Bytes {
-    let mut row = Vec::with_capacity(27 + head.len());
+    let mut row = Vec::with_capacity(CHUNK_ROW_OVERHEAD_BYTES + head.len());
     row.push(CHUNK);
-    // Rows are at most 19 + 1024 bytes long; the length makes the fields behind it unambiguous.
+    // The length shows where the head row ends. It always fits, because a key has at most 1024 bytes.
     row.put_u16(u16::try_from(head.len()).unwrap_or(u16::MAX));
     row.extend_from_slice(head);
     put_stamp(&mut row, stamp);

@@ -27,12 +27,14 @@ const EXPIRES: u8 = 1;
 const CONTENT_TYPE: u8 = 2;
 const OUTCOME_BYTES: usize = 38;
 
+/// The capacity that a buffer starts with, besides the value.
+const TYPICAL_OVERHEAD_BYTES: usize = 512;
 /// Upper bound on the encoded size excluding the value: ballots, outcomes, a content type and a margin.
 pub(crate) const MAX_OVERHEAD_BYTES: usize = 12 << 10;
 
 pub(crate) fn encode(acceptor: &Acceptor) -> Bytes {
     let record = acceptor.accepted.as_ref().and_then(|accepted| accepted.proposal.record.as_ref());
-    let mut out = Vec::with_capacity(512 + record.map_or(0, Record::value_bytes));
+    let mut out = Vec::with_capacity(TYPICAL_OVERHEAD_BYTES + record.map_or(0, Record::value_bytes));
     out.put_u8(FORMAT);
     put_ballot(&mut out, acceptor.promised);
     out.put_u8(u8::from(acceptor.accepted.is_some()));
@@ -40,8 +42,11 @@ pub(crate) fn encode(acceptor: &Acceptor) -> Bytes {
         put_ballot(&mut out, *ballot);
         put_stamp(&mut out, proposal.stamp);
         out.put_u64(proposal.count);
-        out.put_u8(u8::try_from(proposal.decided.len()).unwrap_or(u8::MAX));
-        for decided in proposal.decided.iter().take(usize::from(u8::MAX)) {
+
+        // The number of outcomes is stored in one byte, so at most 255 are written.
+        let outcome_count = u8::try_from(proposal.decided.len()).unwrap_or(u8::MAX);
+        out.put_u8(outcome_count);
+        for decided in proposal.decided.iter().take(usize::from(outcome_count)) {
             out.put_u128(decided.id.0);
             out.put_u8(u8::from(decided.took_place));
             put_stamp(&mut out, decided.stamp);

@@ -25,7 +25,12 @@ const EXPIRES: u8 = 2;
 const CONTENT_TYPE: u8 = 4;
 const CHUNKED: u8 = 8;
 const KNOWN_FLAGS: u8 = TOMBSTONE | EXPIRES | CONTENT_TYPE | CHUNKED;
-const CHECKSUM: Range<usize> = 2..6;
+const FLAGS_OFFSET: usize = 1;
+/// The place of the checksum in every stored row.
+pub(crate) const CHECKSUM: Range<usize> = 2..6;
+/// Fills that place until the rest of the row is encoded.
+pub(crate) const CHECKSUM_PLACEHOLDER: u32 = 0;
+pub(crate) const NO_FLAGS: u8 = 0;
 
 /// The reason that a stored head is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,9 +74,10 @@ pub(crate) fn encode(row: &[u8], record: &Record) -> Bytes {
 /// Like [`encode`], but writes into an empty buffer.
 pub(crate) fn encode_into(out: &mut BytesMut, row: &[u8], record: &Record) {
     out.reserve(max_bytes(record));
-    out.extend_from_slice(&[FORMAT, 0, 0, 0, 0, 0]);
+    out.extend_from_slice(&[FORMAT, NO_FLAGS]);
+    out.put_u32(CHECKSUM_PLACEHOLDER);
     put_stamp(out, record.stamp);
-    out[1] = match &record.content {
+    out[FLAGS_OFFSET] = match &record.content {
         Content::Tombstone => TOMBSTONE,
         Content::Value(value) => encode_value(out, value),
     };

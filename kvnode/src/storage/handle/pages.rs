@@ -95,7 +95,8 @@ impl Storage {
         limit: usize,
         on_corrupt: OnCorrupt,
     ) -> Result<ScanPage, ReadError> {
-        let page = PageOptions::new(limit, true);
+        let with_values = true;
+        let page = PageOptions::new(limit, with_values);
         scan::read_page(self.shared(), &ScanQuery { rows, partitions, start, end: &[], page, on_corrupt })
     }
 

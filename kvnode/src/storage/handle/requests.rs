@@ -51,6 +51,7 @@ impl Storage {
         done: impl FnOnce(Result<ReplicaReply, WriteError>) + Send + 'static,
     ) {
         self.change_all(vec![(partition, key, change)], move |mut replies| {
+            // One change gets exactly one reply, so the fallback only avoids a panic.
             done(replies.pop().unwrap_or(Err(WriteError::Closed)));
         });
     }
@@ -110,12 +111,12 @@ impl Storage {
     ) -> Result<RequestPart, WriteError> {
         match change {
             KeyChange::Write(record) => {
-                self.admit(Some(&record), is_full, 0)?;
+                self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
                 Ok(RequestPart::Write(EncodedRecord::new_in(buffer, row, &record)))
             }
             KeyChange::Vote(ballot, None) => Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Prepare(ballot)))),
             KeyChange::Decide(ballot, Proposal { record: Some(record), stamp, count, decided }) => {
-                self.admit(Some(&record), is_full, 0)?;
+                self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
                 let proposal = Proposal { record: None, stamp, count, decided };
                 let record = EncodedRecord::new(row, &record);
                 Ok(RequestPart::Decide(Box::new(DecidingVote { ballot, proposal, record })))

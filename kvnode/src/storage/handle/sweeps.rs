@@ -166,15 +166,19 @@ impl Storage {
         match sweep {
             Sweep::ExpiredValues { .. } if head.expires_at.is_none() => None,
             Sweep::ExpiredValues { expired_by } => {
-                let is_settled = || self.votes_of(partition, key).is_some_and(|votes| !votes.is_unsettled(head.stamp));
-                let is_due = head.ended_by(expired_by) && (is_settled() || !Safeguard::UnsettledValuesStay.is_on());
+                // An expired value stays while a conditional write on top of it may be half finished. Only tests turn
+                // that safeguard off.
+                let may_be_unsettled =
+                    || self.votes_of(partition, key).is_none_or(|votes| votes.is_unsettled(head.stamp));
+                let must_stay = || may_be_unsettled() && Safeguard::UnsettledValuesStay.is_on();
+                let is_due = head.ended_by(expired_by) && !must_stay();
                 Some(Candidate { stamp: head.stamp, is_due })
             }
             Sweep::Tombstones(_) if head.is_value => None,
             Sweep::Tombstones(horizon) => {
-                let is_covered =
-                    self.shared().gc_run.of_horizon(horizon.in_force).is_some_and(|run| run.covers(&row()));
-                let is_due = horizon.may_collect(head, is_covered) && may_drop_votes(head.stamp, horizon);
+                let gc_run = self.shared().gc_run.of_horizon(horizon.in_force);
+                let predates_gc_run = gc_run.is_some_and(|run| run.covers(&row()));
+                let is_due = horizon.may_collect(head, predates_gc_run) && may_drop_votes(head.stamp, horizon);
                 Some(Candidate { stamp: head.stamp, is_due })
             }
             Sweep::OrphanedVotes(horizon) => {
@@ -189,6 +193,8 @@ impl Storage {
         }
     }
 
+    /// Scans up to `limit` rows of a range, and selects those that `examine` finds due. The page ends early if the
+    /// batch that removes them, which holds only the names of their rows and chunks, would grow too large.
     fn select_rows(
         &self,
         (start, end): &keyspace::RowRange,
@@ -199,7 +205,7 @@ impl Storage {
         let rows: Result<Vec<(Bytes, Bytes)>, _> = self.shared().store.scan(start, end).take(limit).collect();
 
         let mut page = SweptPage::default();
-        let mut selected_bytes = 0;
+        let mut removal_batch_bytes = 0;
         for (row, stored) in rows.map_err(|error| self.scan_error(error))? {
             page.scanned += 1;
             let Some(key) = keyspace::key_of_row(&row) else { continue };
@@ -212,8 +218,8 @@ impl Storage {
                 && let Some(Candidate { stamp, is_due }) = examine(&key, head.version)
             {
                 if is_due {
-                    let chunks = chunk::rows(&row, head.version.stamp, head.chunked_bytes);
-                    selected_bytes += row.len() + chunks.map(|chunk| chunk.len()).sum::<usize>();
+                    let chunk_rows = chunk::rows(&row, head.version.stamp, head.chunked_bytes);
+                    removal_batch_bytes += row.len() + chunk_rows.map(|chunk| chunk.len()).sum::<usize>();
                     page.bytes += (row.len() + stored.len() + head.chunked_bytes) as u64;
                     page.selected.push(SweptKey { key: key.detached(), stamp });
                 } else {
@@ -221,7 +227,7 @@ impl Storage {
                 }
             }
 
-            if page.scanned == limit || selected_bytes >= MAX_SELECTED_BYTES {
+            if page.scanned == limit || removal_batch_bytes >= MAX_SELECTED_BYTES {
                 page.last = Some(key);
                 break;
             }
@@ -257,7 +263,10 @@ impl Storage {
         done: impl FnOnce(Result<ExpiryScan, WriteError>) + Send + 'static,
     ) {
         self.sweep(Sweep::ExpiredValues { expired_by }, partition, start, limit, move |page| {
-            done(page.map(|page| ExpiryScan { last: page.last, ending: page.postponed > 0 }));
+            done(page.map(|page| {
+                let has_values_expiring_later = page.postponed > 0;
+                ExpiryScan { last: page.last, ending: has_values_expiring_later }
+            }));
         });
     }
 
@@ -295,6 +304,7 @@ pub struct ExpiryScan {
 // Names of release 0.3.0.
 #[doc(hidden)]
 impl Storage {
+    /// The former name of [`Storage::reclaim_expired`], kept for compatibility.
     pub fn empty_ended(
         &self,
         partition: PartitionId,

@@ -86,9 +86,11 @@ pub(in crate::storage) fn move_to_quarantine(
     let dir = parent.join(format!("{now_micros:020}"));
     // A character takes up to four bytes.
     let reason = reason.chars().take(MAX_REASON_BYTES / 4).collect();
+    // `folder` stays empty, because a reader derives it from the note's own path.
     let note =
         serde_json::to_vec_pretty(&QuarantinedStore { at, reason, folder: PathBuf::new() }).map_err(io::Error::from)?;
     write_durably(&dir.with_extension(PENDING), &note)?;
+    // With the note on disk, the move is the same as one that resumes after a crash.
     finish_pending_moves(data, engine)?;
     Ok(())
 }
@@ -96,9 +98,10 @@ pub(in crate::storage) fn move_to_quarantine(
 /// Completes pending moves, including any that a crash interrupted.
 pub(in crate::storage) fn finish_pending_moves(data: &Path, engine: &Path) -> io::Result<()> {
     for note in list_notes(data, PENDING)? {
-        let dir = note.with_extension("");
-        if !dir.exists() && engine.exists() {
-            std::fs::rename(engine, &dir)?;
+        let destination = note.with_extension("");
+        let is_already_moved = destination.exists();
+        if !is_already_moved && engine.exists() {
+            std::fs::rename(engine, &destination)?;
             sync_dir(data)?;
         }
         std::fs::rename(&note, note.with_extension("json"))?;

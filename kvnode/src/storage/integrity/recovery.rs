@@ -31,19 +31,21 @@ impl Storage {
     /// Like [`Storage::open`], but quarantines a corrupt or [distrusted](Storage::distrust) store and opens an empty
     /// one instead. [`Storage::quarantined`] reports this from then on.
     pub fn open_or_quarantine(config: StorageConfig) -> Result<Self, OpenError> {
-        let is_corrupt = |opened: &Result<Self, OpenError>| matches!(opened, Err(OpenError::Damaged { .. }));
-        let first = Self::open(config.clone());
-        if !is_corrupt(&first) || matches!(config.engine, Engine::Memory(_)) {
-            return first;
+        let first_attempt = Self::open(config.clone());
+        let is_on_disk = !matches!(config.engine, Engine::Memory(_));
+        let may_need_quarantine = is_on_disk && matches!(first_attempt, Err(OpenError::Damaged { .. }));
+        if !may_need_quarantine {
+            return first_attempt;
         }
 
         let dir = config.directory.clone();
+        // Engines also report corruption if they cannot write while opening, so a full disk proves nothing.
         if DiskGuard::new(Some(dir.clone()), MIN_SPACE_FOR_CORRUPTION_CHECK).is_full() {
             let reason = "the disk is full, and a store cannot be opened or checked without free space".into();
             return Err(OpenError::Failed { folder: dir, reason });
         }
-        let second = open_once_unused(&config);
-        let Err(OpenError::Damaged { reason, .. }) = &second else { return second };
+        let second_attempt = open_once_unused(&config);
+        let Err(OpenError::Damaged { reason, .. }) = &second_attempt else { return second_attempt };
 
         tracing::error!(folder = %dir.display(), %reason, "quarantining the store");
         let dir_lock = directory::lock_data_dir(&dir)?;
@@ -60,12 +62,12 @@ impl Storage {
     #[must_use]
     pub fn has_room_for_another(&self) -> bool {
         let shared = self.shared();
-        let most_bytes = shared.store.size_on_disk().saturating_add(MIN_SPACE_FOR_CORRUPTION_CHECK.most_bytes);
-        !DiskGuard::new(
-            Some(shared.config.directory.clone()),
-            DiskFloor { most_bytes, ..MIN_SPACE_FOR_CORRUPTION_CHECK },
-        )
-        .is_full()
+        let needed_bytes = shared.store.size_on_disk().saturating_add(MIN_SPACE_FOR_CORRUPTION_CHECK.most_bytes);
+
+        // A guard reports a full disk if less than its floor is free.
+        let floor = DiskFloor { most_bytes: needed_bytes, ..MIN_SPACE_FOR_CORRUPTION_CHECK };
+        let guard = DiskGuard::new(Some(shared.config.directory.clone()), floor);
+        !guard.is_full()
     }
 
     /// Runs [`Storage::open_or_quarantine`] on a new thread, so that the caller can handle signals. Exiting in the
@@ -130,20 +132,20 @@ pub(in crate::storage) fn open_engine(
 }
 
 fn open_on_disk<D: Database>(config: &StorageConfig, guard: &Arc<DiskGuard>) -> Result<OpenedEngine, OpenError> {
-    let engine = config.directory.join(config.engine.name());
+    let engine_dir = config.directory.join(config.engine.name());
     let io_error =
         |error: std::io::Error| open_error(config, &engine::Error::Failed { reason: error.to_string().into() });
-    quarantine::finish_pending_moves(&config.directory, &engine).map_err(io_error)?;
-    if let Some(reason) = quarantine::read_distrust_reason(&engine) {
+    quarantine::finish_pending_moves(&config.directory, &engine_dir).map_err(io_error)?;
+    if let Some(reason) = quarantine::read_distrust_reason(&engine_dir) {
         return Err(open_error(config, &engine::Error::Damaged { reason: reason.into() }));
     }
 
     let limits = WalLimits::new(config.cache_bytes, disk_bytes(&config.directory));
-    let store = DiskEngine::<D>::open(engine.clone(), limits.engine_cache(config.cache_bytes), Arc::clone(guard));
+    let store = DiskEngine::<D>::open(engine_dir.clone(), limits.engine_cache(config.cache_bytes), Arc::clone(guard));
     let store = Arc::new(store.map_err(|error| open_error(config, &error))?);
-    let acknowledged = AcknowledgedBatch::open(&engine).map_err(io_error)?;
+    let acknowledged = AcknowledgedBatch::open(&engine_dir).map_err(io_error)?;
     let wal =
-        Wal::open(store.clone(), &engine.join(OPEN_MARK), limits, Arc::clone(guard)).inspect_err(|_| store.close());
+        Wal::open(store.clone(), &engine_dir.join(OPEN_MARK), limits, Arc::clone(guard)).inspect_err(|_| store.close());
     let wal = Arc::new(wal.map_err(|error| open_error(config, &error))?);
     Ok(OpenedEngine { store: Box::new(Arc::clone(&wal)), acknowledged, disk: Some(DiskParts { wal, engine: store }) })
 }

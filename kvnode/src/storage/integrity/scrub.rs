@@ -62,11 +62,13 @@ impl AppliedState {
     /// Notes a batch that was just applied.
     pub(in crate::storage) fn advance(&mut self, mut tally: Tally, effects: &BatchEffects) {
         let BatchEffects { changes, restamped, totals, .. } = effects;
-        // Counted again, because a scrub may have corrected the totals since the batch was built.
+        // The batch stores `totals`, but a scrub may have corrected `self.totals` since the batch was built. So the
+        // changed records are counted on top of the current totals.
         self.totals = self.totals.after(restamped);
         self.saved_totals = *totals;
 
-        // The first scrub may have ended since the batch was sealed.
+        // A store from an older release has no sums until its first scrub ends. If that happened after this batch's
+        // tally was made, the batch's changes are added to the new sums.
         if tally.sums.is_none()
             && let Some(mut sums) = self.tally.sums
         {
@@ -158,7 +160,7 @@ impl Scrub {
         let mut rows = Vec::with_capacity(HEADS_PER_STEP);
         for step in self.shared.store.scan(start, end).take(HEADS_PER_STEP) {
             let (row, stored) = step.map_err(|error| self.shared.read_error(ChunkReadError::Engine(error)))?;
-            cursor.sums.change(0, record::fingerprint(&stored));
+            cursor.sums.change(super::tally::NO_HEAD, record::fingerprint(&stored));
             if keyspace::is_record(&row)
                 && let Ok(head) = record::decode(&row, &stored)
             {
@@ -168,6 +170,7 @@ impl Scrub {
             rows.push(row);
         }
 
+        // The scrub visits every row, so it also rebuilds the Bloom filter of existing rows.
         if let Some(filter) = filter_to_refill(&self.shared) {
             filter.add(rows.iter().map(|row| &row[..]));
         }
@@ -180,6 +183,7 @@ impl Scrub {
 
     /// Ends the scrub by comparing its sums with the tally.
     fn compare(&self) -> Result<ScrubReport, ReadError> {
+        // A lookup can meet corruption in parts of the engine that a scan never reads. That counts as damage too.
         let lookup_fails = self.shared.disk.as_ref().is_some_and(|disk| disk.wal.lookup_still_fails());
         let _gate = self.shared.apply_gate.read();
         let mut applied = self.shared.applied.lock();
@@ -192,13 +196,16 @@ impl Scrub {
         let lost = sums.heads != expected.heads || (sums.xor != expected.xor && self.found.damaged == 0);
         let damaged = if lookup_fails { self.found.damaged.max(1) } else { self.found.damaged };
 
+        // Only the scrub of an intact store has seen every row, so only then are its Bloom filter and counts valid.
         if !lost && damaged == 0 {
             if let Some(filter) = filter_to_refill(&self.shared) {
                 filter.complete();
             }
+            // An older release may have left wrong counts. Only tests turn their correction off.
             if applied.totals != totals && Safeguard::ScrubRecounts.is_on() {
                 tracing::info!(totals.records, totals.tombstones, "corrected the stored counts");
                 applied.totals = totals;
+                // The next batch stores the corrected counts.
                 self.shared.wake_committer();
             }
         }

@@ -17,6 +17,11 @@ use crate::storage::format::{keyspace, record};
 const FORMAT: u8 = 1;
 const HEADER_BYTES: usize = 6;
 
+const IS_COUNTED_OFFSET: usize = 1;
+/// The fingerprint that stands for a head that does not exist.
+pub(super) const NO_HEAD: u64 = 0;
+/// The size of a listed change with a short key, for sizing a buffer.
+const TYPICAL_CHANGE_BYTES: usize = 48;
 /// Maximum size of the list of changed heads: about a hundred short keys. Beyond it, an atomic batch is cheaper and
 /// needs no list.
 const MAX_LIST_BYTES: usize = 4096;
@@ -41,7 +46,7 @@ pub(in crate::storage) struct HeadSums {
 impl HeadSums {
     /// Replaces one fingerprint by another; 0 stands for none.
     pub(in crate::storage) fn change(&mut self, before: u64, after: u64) {
-        self.heads = self.heads.wrapping_add(u64::from(after != 0)).wrapping_sub(u64::from(before != 0));
+        self.heads = self.heads.wrapping_add(u64::from(after != NO_HEAD)).wrapping_sub(u64::from(before != NO_HEAD));
         self.xor ^= before ^ after;
     }
 }
@@ -72,6 +77,7 @@ impl Tally {
             }
         }
 
+        // A joined batch is atomic and needs no list of changes, which is cheaper than writing a long list.
         let list_bytes: usize = changes.iter().map(|change| CHANGE_OVERHEAD_BYTES + change.row.len()).sum();
         if list_bytes > MAX_LIST_BYTES {
             batch.join();
@@ -94,6 +100,7 @@ impl Tally {
                 decode(&row, &stored).ok_or_else(|| corruption_error("the tally of its records is unreadable"))?
             }
             None => {
+                // Without a tally, the sums are known only if the store has no rows at all.
                 let empty = store.scan(&[], &[u8::MAX]).next().transpose()?.is_none();
                 (Self { sums: empty.then(HeadSums::default), ..Self::default() }, Vec::new())
             }
@@ -107,9 +114,10 @@ impl Tally {
         // A different `writer` document means that release 0.1.0 has written since, unless a crash cut off this
         // batch before it replaced that document.
         let writer_row = keyspace::document_row(WRITER_DOCUMENT);
-        let writer = store.get(&writer_row)?.map_or(0, |stored| record::fingerprint(&stored));
-        let cut_off = changes.iter().any(|change| change.row == writer_row && change.before == writer);
-        if writer != tally.writer && !cut_off {
+        let writer = store.get(&writer_row)?.map_or(NO_HEAD, |stored| record::fingerprint(&stored));
+        let is_writer_change_cut_off = changes.iter().any(|change| change.row == writer_row && change.before == writer);
+        let was_written_by_old_release = writer != tally.writer && !is_writer_change_cut_off;
+        if was_written_by_old_release {
             return Ok(Self { sums: None, writer, ..tally });
         }
 
@@ -119,8 +127,8 @@ impl Tally {
             // A head that fails its checksum is not missing. The scrub reports it, and only its key is affected.
             let is_corrupt = |stored: &Bytes| record::decode(&change.row, stored).is_err();
             let fingerprint = match store.get(&change.row)? {
-                Some(stored) if change.after != 0 && is_corrupt(&stored) => change.after,
-                stored => stored.map_or(0, |stored| record::fingerprint(&stored)),
+                Some(stored) if change.after != NO_HEAD && is_corrupt(&stored) => change.after,
+                stored => stored.map_or(NO_HEAD, |stored| record::fingerprint(&stored)),
             };
 
             if acknowledged == Some(tally.batch) && fingerprint != change.after {
@@ -157,31 +165,37 @@ fn corruption_error(reason: &str) -> Error {
     Error::Damaged { reason: reason.into() }
 }
 
-/// `format 1 | counted 1 | CRC-32 4 | batch 8 | writer 8 | heads 8 | XOR 8 | changes: length 2, row, before 8, after
-/// 8`.
+/// Encodes the tally row. The numbers are sizes in bytes:
+///
+/// ```text
+/// format 1 | counted 1 | CRC-32 4 | batch 8 | writer 8 | heads 8 | XOR 8 | changes
+/// change: row length 2 | row | before 8 | after 8
+/// ```
 fn encode(row: &[u8], tally: &Tally, changes: &[HeadChange]) -> Bytes {
     let sums = tally.sums.unwrap_or_default();
-    let mut out = Vec::with_capacity(HEADER_BYTES + 32 + 48 * changes.len());
-    out.extend_from_slice(&[FORMAT, u8::from(tally.sums.is_some()), 0, 0, 0, 0]);
-    [tally.batch, tally.writer, sums.heads, sums.xor].into_iter().for_each(|number| out.put_u64(number));
+    let numbers = [tally.batch, tally.writer, sums.heads, sums.xor];
+    let mut out = Vec::with_capacity(HEADER_BYTES + size_of_val(&numbers) + TYPICAL_CHANGE_BYTES * changes.len());
+    out.extend_from_slice(&[FORMAT, u8::from(tally.sums.is_some())]);
+    out.put_u32(record::CHECKSUM_PLACEHOLDER);
+    numbers.into_iter().for_each(|number| out.put_u64(number));
     for change in changes {
-        // No row is longer than 19 + 1024 bytes.
+        // The length always fits, because a key has at most 1024 bytes.
         out.put_u16(u16::try_from(change.row.len()).unwrap_or(u16::MAX));
         out.extend_from_slice(&change.row);
         out.put_u64(change.before);
         out.put_u64(change.after);
     }
     let checksum = record::checksum(row, &out);
-    out[2..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
+    out[record::CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
     out.into()
 }
 
 pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, Vec<HeadChange>)> {
-    let intact = stored.get(2..HEADER_BYTES)? == record::checksum(row, stored).to_be_bytes();
+    let intact = stored.get(record::CHECKSUM)? == record::checksum(row, stored).to_be_bytes();
     if !intact || stored[0] != FORMAT {
         return None;
     }
-    let is_counted = stored[1] != 0;
+    let is_counted = stored[IS_COUNTED_OFFSET] != 0;
 
     let mut rest = stored.slice(HEADER_BYTES..);
     let batch = rest.try_get_u64().ok()?;

@@ -15,6 +15,7 @@ use protocol::record::Version;
 use protocol::stamp::CLOCK_BOUND;
 
 use super::digests::StampChange;
+use crate::storage::format::keyspace;
 
 /// Memory for all ranges. A queue needs one range in each partition, so this serves a few hundred queues.
 const MAX_BYTES: usize = 8 << 20;
@@ -44,7 +45,7 @@ impl DeadRanges {
     /// The end of the range that contains `row`. A range whose values are not expired at `now` is dropped: the clock
     /// was set back.
     pub(in crate::storage) fn end_of(&mut self, row: &[u8], now: u64) -> Option<Vec<u8>> {
-        let (start, range) = self.last_from(row).filter(|(_, range)| row < range.end.as_slice())?;
+        let (start, range) = self.containing(row)?;
         if range.dead_from <= now {
             return Some(range.end.clone());
         }
@@ -57,7 +58,9 @@ impl DeadRanges {
     pub(in crate::storage) fn record(&mut self, start: &[u8], end: &[u8], dead_from: u64) {
         let mut merged_start = start.to_vec();
         let mut merged = DeadRange { end: end.to_vec(), dead_from };
-        while let Some((neighbour_start, _)) = self.last_from(end).filter(|(_, range)| start <= range.end.as_slice()) {
+        while let Some((neighbour_start, _)) =
+            self.last_starting_at_or_before(end).filter(|(_, range)| start <= range.end.as_slice())
+        {
             let neighbour_start = neighbour_start.clone();
             if let Some(range) = self.remove(&neighbour_start) {
                 merged = DeadRange { end: merged.end.max(range.end), dead_from: merged.dead_from.max(range.dead_from) };
@@ -72,21 +75,29 @@ impl DeadRanges {
         if self.ranges.is_empty() {
             return;
         }
-        // A restored value has the stamp of the tombstone that it replaces.
-        let is_written =
-            |change: &&StampChange| change.after.is_some() && (change.after != change.before || change.was_tombstone);
+
+        let is_written = |change: &&StampChange| {
+            let has_new_stamp = change.after != change.before;
+            // A repair can turn a tombstone back into a value without changing its stamp.
+            let may_be_restored = change.was_tombstone;
+            change.after.is_some() && (has_new_stamp || may_be_restored)
+        };
         for StampChange { row, .. } in restamped.iter().filter(is_written) {
-            let Some((start, _)) = self.last_from(row).filter(|(_, range)| row[..] < range.end[..]) else { continue };
+            let Some((start, _)) = self.containing(row) else { continue };
             let start = start.clone();
             if let Some(range) = self.remove(&start) {
                 self.insert(start, DeadRange { end: row.to_vec(), dead_from: range.dead_from });
-                self.insert([row, &[0][..]].concat(), range);
+                self.insert(keyspace::successor(row), range);
             }
         }
     }
 
+    fn containing(&self, row: &[u8]) -> Option<(&Vec<u8>, &DeadRange)> {
+        self.last_starting_at_or_before(row).filter(|(_, range)| row < range.end.as_slice())
+    }
+
     /// The last range that starts at or before `row`.
-    fn last_from(&self, row: &[u8]) -> Option<(&Vec<u8>, &DeadRange)> {
+    fn last_starting_at_or_before(&self, row: &[u8]) -> Option<(&Vec<u8>, &DeadRange)> {
         self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(row))).next_back()
     }
 
@@ -94,6 +105,7 @@ impl DeadRanges {
         if start >= range.end {
             return;
         }
+        // A full cache simply starts over; later scans record the ranges that are still needed.
         if self.bytes >= MAX_BYTES {
             *self = Self::default();
         }

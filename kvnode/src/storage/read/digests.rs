@@ -36,7 +36,7 @@ pub(in crate::storage) struct Digests(BTreeMap<PartitionId, Box<IncrementalDiges
 struct IncrementalDigest {
     digest: PartitionDigest,
     /// The next key to scan; `None` once the digest is complete.
-    next: Option<Vec<u8>>,
+    first_unscanned_key: Option<Vec<u8>>,
 }
 
 impl Digests {
@@ -45,7 +45,7 @@ impl Digests {
         for StampChange { row, before, after, .. } in restamped {
             if let Some((partition, key)) = keyspace::parse_record(row)
                 && let Some(progress) = self.0.get_mut(&partition)
-                && progress.next.as_deref().is_none_or(|next| key < next)
+                && progress.first_unscanned_key.as_deref().is_none_or(|next| key < next)
             {
                 progress.digest.change(key, *before, *after);
             }
@@ -60,9 +60,10 @@ pub(in crate::storage) fn advance_digest_scan(
 ) -> Result<Option<PartitionDigest>, ReadError> {
     let _gate = shared.apply_gate.read();
     let mut digests = shared.digests.lock();
-    let unscanned = || Box::new(IncrementalDigest { digest: PartitionDigest::default(), next: Some(Vec::new()) });
+    let unscanned =
+        || Box::new(IncrementalDigest { digest: PartitionDigest::default(), first_unscanned_key: Some(Vec::new()) });
     let progress = digests.0.entry(partition).or_insert_with(unscanned);
-    let Some(next) = &progress.next else { return Ok(Some(progress.digest.clone())) };
+    let Some(next) = &progress.first_unscanned_key else { return Ok(Some(progress.digest.clone())) };
 
     let (start, end) = keyspace::record_range(partition, next, &[]);
     let rows: Result<Vec<_>, _> = shared.store.scan(&start, &end).take(RECORDS_PER_STEP).collect();
@@ -77,7 +78,8 @@ pub(in crate::storage) fn advance_digest_scan(
     }
 
     // A step with fewer rows has reached the end of the partition.
-    let last = rows.get(RECORDS_PER_STEP - 1).and_then(|(row, _)| keyspace::parse_record(row));
-    progress.next = last.map(|(_, key)| keyspace::successor(key));
-    Ok(progress.next.is_none().then(|| progress.digest.clone()))
+    let last_of_full_step = rows.get(RECORDS_PER_STEP - 1).and_then(|(row, _)| keyspace::parse_record(row));
+    progress.first_unscanned_key = last_of_full_step.map(|(_, key)| keyspace::successor(key));
+    let is_complete = progress.first_unscanned_key.is_none();
+    Ok(is_complete.then(|| progress.digest.clone()))
 }

@@ -40,9 +40,9 @@ const MIN_ENTRY_BYTES: u64 = 30;
 const MIN_COLD_LISTINGS: u64 = 3;
 const RECORDS_PER_COLD_LISTING: u64 = 4096;
 /// Records that are read or changed under one hold of a lock.
-const RECORDS_PER_HOLD: usize = 64;
+const RECORDS_PER_LOCK: usize = 64;
 /// Number of lock acquisitions per build step.
-const HOLDS_PER_STEP: usize = 32;
+const LOCKS_PER_STEP: usize = 32;
 /// Sentinel version for a corrupt record. No real write has its stamp.
 const CORRUPT: Version = Version { is_value: true, ..Version::NONE };
 
@@ -96,6 +96,8 @@ struct IndexTables {
 }
 
 impl IndexTables {
+    /// Sets an entry, or removes it if `version` is `None`. A tombstone goes to `dead`, unless the tables hold only
+    /// live values; then it removes the entry.
     fn set(&mut self, place: (&[u8], PartitionId), version: Option<Version>) {
         let is_value = version.is_some_and(|version| version.is_value);
         if self.contents == Contents::Live {
@@ -128,7 +130,7 @@ impl KeyIndex {
 
     /// Updates the index for a batch that has just become durable.
     pub(in crate::storage) fn advance(&self, restamped: &[StampChange]) {
-        for part in restamped.chunks(RECORDS_PER_HOLD) {
+        for part in restamped.chunks(RECORDS_PER_LOCK) {
             let mut state = self.state.lock();
             for StampChange { row, version, .. } in part {
                 if let Some((partition, key)) = keyspace::parse_record(row) {
@@ -169,7 +171,7 @@ impl KeyIndex {
         }
         state.evict_ranges(self.max_bytes);
         let exists = state.whole.is_some();
-        // Otherwise a long batch could keep the event loop waiting until its end.
+        // The caller locks again at once for its next rows. A fair unlock lets a waiting listing go first.
         MutexGuard::unlock_fair(state);
         exists
     }
@@ -194,9 +196,16 @@ impl Storage {
         let shared = self.shared();
         let records = shared.counters.totals.lock().records;
         let mut state = shared.index.state.lock();
-        // Require 10 % fewer records than at the overflow, so that a store near the limit is not rescanned repeatedly.
-        let max_records = state.overflowed_at.map_or(shared.index.max_bytes as u64 / MIN_ENTRY_BYTES, |at| at / 10 * 9);
-        if state.whole.is_some() || records >= max_records || shared.index.is_claimed.swap(true, Ordering::SeqCst) {
+        let max_records = match state.overflowed_at {
+            // The store must have shrunk by 10 %, so that one near the limit is not rescanned repeatedly.
+            Some(records_at_overflow) => records_at_overflow / 10 * 9,
+            None => shared.index.max_bytes as u64 / MIN_ENTRY_BYTES,
+        };
+        if state.whole.is_some() || records >= max_records {
+            return None;
+        }
+        let has_other_build = shared.index.is_claimed.swap(true, Ordering::SeqCst);
+        if has_other_build {
             return None;
         }
 
@@ -231,10 +240,10 @@ impl IndexBuild {
     pub(crate) fn step(&mut self) -> Result<bool, ReadError> {
         let shared = &self.shared;
         let (start, end) = &mut self.rest;
-        for _ in 0..HOLDS_PER_STEP {
-            // No batch is applied between reading a record and entering it, so it cannot replace a newer entry.
+        for _ in 0..LOCKS_PER_STEP {
+            // The gate blocks writes until these records are indexed, so a stale version never replaces a newer one.
             let _gate = shared.apply_gate.read();
-            let rows: Result<Vec<_>, _> = shared.store.scan(start, end).take(RECORDS_PER_HOLD).collect();
+            let rows: Result<Vec<_>, _> = shared.store.scan(start, end).take(RECORDS_PER_LOCK).collect();
             let rows = rows.map_err(|error| {
                 shared.index.reset();
                 shared.read_error(ChunkReadError::Engine(error))
@@ -243,10 +252,10 @@ impl IndexBuild {
             let version = |row, stored| record::decode(row, stored).map_or(CORRUPT, |head| head.version);
             let versions = rows.iter().map(|(row, stored)| (&row[..], Some(version(&row[..], &stored[..]))));
             let index_exists = shared.index.update_whole(shared.index.state.lock(), versions);
-            if !index_exists || rows.len() < RECORDS_PER_HOLD {
+            if !index_exists || rows.len() < RECORDS_PER_LOCK {
                 return Ok(true);
             }
-            let (last_row, _) = &rows[RECORDS_PER_HOLD - 1];
+            let (last_row, _) = &rows[RECORDS_PER_LOCK - 1];
             *start = keyspace::successor(last_row);
         }
         Ok(false)
@@ -257,8 +266,11 @@ impl IndexBuild {
         let Some(whole) = &mut state.whole else { return };
         whole.is_complete = true;
         tracing::info!(bytes = whole.tables.bytes(), "the key index is ready");
-        let _freed_without_the_lock = state.take_ranges();
+
+        // The whole index makes the ranges redundant. They are freed after the unlock, so that no listing waits.
+        let ranges = state.take_ranges();
         drop(state);
+        drop(ranges);
     }
 }
 

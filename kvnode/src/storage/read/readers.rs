@@ -107,9 +107,12 @@ impl ReaderPool {
         let found = read();
         if began.elapsed() >= SLOW_READ_THRESHOLD
             && let Ok(usage) = getrusage(UsageWho::RUSAGE_THREAD)
-            && BLOCKS_READ.replace(usage.block_reads()) != usage.block_reads()
         {
-            self.hits_until_inline.store(HITS_BEFORE_INLINE_READS, Ordering::Relaxed);
+            let blocks_at_last_check = BLOCKS_READ.replace(usage.block_reads());
+            let has_read_from_disk = usage.block_reads() != blocks_at_last_check;
+            if has_read_from_disk {
+                self.hits_until_inline.store(HITS_BEFORE_INLINE_READS, Ordering::Relaxed);
+            }
         }
         found
     }
@@ -129,15 +132,15 @@ impl SharedStore {
     ) {
         let pending = self.in_flight.highest(&row).stamp;
         let is_conditional = pending.rmw > 0;
-        if !is_conditional || self.busy_for().is_some_and(|busy| busy > MAX_AWAITED_SYNC) {
+        let is_disk_stalled = || self.busy_for().is_some_and(|busy| busy > MAX_AWAITED_SYNC);
+        if !is_conditional || is_disk_stalled() {
             return self.read_row(row, read, then);
         }
         let shared = Arc::clone(self);
         let owned_row = row.clone();
+        // The wait is only an optimization, so the row is read even if the write fails.
         let waiter = Box::new(move |_| shared.read_row(owned_row, read, then));
-        if let Err(waiter) = self.in_flight.wait_for(&row, pending, waiter) {
-            waiter(Ok(()));
-        }
+        self.in_flight.call_when_durable(&row, pending, waiter);
     }
 
     /// Whether reading this row is likely to wait for the disk.

@@ -110,7 +110,7 @@ pub(super) fn read_page_with_rows(shared: &SharedStore, query: &ScanQuery<'_>) -
     Ok(PageWithRows { page, rows })
 }
 
-/// Blocks until none of these stamps of rows is in flight.
+/// Blocks until every record that was read, given by its row and stamp, is durable.
 pub(in crate::storage) fn await_durable<'a>(
     shared: &SharedStore,
     read: impl Iterator<Item = (&'a [u8], Stamp)>,
@@ -120,11 +120,11 @@ pub(in crate::storage) fn await_durable<'a>(
         if shared.in_flight.contains(row, stamp) {
             let sender = sender.clone();
             let waiter = Box::new(move |outcome| drop(sender.send(outcome)));
-            if let Err(waiter) = shared.in_flight.wait_for(row, stamp, waiter) {
-                waiter(Ok(()));
-            }
+            shared.in_flight.call_when_durable(row, stamp, waiter);
         }
     }
+
+    // The loop ends when the last waiter has dropped its clone of the sender.
     drop(sender);
     for outcome in receiver {
         outcome.map_err(|reason| ReadError::Failed { reason })?;
@@ -148,9 +148,7 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
             None => Ok(unreadable_block_marker()),
         };
         let record = match read {
-            Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Mark => {
-                Record { stamp: Stamp::ZERO, content: Content::Tombstone }
-            }
+            Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Mark => corrupt_record_marker(),
             Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Skip => {
                 page.damaged += 1;
                 continue;
@@ -168,6 +166,10 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
     }
 
     Ok(PageWithRows { page, rows })
+}
+
+fn corrupt_record_marker() -> Record {
+    Record { stamp: Stamp::ZERO, content: Content::Tombstone }
 }
 
 fn unreadable_block_marker() -> Record {
@@ -199,7 +201,7 @@ struct MergedScan<'a> {
     shared: &'a SharedStore,
     sources: Vec<PartitionScan<'a>>,
     skipping: Option<DeadRowSkipper>,
-    passes_unreadable: bool,
+    marks_unreadable_blocks: bool,
     /// The next item of each source that has one; keys first, so that the heap orders by key.
     heads: BinaryHeap<Reverse<(ScanItem, usize)>>,
 }
@@ -219,22 +221,26 @@ impl<'a> MergedScan<'a> {
         }
         let skipping = query.page.live_at.map(DeadRowSkipper::at);
         let heads = BinaryHeap::with_capacity(sources.len());
-        let passes_unreadable = query.on_corrupt == OnCorrupt::Mark;
-        let mut merge = Self { shared, sources, skipping, passes_unreadable, heads };
+        let marks_unreadable_blocks = query.on_corrupt == OnCorrupt::Mark;
+        let mut merge = Self { shared, sources, skipping, marks_unreadable_blocks, heads };
         (0..merge.sources.len()).try_for_each(|index| merge.advance(index))?;
         Ok(merge)
     }
 
+    /// Pushes the next row of the source at `index` onto the merge heap, if it has one.
     fn advance(&mut self, index: usize) -> Result<(), ReadError> {
         let source = &mut self.sources[index];
-        let next = if self.passes_unreadable {
+        let next = if self.marks_unreadable_blocks {
             source.next_past_unreadable()
         } else {
             source.next(self.skipping.as_mut()).map(|next| next.map(|(row, stored)| (row, Some(stored))))
         };
-        if let Some((row, stored)) = next.map_err(|error| self.shared.read_error(ChunkReadError::Engine(error)))? {
+        let next = next.map_err(|error| self.shared.read_error(ChunkReadError::Engine(error)))?;
+
+        if let Some((row, stored)) = next {
             let key = keyspace::key_of_row(&row).ok_or_else(|| self.shared.read_error(ChunkReadError::Corrupt))?;
-            self.heads.push(Reverse(((key, row, stored), index)));
+            let item: ScanItem = (key, row, stored);
+            self.heads.push(Reverse((item, index)));
         }
         Ok(())
     }

@@ -9,6 +9,8 @@ use bytes::{Buf, BufMut, Bytes};
 
 pub(super) const PAGE_BYTES: usize = 4096;
 const HEADER_BYTES: usize = 24;
+/// The lengths of the row and of the value, which precede each change in a payload.
+const LENGTH_FIELDS_BYTES: usize = 8;
 const PART_BYTES: usize = PAGE_BYTES - HEADER_BYTES;
 
 /// A row and its new value; `None` removes it.
@@ -37,7 +39,7 @@ pub(super) fn length_u32(length: usize) -> u32 {
 
 /// Encodes a batch as the pages of one log entry.
 pub(super) fn encode(number: u64, changes: &[RowChange]) -> Vec<u8> {
-    let size = |(row, value): &RowChange| 8 + row.len() + value.as_ref().map_or(0, Bytes::len);
+    let size = |(row, value): &RowChange| LENGTH_FIELDS_BYTES + row.len() + value.as_ref().map_or(0, Bytes::len);
     let mut payload = Vec::with_capacity(changes.iter().map(size).sum());
     for (row, value) in changes {
         payload.put_u32(length_u32(row.len()));

@@ -44,22 +44,23 @@ struct UnflushedRun {
     entries: Vec<WalEntry>,
 }
 
-/// Reads the entries after `mark` into two tables, the newer one first. Changes nothing on disk.
+/// Reads the entries after `last_flushed`, the engine's last batch, into one table for each file (or half) of the log.
+/// The newer table comes first. Changes nothing on disk.
 pub(super) fn replay(
     directory: &Path,
-    mark: u64,
+    last_flushed: u64,
     store_files: Arc<StoreFiles>,
 ) -> Result<(WalFiles, [WalTable; 2]), Error> {
     let mut runs = Vec::new();
     let mut lengths = [0; 2];
-    let mut highest = 0;
+    let mut highest_on_any_page = 0;
     for (half, name) in NAMES.iter().enumerate() {
         let bytes = ignore_not_found(std::fs::read(directory.join(name))).map_err(|error| from_io(&error))?;
         lengths[half] = bytes.len() as u64;
         store_files.watch(StoreFile::Log(half), directory.join(name));
-        highest = highest.max(entry::highest_number(&bytes));
+        highest_on_any_page = highest_on_any_page.max(entry::highest_number(&bytes));
         let entries: Vec<WalEntry> =
-            entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > mark).collect();
+            entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > last_flushed).collect();
         if let Some(first) = entries.first() {
             runs.push(UnflushedRun { half, first_number: first.number, entries });
         }
@@ -71,9 +72,10 @@ pub(super) fn replay(
         older.entries.retain(|entry| entry.number < newer.first_number);
     }
 
+    // `half`, `position` and `number` track the last replayed entry, after which the log continues.
     let mut half = 0;
     let mut position = 0;
-    let mut number = mark;
+    let mut number = last_flushed;
     let mut tables = <[WalTable; 2]>::default();
     for run in runs {
         if run.first_number != number + 1 {
@@ -90,8 +92,8 @@ pub(super) fn replay(
     }
 
     // A page of the very next entry may be a torn write. Any later one proves that a synced entry is lost.
-    if highest > number + 1 {
-        return Err(missing_batch_error(number + 1, highest));
+    if highest_on_any_page > number + 1 {
+        return Err(missing_batch_error(number + 1, highest_on_any_page));
     }
 
     let files = WalFiles {
@@ -125,7 +127,7 @@ impl WalFiles {
         if self.open[self.half].is_some() {
             return Ok(());
         }
-        if self.store_files.check() {
+        if self.store_files.detect_loss() {
             return Err(Error::Full);
         }
         let path = self.directory.join(NAMES[self.half]);
@@ -137,8 +139,9 @@ impl WalFiles {
         Ok(())
     }
 
-    /// Writes at the place of the next entry, for the next sync.
+    /// Writes pages at the offset of the next entry, and leaves them unsynced.
     fn write_next(&mut self, pages: &[u8]) -> Result<(), Error> {
+        // The previous entry is synced first, so that a crash can tear only the last one.
         self.sync()?;
         self.open_active()?;
         if let Some(file) = &mut self.open[self.half] {
@@ -156,24 +159,27 @@ impl WalFiles {
     }
 
     /// Writes the next entry. After an error the next attempt takes the same place and number.
-    pub(super) fn append(&mut self, pages: &[u8], half_bytes: u64) -> Result<(), Error> {
+    pub(super) fn append(&mut self, pages: &[u8], padding_limit: u64) -> Result<(), Error> {
         self.write_next(pages)?;
         self.position += pages.len() as u64;
         self.number += 1;
         if self.position > self.length() {
-            self.extend_with_zeros(half_bytes);
+            self.extend_with_zeros(padding_limit);
         }
         Ok(())
     }
 
-    /// Doubles the active file, which ends at `position`, within the limits of one step and of the half.
-    fn extend_with_zeros(&mut self, half_bytes: u64) {
+    /// Doubles the active file, which ends at `position`. It grows by at most `MAX_GROWTH_BYTES`, and not beyond
+    /// `padding_limit`.
+    fn extend_with_zeros(&mut self, padding_limit: u64) {
         let Some(file) = &mut self.open[self.half] else { return };
         let length = &mut self.lengths[self.half];
         *length = self.position;
-        let goal = half_bytes.min(self.position + self.position.min(MAX_GROWTH_BYTES));
+        let growth = self.position.min(MAX_GROWTH_BYTES);
+        let goal = padding_limit.min(self.position + growth);
         while *length < goal {
-            let zeros = &ZEROS[..ZEROS.len().min(usize::try_from(goal - *length).unwrap_or(usize::MAX))];
+            let remaining = usize::try_from(goal - *length).unwrap_or(usize::MAX);
+            let zeros = &ZEROS[..remaining.min(ZEROS.len())];
             // The zeros only make later syncs faster, so a disk without room for them is no error.
             if file.write_at(zeros, *length).is_err() {
                 break;

@@ -117,22 +117,18 @@ impl Wal {
         } else if is_down {
             self.reopen_engine(&mut progress)
         } else if self.guard.reserve.lend_to_flush(&mut progress.loan, has_unsynced_rows) {
-            match self.write_step(&mut progress, &table) {
-                Err(Error::Full) if progress.has_reopened => self.reopen_engine(&mut progress).and(Err(Error::Full)),
-                // The engine may have run out of space in the background, and work again once it is reopened.
-                Err(Error::Full) => self.reopen_engine(&mut progress),
-                other => other,
-            }
+            self.write_step_or_reopen(&mut progress, &table)
         } else {
             Err(Error::Full)
         };
 
         // The engine may have failed only because files are lost, so the error waits until they are back.
-        if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.check() {
+        if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.detect_loss() {
             progress.deferred_error = outcome.err();
             outcome = Err(Error::Full);
         }
 
+        // A stalled flush returns its borrowed space, and `retry_if_due` starts a new attempt later.
         if outcome == Err(Error::Full) {
             progress.loan = None;
             progress.has_reopened = false;
@@ -149,7 +145,8 @@ impl Wal {
 
     /// Reopens an engine that is down, or whose background work has run out of space and left partial files.
     pub(in crate::storage) fn revive_engine(&self) -> Result<(), Error> {
-        if !self.is_engine_down() && !self.guard.is_below_hard_floor() {
+        let may_need_reopen = self.is_engine_down() || self.guard.is_below_hard_floor();
+        if !may_need_reopen {
             return self.check_open();
         }
         let mut progress = self.flush.lock();
@@ -158,7 +155,8 @@ impl Wal {
         if self.is_engine_down() {
             return self.record_fatal_error(self.reopen_engine(&mut progress));
         }
-        // Syncing buffered rows needs space, which is left to the flush.
+        // The engine is up but the disk is nearly full, so a sync tests whether its background work has failed. With
+        // buffered rows that sync needs space, and is left to the flush.
         if progress.unsynced_bytes > 0 {
             return Ok(());
         }
@@ -178,39 +176,55 @@ impl Wal {
 
         let reserve = &self.guard.reserve;
         let mut loan = None;
-        // Like buffered rows, this gets its room even from a reserve that is nearly spent.
+        // Claiming unsynced rows obtains the loan even from a reserve that is nearly spent.
         let has_unsynced_rows = true;
         if has_grown && reserve.has_room_for_deletes() && reserve.lend_to_flush(&mut loan, has_unsynced_rows) {
+            // sled preallocates during a sync, so this one takes the space that the loan has just freed.
             self.engine.sync()?;
         }
         Ok(())
     }
 
-    /// Writes the next rows, syncs them, or writes the mark.
+    /// Runs a write step, and reopens an engine that reports a full disk: it may have run out of space only in its
+    /// background work. If that happens twice in one attempt, the flush stalls.
+    fn write_step_or_reopen(&self, progress: &mut FlushProgress, table: &WalTable) -> Result<(), Error> {
+        let written = self.write_step(progress, table);
+        if written != Err(Error::Full) {
+            return written;
+        }
+
+        let is_second_failure = progress.has_reopened;
+        self.reopen_engine(progress)?;
+        if is_second_failure { Err(Error::Full) } else { Ok(()) }
+    }
+
+    /// Writes the next rows, or syncs them, or ends the flush by writing the mark: the row that tells a restart which
+    /// entries of the log the engine has.
     fn write_step(&self, progress: &mut FlushProgress, table: &WalTable) -> Result<(), Error> {
-        // sled buffers its writes, so only a sync shows how much of the reserve a step has used.
-        let sync_bytes = if progress.loan.is_some() { 1 } else { SYNC_BYTES };
-        if progress.unsynced_bytes < sync_bytes
-            && let Some(batch) = self.next_rows(progress, table)
-        {
+        // With borrowed space every write is synced, because sled buffers writes and only a sync shows what they use.
+        let is_sync_due =
+            if progress.loan.is_some() { progress.unsynced_bytes > 0 } else { progress.unsynced_bytes >= SYNC_BYTES };
+        if !is_sync_due && let Some(batch) = self.next_rows(progress, table) {
             progress.unsynced_bytes += batch.bytes();
             return if batch.is_empty() { Ok(()) } else { self.engine.apply(batch) };
         }
 
-        // The mark says that the log need not be replayed, so it is written only in a step after all rows are synced.
-        let is_last = std::mem::take(&mut progress.unsynced_bytes) == 0;
+        // Either a sync is due or no rows are left. The mark must wait for a step in which all rows are synced.
+        let are_all_rows_synced = progress.unsynced_bytes == 0;
+        progress.unsynced_bytes = 0;
         let mark_row = keyspace::tally_row();
-        if is_last && let LoggedChange::Replaced(mark) = table.get(&mark_row) {
+        if are_all_rows_synced && let LoggedChange::Replaced(mark) = table.get(&mark_row) {
             debug_assert_eq!(progress.passed_bytes, table.bytes() as u64, "a flush writes the tally last");
             let mut batch = Batch::default();
             batch.put(mark_row, mark);
             self.engine.apply(batch)?;
         }
+        // The log will overwrite these entries, so without the sync a power cut would lose them. Only tests skip it.
         if Safeguard::SyncBeforeReuse.is_on() {
             self.engine.sync()?;
         }
 
-        if is_last {
+        if are_all_rows_synced {
             *progress = FlushProgress::new(tally::last_batch(&*self.engine)?);
             let mut tables = self.tables.write();
             tables.frozen = None;
@@ -221,9 +235,8 @@ impl Wal {
 
     /// Advances by one step, and returns the rows of it that the engine needs; `None` at the end of the table.
     fn next_rows(&self, progress: &mut FlushProgress, table: &WalTable) -> Option<Batch> {
-        // A crash can lose an unsynced entry, so only a synced one makes a frozen row obsolete.
         let active = Arc::clone(&self.tables.read().active);
-        let synced = self.synced.load(Ordering::Acquire);
+        let last_synced_entry = self.synced.load(Ordering::Acquire);
 
         let from = progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let (changes, bytes) = table.part(from, STEP_BYTES);
@@ -234,7 +247,9 @@ impl Wal {
         let mut batch = Batch::default();
         let mark_row = keyspace::tally_row();
         for (row, value) in changes {
-            if row == mark_row || active.is_changed_by(&row, synced) {
+            // The mark is written last, by `write_step`. A row that a newer log entry changes is obsolete, but only if
+            // that entry is synced, because a crash could lose it otherwise.
+            if row == mark_row || active.is_changed_by(&row, last_synced_entry) {
                 continue;
             }
             match value {
@@ -248,7 +263,7 @@ impl Wal {
     /// Reopens the engine. All transient failures are reported as [`Error::Full`].
     fn reopen_engine(&self, progress: &mut FlushProgress) -> Result<(), Error> {
         // Opening would create an empty engine in the place of the lost one.
-        if self.guard.files.check() {
+        if self.guard.files.detect_loss() {
             return Err(Error::Full);
         }
         // Opening reads the whole engine, which is wasted while nothing can be written.
@@ -257,13 +272,16 @@ impl Wal {
         }
 
         let _loan = self.guard.reserve.borrow(self.guard.reserve.target());
+        // Reopening may lose unsynced rows, so the flush starts over. The engine must still have the batch `mark`, with
+        // which the previous flush ended.
         let mark = progress.mark;
         *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
         self.guard.measure();
 
         // Requests wait for the engine meanwhile, and are refused only if it stays down.
         let reopened = self.engine.reopen().and_then(|()| tally::last_batch(&*self.engine));
-        self.signal.lock().is_down = !reopened.as_ref().is_ok_and(|found| *found >= mark);
+        let is_up = reopened.as_ref().is_ok_and(|found| *found >= mark);
+        self.signal.lock().is_down = !is_up;
 
         match reopened {
             Ok(found) if found < mark => Err(Error::Damaged {
@@ -277,14 +295,19 @@ impl Wal {
         }
     }
 
-    /// Predicts the level of the active half, which ends at `position` now, when the flush ends; `None` without a flush.
+    /// Predicts how full the active half of the log will be when the flush ends, on a scale where `FULL_LEVEL` is full.
+    /// `position` is the length of its entries now. Returns `None` if no flush is running.
     fn level_at_end_of_flush(&self, position: u64) -> Option<u64> {
         let WalTables { active, frozen } = &*self.tables.read();
         let WalLimits { half_bytes, table_bytes } = self.limits;
-        let unflushed_bytes =
-            (frozen.as_ref()?.bytes() as u64).saturating_sub(self.flushed_bytes.load(Ordering::Relaxed));
-        let filled = (FULL_LEVEL * position / half_bytes).max(FULL_LEVEL * active.bytes() as u64 / table_bytes);
-        Some(filled + FLUSH_SPREAD_LEVEL * unflushed_bytes / table_bytes)
+        let frozen_bytes = frozen.as_ref()?.bytes() as u64;
+        let unflushed_bytes = frozen_bytes.saturating_sub(self.flushed_bytes.load(Ordering::Relaxed));
+
+        let file_level = FULL_LEVEL * position / half_bytes;
+        let table_level = FULL_LEVEL * active.bytes() as u64 / table_bytes;
+        // Writers may add `FLUSH_SPREAD_LEVEL` while a whole table is flushed.
+        let growth_during_flush = FLUSH_SPREAD_LEVEL * unflushed_bytes / table_bytes;
+        Some(file_level.max(table_level) + growth_during_flush)
     }
 
     /// Makes a large batch wait until the flush can end before the active half is full. Many short waits replace one
@@ -298,13 +321,15 @@ impl Wal {
     /// Returns true, and counts a pause, if the flush is far enough ahead of the writers to delay its next step.
     pub(super) fn take_pause(&self) -> bool {
         let mut progress = self.flush.lock();
+        // Each pause counts as written bytes, so that the flush of an idle node also becomes due.
         let position = self.position.load(Ordering::Relaxed).max(progress.pauses * BYTES_PER_PAUSE);
-        let Some(level) = self.level_at_end_of_flush(position) else { return false };
+        let Some(predicted_log_fill) = self.level_at_end_of_flush(position) else { return false };
+
         let is_urgent = progress.loan.is_some()
             || self.guard.is_below_hard_floor()
             || self.ended.get().is_some()
             || self.is_engine_down();
-        if is_urgent || level >= FLUSH_DUE_LEVEL {
+        if is_urgent || predicted_log_fill >= FLUSH_DUE_LEVEL {
             return false;
         }
         progress.pauses += 1;
@@ -319,12 +344,12 @@ impl Wal {
 /// The thread that flushes. It ends when the log is closed or has failed.
 pub(in crate::storage) struct Flusher {
     wal: Arc<Wal>,
-    alarm: FailOnPanic,
+    fail_on_panic: FailOnPanic,
 }
 
 impl Flusher {
     pub(in crate::storage) fn new(wal: Arc<Wal>, shared: Arc<SharedStore>) -> Self {
-        Self { wal, alarm: FailOnPanic(shared) }
+        Self { wal, fail_on_panic: FailOnPanic(shared) }
     }
 }
 
@@ -341,10 +366,12 @@ impl Worker for Flusher {
             return true;
         }
         match wal.flush_step() {
+            // A full disk only stalls the flush, so the thread keeps running and waits for the retry.
             Ok(()) | Err(Error::Full) => true,
             Err(Error::Closed) => false,
             Err(error) => {
-                fail_store(&self.alarm.0, &error.to_string());
+                let FailOnPanic(shared) = &self.fail_on_panic;
+                fail_store(shared, &error.to_string());
                 false
             }
         }

@@ -16,7 +16,7 @@ pub(super) struct MergedRows<'a> {
     /// The log's tables, newest first, each with its next change.
     tables: Vec<(Arc<WalTable>, Option<RowChange>)>,
     engine: std::iter::Fuse<Rows<'a>>,
-    stored: Option<(Bytes, Bytes)>,
+    next_in_engine: Option<(Bytes, Bytes)>,
     end: Vec<u8>,
 }
 
@@ -27,7 +27,12 @@ impl<'a> MergedRows<'a> {
             let first = table.first(Bound::Included(start));
             (table, first)
         };
-        Self { tables: tables.map(with_first).collect(), engine: engine.fuse(), stored: None, end: end.to_vec() }
+        Self {
+            tables: tables.map(with_first).collect(),
+            engine: engine.fuse(),
+            next_in_engine: None,
+            end: end.to_vec(),
+        }
     }
 }
 
@@ -36,10 +41,11 @@ impl Iterator for MergedRows<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if self.stored.is_none() {
+            if self.next_in_engine.is_none() {
                 match self.engine.next().transpose() {
-                    Ok(stored) => self.stored = stored,
+                    Ok(stored) => self.next_in_engine = stored,
                     Err(error) => {
+                        // The scan must not go on with the log's rows alone, which would leave gaps.
                         self.tables.clear();
                         return Some(Err(error));
                     }
@@ -49,20 +55,21 @@ impl Iterator for MergedRows<'_> {
             // Among equal rows, `min_by_key` returns the first, which is the newest.
             let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|(row, _)| row);
             let is_next = |row: &Bytes| {
-                row[..] < self.end[..] && self.stored.as_ref().is_none_or(|(stored_row, _)| row <= stored_row)
+                row[..] < self.end[..] && self.next_in_engine.as_ref().is_none_or(|(stored_row, _)| row <= stored_row)
             };
             let Some((row, value)) = change.filter(|(row, _)| is_next(row)).cloned() else {
-                return self.stored.take().map(Ok);
+                return self.next_in_engine.take().map(Ok);
             };
 
             // The change hides all older versions of its row, so every source moves past that row.
-            self.stored.take_if(|(stored_row, _)| *stored_row == row);
+            self.next_in_engine.take_if(|(stored_row, _)| *stored_row == row);
             for (table, next) in &mut self.tables {
                 if next.as_ref().is_some_and(|(next_row, _)| *next_row == row) {
                     *next = table.first(Bound::Excluded(&row[..]));
                 }
             }
 
+            // A change without a value is a removal, and yields nothing.
             if let Some(value) = value {
                 return Some(Ok((row, value)));
             }

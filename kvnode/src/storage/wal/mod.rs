@@ -100,7 +100,8 @@ pub(super) struct Wal {
     position: AtomicU64,
     /// The number of the last entry that this process has synced, for the flusher too.
     synced: AtomicU64,
-    /// The bytes of the frozen table that the flush has passed, for writers: `flush` is locked during the engine's syncs.
+    /// The bytes of the frozen table that the flush has passed, for writers: `flush` is locked during the engine's
+    /// syncs.
     flushed_bytes: AtomicU64,
     /// The number of the last entry that was replayed.
     replayed: u64,
@@ -167,14 +168,17 @@ impl Wal {
 
     /// Moves all entries so far to the engine, and deletes the files that hold no later ones.
     pub(super) fn empty(&self) -> Result<(), Error> {
+        // A flush that has stalled on a full disk is retried at once.
         self.signal.lock().stalled_at = None;
         // Each round frees one half. With no writes in between, the first frees both.
         for _ in 0..2 {
             self.flush_all()?;
             let mut files = self.files.lock();
+            // A writer may have frozen another table since the flush, and its file is then still needed.
             if self.tables.read().frozen.is_none() {
                 files.remove_other()?;
                 if files.position == 0 {
+                    // The active file has no entries either. Only the inactive one can be deleted, hence the switch.
                     files.switch();
                     files.remove_other()?;
                 }
@@ -231,6 +235,7 @@ impl Wal {
         row.is_some_and(|row| matches!(self.engine.get(&row), Err(Error::Damaged { .. })))
     }
 
+    /// Switches to the other half of the log if `bytes` do not fit into the active one.
     fn ensure_room(&self, files: &mut WalFiles, bytes: usize) -> Result<(), Error> {
         self.check_open()?;
         let bytes = bytes as u64;
@@ -240,6 +245,8 @@ impl Wal {
         }
 
         match self.switch_halves(files) {
+            // The other half cannot be freed now. The active one may exceed its size for a while, so that deletes still
+            // work on a full disk.
             Err(Error::Full) if self.may_overrun(files, table_bytes) => Ok(()),
             outcome => outcome,
         }
@@ -261,13 +268,15 @@ impl Wal {
 
     /// Appends an entry, with space from the reserve if the disk has none.
     fn append(&self, files: &mut WalFiles, pages: &[u8]) -> Result<(), Error> {
-        // A half that overruns also grows in steps, so that few entries need a loan.
+        // The file is padded with zeros up to the size of a half. Once it has outgrown that size the padding has no
+        // limit, so that the file still grows in large steps and few entries need a loan.
         let limit = self.half_bytes(files);
-        let half_bytes = if files.position < limit { limit } else { u64::MAX };
-        match files.append(pages, half_bytes) {
+        let padding_limit = if files.position < limit { limit } else { u64::MAX };
+        match files.append(pages, padding_limit) {
             Err(Error::Full) => {
-                let _loan = self.guard.reserve.borrow(pages.len() as u64 + 2 * files::MAX_GROWTH_BYTES);
-                files.append(pages, half_bytes)
+                let padding_with_margin = 2 * files::MAX_GROWTH_BYTES;
+                let _loan = self.guard.reserve.borrow(pages.len() as u64 + padding_with_margin);
+                files.append(pages, padding_limit)
             }
             outcome => outcome,
         }
@@ -284,7 +293,8 @@ impl Wal {
         if files.position == 0 {
             return Ok(());
         }
-        if self.guard.files.check() {
+        // Missing store files are reported like a full disk, because any other error would stop the node.
+        if self.guard.files.detect_loss() {
             return Err(Error::Full);
         }
 
@@ -294,6 +304,7 @@ impl Wal {
         files.switch();
         self.position.store(0, Ordering::Relaxed);
 
+        // The flusher checks for a frozen table under this lock, so holding it prevents a lost wake-up.
         let _signal = self.signal.lock();
         let mut tables = self.tables.write();
         debug_assert!(tables.frozen.is_none(), "a half is reused only after its table is in the engine");
@@ -331,19 +342,19 @@ impl Store for Arc<Wal> {
 
     fn peek(&self, row: &[u8], look: &mut dyn FnMut(&[u8], ValueSource)) -> Result<(), Error> {
         self.check_open()?;
-        if !self.peek_recent(row, &mut |value| look(value, ValueSource::Log))
-            && let Some(value) = self.get_stored(row)?
-        {
+        let is_answered_from_memory = self.peek_recent(row, &mut |value| look(value, ValueSource::Log));
+        if !is_answered_from_memory && let Some(value) = self.get_stored(row)? {
             look(&value, ValueSource::Engine);
         }
         Ok(())
     }
 
-    /// The batch must begin with the tally of the next batch. It is atomic, whether it is joined or not.
+    /// Appends a batch as one atomic entry. Its first change must be the tally row, with the next batch number.
     fn apply(&self, batch: Batch) -> Result<(), Error> {
         let mut files = self.files.lock();
         match self.ensure_room(&mut files, batch.bytes()) {
-            // `make_room` has admitted this batch, which has only gained its tally since.
+            // The committer reserved room with `make_room` before it added the small tally row. That row alone must not
+            // get the batch refused, so the log may exceed its limit by that much.
             Err(Error::Full) if self.guard.is_full() => {}
             outcome => outcome?,
         }
@@ -359,7 +370,8 @@ impl Store for Arc<Wal> {
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
         self.position.store(files.position, Ordering::Relaxed);
 
-        self.filter.add(changes.iter().filter(|(_, value)| value.is_some()).map(|(row, _)| &row[..]));
+        let written_rows = changes.iter().filter(|(_, value)| value.is_some()).map(|(row, _)| &row[..]);
+        self.filter.add(written_rows);
         let tables = self.tables.read();
         tables.active.insert(number, changes);
         self.count_unflushed(&tables);

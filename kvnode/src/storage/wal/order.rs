@@ -45,9 +45,11 @@ impl RowOrder {
         block.rows.push(row);
         block.is_sorted = false;
         if block.rows.len() == BLOCK_ROWS {
-            self.bounds.insert(at, arena.get(block.sorted(arena)[BLOCK_ROWS / 2]).into());
-            let rows = block.rows.split_off(BLOCK_ROWS / 2);
-            self.blocks.insert(at + 1, Block { rows, is_sorted: true });
+            // A full block is split in two, and its median row becomes the bound between them.
+            let median = block.sorted(arena)[BLOCK_ROWS / 2];
+            self.bounds.insert(at, arena.get(median).into());
+            let upper_half = block.rows.split_off(BLOCK_ROWS / 2);
+            self.blocks.insert(at + 1, Block { rows: upper_half, is_sorted: true });
         }
     }
 
@@ -57,16 +59,17 @@ impl RowOrder {
         arena: &'a Arena,
         from: Bound<&'a [u8]>,
     ) -> impl Iterator<Item = &'a [u8]> {
-        let first = match from {
+        let first_block = match from {
             Bound::Included(row) | Bound::Excluded(row) => self.block_of(row),
             Bound::Unbounded => 0,
         };
-        let is_below = move |row: &Span| !RangeBounds::<[u8]>::contains(&(from, Bound::Unbounded), arena.get(*row));
-        let rest_of = move |block: &'a mut Block| {
+        let is_before_start =
+            move |row: &Span| !RangeBounds::<[u8]>::contains(&(from, Bound::Unbounded), arena.get(*row));
+        let sorted_rows_from_start = move |block: &'a mut Block| {
             let rows = block.sorted(arena);
-            &rows[rows.partition_point(is_below)..]
+            &rows[rows.partition_point(is_before_start)..]
         };
-        self.blocks[first..].iter_mut().flat_map(rest_of).map(|row| arena.get(*row))
+        self.blocks[first_block..].iter_mut().flat_map(sorted_rows_from_start).map(|row| arena.get(*row))
     }
 
     fn block_of(&self, row: &[u8]) -> usize {

@@ -44,18 +44,18 @@ struct Slot {
     /// Kept so that growing the hash table reads no rows.
     hash: u64,
     /// The number of the first entry that changed the row.
-    first: u64,
+    first_entry: u64,
     value: SlotValue,
     /// Arena space for a short value, which later values reuse if they fit.
-    room: Span,
+    value_space: Span,
     /// Bytes of earlier allocations that this row outgrew.
-    abandoned: u32,
+    abandoned_bytes: u32,
 }
 
 #[derive(Clone, Copy)]
 enum SlotValue {
     Removed,
-    /// The length of a value stored in `room`.
+    /// The length of a value stored in `value_space`.
     Short(u32),
     /// An index into [`Values::long`].
     Long(u32),
@@ -71,7 +71,7 @@ impl Values {
     fn get(&self, slot: &Slot) -> Option<&[u8]> {
         match slot.value {
             SlotValue::Removed => None,
-            SlotValue::Short(length) => Some(&self.arena.get(slot.room)[..length as usize]),
+            SlotValue::Short(length) => Some(&self.arena.get(slot.value_space)[..length as usize]),
             SlotValue::Long(at) => Some(&self.long[at as usize]),
         }
     }
@@ -83,6 +83,8 @@ impl Values {
         }
     }
 
+    /// Replaces a slot's value. A short value is copied into the arena, and a long one is kept in `self.long`. Neither
+    /// frees space, so the slot counts what it abandons toward the table's memory.
     fn set(&mut self, slot: &mut Slot, value: Option<Bytes>) {
         // A long value's place is reused by another long one, and otherwise abandoned.
         if let SlotValue::Long(at) = slot.value {
@@ -91,7 +93,7 @@ impl Values {
                 return kept.clone_from(long);
             }
             *kept = Bytes::new();
-            slot.abandoned = slot.abandoned.saturating_add(length_u32(size_of::<Bytes>()));
+            slot.abandoned_bytes = slot.abandoned_bytes.saturating_add(length_u32(size_of::<Bytes>()));
         }
 
         slot.value = match value {
@@ -100,13 +102,13 @@ impl Values {
                 self.long.push(long);
                 SlotValue::Long(length_u32(self.long.len() - 1))
             }
-            Some(value) if value.len() <= slot.room.len() => {
-                self.arena.get_mut(slot.room)[..value.len()].copy_from_slice(&value);
+            Some(value) if value.len() <= slot.value_space.len() => {
+                self.arena.get_mut(slot.value_space)[..value.len()].copy_from_slice(&value);
                 SlotValue::Short(length_u32(value.len()))
             }
             Some(value) => {
-                slot.abandoned = slot.abandoned.saturating_add(length_u32(slot.room.len()));
-                slot.room = self.arena.push(&value);
+                slot.abandoned_bytes = slot.abandoned_bytes.saturating_add(length_u32(slot.value_space.len()));
+                slot.value_space = self.arena.push(&value);
                 SlotValue::Short(length_u32(value.len()))
             }
         };
@@ -114,7 +116,8 @@ impl Values {
 
     fn weight(&self, slot: &Slot) -> usize {
         let long = if let SlotValue::Long(at) = slot.value { self.long[at as usize].len() } else { 0 };
-        (slot.row.len() + slot.room.len() + slot.abandoned as usize + long + ROW_OVERHEAD_BYTES).max(MIN_ROW_BYTES)
+        (slot.row.len() + slot.value_space.len() + slot.abandoned_bytes as usize + long + ROW_OVERHEAD_BYTES)
+            .max(MIN_ROW_BYTES)
     }
 }
 
@@ -123,6 +126,7 @@ impl Contents {
         self.slots.find(self.hasher.hash_one(row), |slot| self.values.arena.get(slot.row) == row)
     }
 
+    /// Records a change from the log entry `number`, and updates the estimate of the table's memory.
     fn insert(&mut self, number: u64, (row, value): RowChange) {
         let Self { slots, hasher, values, order, bytes } = self;
         let hash = hasher.hash_one(&row[..]);
@@ -133,11 +137,11 @@ impl Contents {
             }
             Entry::Vacant(place) => {
                 let row = values.arena.push(&row);
-                let room = Span::default();
+                let value_space = Span::default();
                 order.get_mut().insert(&values.arena, row);
-                place
-                    .insert(Slot { row, hash, first: number, value: SlotValue::Removed, room, abandoned: 0 })
-                    .into_mut()
+                let empty =
+                    Slot { row, hash, first_entry: number, value: SlotValue::Removed, value_space, abandoned_bytes: 0 };
+                place.insert(empty).into_mut()
             }
         };
         values.set(slot, value);
@@ -159,8 +163,8 @@ impl WalTable {
         contents.values.owned(slot).map_or(LoggedChange::Removed, LoggedChange::Replaced)
     }
 
-    /// Shows the row's value to `look` without copying it, unless the table removes it. False if it has no change of
-    /// it.
+    /// Returns whether the table has a change of the row. Unless that change is a removal, `look` is called with the
+    /// value, which is not copied.
     pub(super) fn peek(&self, row: &[u8], look: &mut dyn FnMut(&[u8])) -> bool {
         let contents = self.0.read();
         let Some(slot) = contents.find(row) else { return false };
@@ -172,7 +176,7 @@ impl WalTable {
 
     /// Whether an entry up to this number changes the row.
     pub(super) fn is_changed_by(&self, row: &[u8], number: u64) -> bool {
-        self.0.read().find(row).is_some_and(|slot| slot.first <= number)
+        self.0.read().find(row).is_some_and(|slot| slot.first_entry <= number)
     }
 
     /// Returns the first row change from a lower bound onward.

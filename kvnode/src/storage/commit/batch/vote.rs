@@ -87,8 +87,9 @@ impl BatchBuilder<'_> {
         let before = self.stored(&record.row)?;
         let row = keyspace::proposal_row(&record.row);
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
-        let was_orphaned = before.is_none() && acceptor != Acceptor::NEW;
+        let had_votes_without_record = before.is_none() && acceptor != Acceptor::NEW;
 
+        // Only the simulator turns the safeguard off, to prove that promises must be kept.
         forget_promise_if_safeguard_is_off(&mut acceptor);
         if let Err(Outbid { promised }) = acceptor.accept(*ballot, proposal.clone()) {
             return Ok((ReplicaReply::Outbid { promised }, self.discard_outbid(record)?));
@@ -102,8 +103,9 @@ impl BatchBuilder<'_> {
 
         self.store_acceptor(row, acceptor)?;
         if is_newer {
+            // Joining makes the batch atomic, so that a crash cannot separate the vote from the record.
             self.batch.join();
-            if was_orphaned {
+            if had_votes_without_record {
                 self.effects.orphaned_votes -= 1;
             }
             if record.version.expires_at.is_some() {
@@ -119,23 +121,24 @@ impl BatchBuilder<'_> {
         if Safeguard::OutbidStoresNothing.is_on() { Ok(MutationOutcome::Durable) } else { self.merge(record) }
     }
 
+    /// Applies a Paxos request to the key's acceptor. Returns the reply, and whether it must wait for this batch's sync
+    /// (`InBatch`) or not (`Durable`).
     pub(super) fn vote(&mut self, vote: &Vote) -> Result<(ReplicaReply, MutationOutcome), WriteError> {
         let stored = self.stored(&vote.record_row)?;
         let newest = stored.map_or(Version::NONE, |stored| stored.version);
         let row = keyspace::proposal_row(&vote.record_row);
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
 
-        // The zero ballot only asks whether the key has votes. If it has, the ballot is outbid below.
+        // Preparing the zero ballot is a probe for votes, and stores nothing. A key without votes is answered here; on
+        // any other, `prepare` refuses the ballot.
         if matches!(vote.request, VoteRequest::Prepare(Ballot::ZERO)) && acceptor == Acceptor::NEW {
-            let outcome = if stored.is_some() && self.changed_rows.contains_key(&vote.record_row) {
-                MutationOutcome::InBatch
-            } else {
-                MutationOutcome::Durable
-            };
+            let is_record_unsynced = stored.is_some() && self.changed_rows.contains_key(&vote.record_row);
+            let outcome = if is_record_unsynced { MutationOutcome::InBatch } else { MutationOutcome::Durable };
             return Ok((ReplicaReply::Promised { newest, accepted: None }, outcome));
         }
 
-        // Deletes must work on a full disk. They need votes too, but only on a key that exists.
+        // Deletes must work on a full disk, so a vote is charged for space only if it carries a value, or if it carries
+        // no record and is the first for its key.
         let is_new_key = stored.is_none() && acceptor == Acceptor::NEW;
         let needs_space = match vote.record() {
             Some(record) => record.version().is_value,
@@ -161,6 +164,7 @@ impl BatchBuilder<'_> {
             }
         };
 
+        // Votes count as orphaned for as long as their key has no record.
         if is_new_key {
             self.effects.orphaned_votes += 1;
         }
@@ -209,6 +213,7 @@ impl BatchBuilder<'_> {
     pub(super) fn settle(&mut self, written: &EncodedRecord, is_new_key: bool) -> Result<(), WriteError> {
         let row = keyspace::proposal_row(&written.row);
         let Ok(Some(mut acceptor)) = self.acceptor(&row) else { return Ok(()) };
+        // The key gets its first record, so its votes no longer count as orphaned.
         if is_new_key && acceptor != Acceptor::NEW {
             self.effects.orphaned_votes -= 1;
         }
@@ -217,7 +222,8 @@ impl BatchBuilder<'_> {
             |acceptor: &Acceptor| acceptor.accepted.as_ref().is_some_and(|accepted| accepted.proposal.record.is_some());
         let held_value = holds_value(&acceptor);
         acceptor.settle(written.version);
-        if held_value && !holds_value(&acceptor) { self.store_acceptor(row, acceptor) } else { Ok(()) }
+        let has_dropped_value = held_value && !holds_value(&acceptor);
+        if has_dropped_value { self.store_acceptor(row, acceptor) } else { Ok(()) }
     }
 
     /// Whether a conditional write may be half finished on top of a record. Unreadable votes count as unsettled.

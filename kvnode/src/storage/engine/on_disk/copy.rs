@@ -21,6 +21,8 @@ const STEP_BYTES: usize = 256 << 10;
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 /// No row begins with this byte.
 const AFTER_ALL_ROWS: &[u8] = &[u8::MAX];
+/// The result of a step that only prepares, switches or waits.
+const CONTINUE_NOTHING_COPIED: RewriteStep = RewriteStep::More(0);
 /// Under load, a closed engine's threads may need several waits to release its files.
 const MAX_UNLOCK_WAITS: usize = 100;
 
@@ -89,8 +91,9 @@ impl<D: Database> DiskEngine<D> {
         (number, engine_copies::path(&self.dir, number))
     }
 
-    /// Closes the second engine and deletes its files. The next step reports `error`. The caller holds `files`.
-    pub(super) fn interrupt(&self, error: Option<Error>) {
+    /// Closes the spare engine of a running rewrite, and deletes its files. If `error` is given, the next rewrite step
+    /// returns it. The caller must hold the `files` lock.
+    pub(super) fn end_rewrite(&self, error: Option<Error>) {
         let mut stage = self.rewrite.lock();
         let Some(ended) = stage.take() else { return };
         *stage = error.map(RewriteStage::Failed);
@@ -101,7 +104,7 @@ impl<D: Database> DiskEngine<D> {
     }
 
     fn remove_unused(&self) -> Result<(), Error> {
-        if self.is_undecided.load(Ordering::Relaxed) {
+        if self.is_active_copy_unknown.load(Ordering::Relaxed) {
             return Ok(());
         }
         engine_copies::remove_unused(&self.dir, self.copy_number.load(Ordering::Relaxed))
@@ -133,6 +136,7 @@ impl<D: Database> DiskEngine<D> {
                 *stage = Some(RewriteStage::Copying { copy, last });
                 return Ok(RewriteStep::More(bytes));
             }
+            // Every open scan of the old engine holds a clone of `scans`, and the engine must outlive them all.
             Some(RewriteStage::Retiring { old, scans }) if Arc::strong_count(&scans) > 1 => {
                 *stage = Some(RewriteStage::Retiring { old, scans });
             }
@@ -145,7 +149,7 @@ impl<D: Database> DiskEngine<D> {
             Some(RewriteStage::Reopening { .. }) => return Err(Error::Busy),
         }
 
-        Ok(RewriteStep::More(0))
+        Ok(CONTINUE_NOTHING_COPIED)
     }
 
     /// Reads the rows of one step with their latest changes, and moves `last` to the last of them.
@@ -200,13 +204,15 @@ impl<D: Database> DiskEngine<D> {
         }
         copy.sync()?;
 
+        // The spot check compares two rows. `last` is empty if there was nothing to copy.
         for row in [&keyspace::tally_row()[..], last].into_iter().filter(|row| !row.is_empty()) {
             if copy.get(row)? != self.get(row)? {
                 return Err(Error::Failed { reason: "the copy differs from the store".into() });
             }
         }
 
-        if copy.size_on_disk().map_err(|error| from_io(&error))? >= self.size_on_disk() {
+        let copy_bytes = copy.size_on_disk().map_err(|error| from_io(&error))?;
+        if copy_bytes >= self.size_on_disk() {
             return Ok(RewriteStep::Done);
         }
 
@@ -214,7 +220,7 @@ impl<D: Database> DiskEngine<D> {
         if let Err(error) = marked {
             if engine_copies::unmark(&self.dir, number).is_err() {
                 // The next start may choose either engine, so neither may change any more.
-                self.is_undecided.store(true, Ordering::Relaxed);
+                self.is_active_copy_unknown.store(true, Ordering::Relaxed);
                 let reason = format!("cannot switch to the rewritten store: {error}").into();
                 *self.database.write() = Err(Error::Failed { reason });
             }
@@ -224,9 +230,11 @@ impl<D: Database> DiskEngine<D> {
         self.guard.files.watch(StoreFile::Engine, path.join(DATA_ENTRY));
         let mut database = self.database.write();
         self.copy_number.store(number, Ordering::Relaxed);
+        // The old engine keeps the count of its open scans, and a later step drops it once they have ended.
         let scans = std::mem::take(&mut *self.scans.lock());
-        *stage = Some(RewriteStage::Retiring { old: std::mem::replace(&mut *database, Ok(copy))?, scans });
-        Ok(RewriteStep::More(0))
+        let old = std::mem::replace(&mut *database, Ok(copy))?;
+        *stage = Some(RewriteStage::Retiring { old, scans });
+        Ok(CONTINUE_NOTHING_COPIED)
     }
 }
 
@@ -240,14 +248,16 @@ impl<D: Database> Rewrite for DiskEngine<D> {
             return outcome;
         }
 
-        // The rewrite has finished or failed.
-        self.interrupt(None);
+        // The rewrite has finished or failed. This call returns the outcome, so no error is left for a later step.
+        self.end_rewrite(None);
         let removed = self.remove_unused();
-        outcome.and_then(|done| removed.map(|()| done))
+        let last_step = outcome?;
+        removed?;
+        Ok(last_step)
     }
 
     fn abandon_rewrite(&self) {
         let _files = self.files.lock();
-        self.interrupt(None);
+        self.end_rewrite(None);
     }
 }

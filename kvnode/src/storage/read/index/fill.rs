@@ -15,7 +15,7 @@ use protocol::key::Key;
 use protocol::record::Version;
 
 use super::IndexTables;
-use super::page::MOVE_DELAY_MICROS;
+use super::page::CLOCK_MARGIN_MICROS;
 use super::ranges::Contents;
 use super::tree::{IndexKey, PackedMap};
 use crate::storage::format::keyspace;
@@ -32,6 +32,8 @@ const READ_AHEAD_PAGES: usize = 4;
 const MIN_READ_AHEAD_RECORDS: usize = 512;
 /// Bounds the time of a scan, and of building its tables under the lock.
 const MAX_RECORDS: usize = 4096;
+/// The keys of one fill take at most the index's memory divided by this.
+const MIN_FILLS_PER_INDEX: usize = 8;
 /// A fill that collects more changes than this is given up.
 const MAX_CHANGE_BYTES: usize = 1 << 20;
 
@@ -63,6 +65,7 @@ impl Fills {
         partitions.iter().all(|wanted| known.any(|it| it == wanted) || self.partitions.contains(wanted))
     }
 
+    /// Hands a durable change to the running fills that cover its key, and cancels any that has collected too much.
     pub(super) fn collect(&mut self, (key, partition): IndexKey<'_>, version: Option<Version>) {
         self.running.retain(|_, fill| {
             if fill.keys.contains(key) {
@@ -141,6 +144,7 @@ impl<'a> Fill<'a> {
         let limit = if is_walking {
             (needed * READ_AHEAD_PAGES).max(MIN_READ_AHEAD_RECORDS)
         } else {
+            // Enough listings outside all ranges trigger a build of the whole index.
             state.cold_listings += 1;
             needed
         };
@@ -150,11 +154,13 @@ impl<'a> Fill<'a> {
         state.fills.running.insert(number, CollectedChanges { keys: keys.clone(), changes: Vec::new(), bytes: 0 });
         drop(state);
 
+        let with_values = false;
         let options = PageOptions {
             // Long keys must not make one range take the whole index.
-            max_bytes: index.max_bytes / 8,
-            live_at: page.live_at.map(|now| now.saturating_sub(MOVE_DELAY_MICROS)),
-            ..PageOptions::new(limit.min(MAX_RECORDS), false)
+            max_bytes: index.max_bytes / MIN_FILLS_PER_INDEX,
+            // Values that have only just expired are kept, because the next listing's time may be slightly earlier.
+            live_at: page.live_at.map(|now| now.saturating_sub(CLOCK_MARGIN_MICROS)),
+            ..PageOptions::new(limit.min(MAX_RECORDS), with_values)
         };
         Self { storage, number, partitions, keys, options, is_walking }
     }
@@ -165,7 +171,7 @@ impl<'a> Fill<'a> {
             rows: RowKind::Records,
             partitions: &self.partitions,
             start: &self.keys.start,
-            // Each partition's scan copies its bounds.
+            // An empty end also means no bound, and spares each partition's scan a copy of the long sentinel.
             end: if self.keys.end[..] == AFTER_ALL_KEYS { &[] } else { &self.keys.end },
             page: self.options,
             on_corrupt: OnCorrupt::Fail,
@@ -176,6 +182,7 @@ impl<'a> Fill<'a> {
     /// Adds the scanned range to the index, unless the fill was given up.
     pub(in crate::storage) fn finish(self, PageWithRows { page, rows }: &PageWithRows) {
         let contents = Contents::of(self.options);
+        // A scan that stopped at its limit covers only the keys before its last one.
         let end = match page.items.last() {
             Some((last, _)) if page.more => Bytes::copy_from_slice(last.as_bytes()),
             _ => self.keys.end.clone(),
@@ -207,7 +214,7 @@ impl<'a> Fill<'a> {
             tables.set((key, *partition), *version);
         }
 
-        // A short scan is not worth the risk that the listing ends before it.
+        // Reading ahead is wasted if the listing stops, so it is done only for a walk whose scans are long.
         let starts_read_ahead = self.is_walking && page.more && page.items.len() > MIN_READ_AHEAD_RECORDS;
         state.ranges.insert(keys, tables, starts_read_ahead);
         state.evict_ranges(index.max_bytes);

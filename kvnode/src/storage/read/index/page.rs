@@ -22,8 +22,8 @@ use crate::storage::read::dead_ranges;
 use crate::storage::read::scan::{self, MAX_PAGE_BYTES, PageOptions, ScanPage};
 use crate::storage::shared::SharedStore;
 
-/// Entries that are visited under one hold of the lock: tens of microseconds. A short page takes one hold.
-const VISITS_PER_HOLD: usize = 4096;
+/// Entries that are visited under one hold of the lock: tens of microseconds. A nonblocking page takes one hold.
+const VISITS_PER_LOCK: usize = 4096;
 /// Cost of moving an expired value to the dead entries, measured in visits.
 const VISITS_PER_MOVE: usize = 32;
 /// Cost of entering a listed range, measured in visits.
@@ -31,10 +31,10 @@ const VISITS_PER_RANGE: usize = 16;
 /// Maximum expired values that a page skips. Later ones are listed, to show the caller the progress.
 const MAX_SKIPPED_EXPIRED: usize = 20_000;
 /// Microseconds for which a value must be expired before it is moved, because estimates of the time vary a little.
-pub(super) const MOVE_DELAY_MICROS: u64 = 1_000_000;
-/// Limits of a short page: its number of values, none of which may be chunked, and its key bytes.
-const SHORT_VALUES: usize = 32;
-const SHORT_KEY_BYTES: usize = 128 << 10;
+pub(super) const CLOCK_MARGIN_MICROS: u64 = 1_000_000;
+/// Limits of a nonblocking page: its number of values, none of which may be chunked, and its key bytes.
+const MAX_NONBLOCKING_VALUES: usize = 32;
+const MAX_NONBLOCKING_KEY_BYTES: usize = 128 << 10;
 
 impl Storage {
     /// Like [`Storage::scan_page`], but without content types unless values are read; none if the index cannot serve
@@ -64,7 +64,7 @@ impl Storage {
         end: &[u8],
         options: PageOptions,
     ) -> Option<ScanPage> {
-        let collector = PageCollector { is_short: true, ..PageCollector::new(partitions, start, end, options) };
+        let collector = PageCollector { is_nonblocking: true, ..PageCollector::new(partitions, start, end, options) };
         collector.page(self.shared()).ok()
     }
 }
@@ -96,7 +96,7 @@ struct PageCollector<'a> {
     end: &'a [u8],
     options: PageOptions,
     /// Whether the page must be cheap, and need no sync or disk read.
-    is_short: bool,
+    is_nonblocking: bool,
     /// All keys of the page, in one allocation.
     keys: Vec<u8>,
     found: Vec<(Range<usize>, PartitionId, Version)>,
@@ -117,7 +117,7 @@ impl<'a> PageCollector<'a> {
             position: (start.to_vec(), PartitionId(0)),
             end: exclusive_end(end),
             options: PageOptions { max_bytes: options.max_bytes.min(MAX_PAGE_BYTES), ..options },
-            is_short: false,
+            is_nonblocking: false,
             keys: Vec::new(),
             found: Vec::new(),
             skipped_expired: 0,
@@ -126,23 +126,27 @@ impl<'a> PageCollector<'a> {
         }
     }
 
+    /// Collects the page's entries and reads their records. A long collection pauses to let others take the index's
+    /// lock; a nonblocking one gives up at that point.
     fn page(mut self, shared: &SharedStore) -> Result<ScanPage, Miss> {
         let generation = shared.generation();
         loop {
             let mut state = shared.index.state.lock();
-            match self.collect_during_hold(&mut state)? {
+            match self.collect_while_locked(&mut state)? {
                 VisitEnd::Finished => break,
-                VisitEnd::Paused if self.is_short => return Err(Miss::Unusable),
+                VisitEnd::Paused if self.is_nonblocking => return Err(Miss::Unusable),
                 VisitEnd::Paused => MutexGuard::unlock_fair(state),
             }
         }
 
         let page = self.read(shared).ok_or(Miss::Unusable)?;
-        shared.check_not_rolled_back(generation).map(|()| page).map_err(|_| Miss::Unusable)
+        shared.check_not_rolled_back(generation).map_err(|_| Miss::Unusable)?;
+        Ok(page)
     }
 
-    /// Visits some entries of the whole index, or else of adjacent ranges.
-    fn collect_during_hold(&mut self, state: &mut IndexState) -> Result<VisitEnd, Miss> {
+    /// Adds entries to the page until it is finished, or the work allowed under one lock is used up. They come from the
+    /// index of the whole store if that is complete, and otherwise from consecutive cached ranges.
+    fn collect_while_locked(&mut self, state: &mut IndexState) -> Result<VisitEnd, Miss> {
         self.visits = 0;
         if let Some(whole) = state.whole.as_mut().filter(|whole| whole.is_complete) {
             return self.collect(&mut whole.tables);
@@ -151,12 +155,13 @@ impl<'a> PageCollector<'a> {
             return Err(Miss::NotCovered);
         }
 
-        while self.visits < VISITS_PER_HOLD {
+        while self.visits < VISITS_PER_LOCK {
             let key = self.position.0.clone();
             let contents = Contents::of(self.options);
             let visited =
                 state.ranges.read(contents, &key, |range| (self.collect(&mut range.tables), range.end.clone()));
             let (visit_end, range_end) = visited.ok_or(Miss::NotCovered)?;
+
             if visit_end? == VisitEnd::Paused {
                 return Ok(VisitEnd::Paused);
             }
@@ -171,7 +176,8 @@ impl<'a> PageCollector<'a> {
         Ok(VisitEnd::Paused)
     }
 
-    /// Visits some entries, and moves the expired values among them out of the way of later listings.
+    /// Adds entries of `tables` to the page, and takes the expired ones out of `tables.values`, so that later listings
+    /// need not skip them. `tables.dead_from` is the time by which all values taken out had expired.
     fn collect(&mut self, tables: &mut IndexTables) -> Result<VisitEnd, Miss> {
         if self.options.live_at.is_some_and(|now| now < tables.dead_from) {
             // The clock was set back, so some of the dead values are live again.
@@ -200,6 +206,7 @@ impl<'a> PageCollector<'a> {
         let from = (&start_key[..], *start_partition);
         let live_at = self.options.live_at;
         let mut values = tables.values.seek(from);
+        // A listing without `live_at` also wants tombstones and expired values, so it merges both maps.
         let mut dead = if live_at.is_none() { Some(tables.dead.seek(from)) } else { None };
 
         loop {
@@ -210,19 +217,21 @@ impl<'a> PageCollector<'a> {
             let entry = cursor.entry().filter(|((key, _), _)| *key < self.end);
             let Some(((key, partition), version)) = entry else { return Ok(VisitEnd::Finished) };
 
-            if self.visits >= VISITS_PER_HOLD {
+            if self.visits >= VISITS_PER_LOCK {
                 self.position = (key.to_vec(), partition);
                 return Ok(VisitEnd::Paused);
             }
             self.visits += 1;
 
             let is_wanted = self.is_wanted.get(usize::from(partition.0)) == Some(&true);
+            // After too many expired values, the rest are listed, so that the page ends and the caller sees progress.
             if let Some(now) = live_at
                 && version.ended_by(now)
                 && self.skipped_expired < MAX_SKIPPED_EXPIRED
             {
                 self.skipped_expired += 1;
-                if version.ended_by(now.saturating_sub(MOVE_DELAY_MICROS)) {
+                // The caller moves a value out of `values` only if a slightly earlier clock also finds it expired.
+                if version.ended_by(now.saturating_sub(CLOCK_MARGIN_MICROS)) {
                     self.visits += VISITS_PER_MOVE;
                     expired.push((key.to_vec(), partition, version));
                 }
@@ -244,12 +253,13 @@ impl<'a> PageCollector<'a> {
         self.found.len() < self.options.limit && bytes_fit
     }
 
-    /// Adds an entry, unless its record is corrupt or it is too much for a short page.
+    /// Adds an entry, unless its record is corrupt or it is too much for a nonblocking page.
     fn add(&mut self, (key, partition): (&[u8], PartitionId), version: Version) -> Result<(), Miss> {
         let count = self.found.len();
         let bytes = self.keys.len() + key.len();
-        let is_long = bytes > SHORT_KEY_BYTES || (self.options.with_values && count >= SHORT_VALUES);
-        if version == CORRUPT || (self.is_short && is_long) {
+        let is_long =
+            bytes > MAX_NONBLOCKING_KEY_BYTES || (self.options.with_values && count >= MAX_NONBLOCKING_VALUES);
+        if version == CORRUPT || (self.is_nonblocking && is_long) {
             return Err(Miss::Unusable);
         }
         self.found.push((self.keys.len()..bytes, partition, version));
@@ -257,7 +267,8 @@ impl<'a> PageCollector<'a> {
         Ok(())
     }
 
-    /// Turns the entries into records.
+    /// Turns the entries into records. Returns `None` if one is unreadable, or if a nonblocking page would have to wait
+    /// for the disk or for a sync.
     fn read(self, shared: &SharedStore) -> Option<ScanPage> {
         let mut page = ScanPage { items: Vec::with_capacity(self.found.len()), more: self.more, damaged: 0 };
         let keys = Bytes::from(self.keys);
@@ -267,9 +278,10 @@ impl<'a> PageCollector<'a> {
             let key = Key::parse(keys.slice(range)).ok()?;
             let record = if self.options.with_values && version.is_value {
                 let row = keyspace::record_row(partition, &key);
-                let read = || read_record(shared, &row, self.is_short);
-                let record = if self.is_short {
-                    if shared.may_miss(&row) {
+                let read = || read_record(shared, &row, self.is_nonblocking);
+                let record = if self.is_nonblocking {
+                    let may_need_disk = shared.may_miss(&row);
+                    if may_need_disk {
                         return None;
                     }
                     shared.readers.detect_miss(read)?
@@ -294,7 +306,7 @@ impl<'a> PageCollector<'a> {
         }
 
         if !in_flight.is_empty() {
-            if self.is_short {
+            if self.is_nonblocking {
                 return None;
             }
             scan::await_durable(shared, in_flight.iter().map(|(row, stamp)| (&row[..], *stamp))).ok()?;
@@ -307,14 +319,18 @@ fn is_before(first: &Cursor<'_>, second: &Cursor<'_>) -> bool {
     first.entry().is_some_and(|(first, _)| second.entry().is_none_or(|(second, _)| first < second))
 }
 
-fn read_record(shared: &SharedStore, row: &[u8], is_short: bool) -> Option<Record> {
+/// Returns `None` if the record is missing or unreadable, or if a nonblocking read would have to fetch its chunks.
+fn read_record(shared: &SharedStore, row: &[u8], is_nonblocking: bool) -> Option<Record> {
     let stored = shared.store.get(row).ok()??;
     let head = record::decode(row, &stored).ok()?;
-    match head.chunked_bytes {
-        0 => head.into_record(&stored, Bytes::new()).ok(),
-        _ if is_short => None,
-        _ => shared.visible_record(row).ok()?,
+    let is_inline = head.chunked_bytes == 0;
+    if is_inline {
+        return head.into_record(&stored, Bytes::new()).ok();
     }
+    if is_nonblocking {
+        return None;
+    }
+    shared.visible_record(row).ok().flatten()
 }
 
 fn record_without_value(Version { stamp, is_value, expires_at }: Version) -> Record {

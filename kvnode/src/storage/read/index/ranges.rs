@@ -76,7 +76,7 @@ impl ListedRanges {
     ) -> Option<T> {
         self.uses += 1;
         let this_use = self.uses;
-        let (previous_use, result) = self.change(contents, key, |range| {
+        let (previous_use, result) = self.update_covering(contents, key, |range| {
             let previous_use = std::mem::replace(&mut range.last_use, this_use);
             (previous_use, read(range))
         })?;
@@ -87,18 +87,19 @@ impl ListedRanges {
         Some(result)
     }
 
-    /// Sets or removes an entry in the ranges that cover it.
+    /// Sets or removes an entry in the ranges that cover it. A range that grows too large is dropped, so that it does
+    /// not evict the others.
     pub(super) fn set(&mut self, place: IndexKey<'_>, version: Option<Version>) {
         let (key, _) = place;
         for contents in [Contents::All, Contents::Live] {
-            let changed = self.change(contents, key, |range| {
+            let changed = self.update_covering(contents, key, |range| {
                 range.tables.set(place, version);
                 (range.tables.entries(), range.last_use)
             });
             if let Some((entries, last_use)) = changed
                 && entries > MAX_RANGE_ENTRIES
             {
-                self.remove(last_use);
+                self.remove_by_last_use(last_use);
             }
         }
     }
@@ -114,14 +115,16 @@ impl ListedRanges {
 
     /// Returns where to read ahead of a listing that has reached a key, at most once for each range.
     pub(super) fn take_read_ahead(&mut self, contents: Contents, key: &[u8]) -> Option<Bytes> {
-        let take = |range: &mut ListedRange| {
+        let claim_read_ahead = |range: &mut ListedRange| {
             if range.read_ahead != ReadAhead::Due {
                 return None;
             }
             range.read_ahead = ReadAhead::Started;
             Some(range.end.clone())
         };
-        self.change(contents, key, take)?.filter(|end| self.covering(contents, end).is_none())
+        let range_end = self.update_covering(contents, key, claim_read_ahead).flatten()?;
+        let is_already_indexed = self.covering(contents, &range_end).is_some();
+        if is_already_indexed { None } else { Some(range_end) }
     }
 
     /// The bounds of the range that covers a key.
@@ -143,7 +146,7 @@ impl ListedRanges {
         let contents = tables.contents;
         let inside = (Included(&start[..]), Excluded(&end[..]));
         while let Some((_, replaced)) = self.by_start[contents as usize].range::<[u8], _>(inside).next() {
-            self.remove(replaced.last_use);
+            self.remove_by_last_use(replaced.last_use);
         }
         self.uses += 1;
         let read_ahead = if starts_read_ahead { ReadAhead::Due } else { ReadAhead::Off };
@@ -157,7 +160,7 @@ impl ListedRanges {
         while self.bytes > max_bytes
             && let Some((oldest, _)) = self.by_use.first_key_value()
         {
-            self.remove(*oldest);
+            self.remove_by_last_use(*oldest);
         }
     }
 
@@ -168,7 +171,12 @@ impl ListedRanges {
     }
 
     /// Changes the range that covers a key, and accounts for its new size.
-    fn change<T>(&mut self, contents: Contents, key: &[u8], change: impl FnOnce(&mut ListedRange) -> T) -> Option<T> {
+    fn update_covering<T>(
+        &mut self,
+        contents: Contents,
+        key: &[u8],
+        change: impl FnOnce(&mut ListedRange) -> T,
+    ) -> Option<T> {
         let mut before = self.by_start[contents as usize].range_mut::<[u8], _>((Unbounded, Included(key)));
         let (_, range) = before.next_back().filter(|(_, range)| key < &range.end[..])?;
         self.bytes -= range.tables.bytes();
@@ -177,7 +185,7 @@ impl ListedRanges {
         Some(result)
     }
 
-    fn remove(&mut self, last_use: u64) {
+    fn remove_by_last_use(&mut self, last_use: u64) {
         if let Some(RangeId { contents, start }) = self.by_use.remove(&last_use)
             && let Some(range) = self.by_start[contents as usize].remove(&start)
         {

@@ -18,6 +18,10 @@ use protocol::stamp::Stamp;
 /// The size above which a block is split, unless it has fewer than [`MIN_SPLIT_ENTRIES`] entries.
 const BLOCK_BYTES: usize = 1024;
 const MIN_SPLIT_ENTRIES: usize = 8;
+/// A map that is built at once fills its blocks this far, which leaves room for inserts.
+const INITIAL_BLOCK_BYTES: usize = BLOCK_BYTES * 3 / 4;
+/// Enough for two entries with typical keys.
+const TWO_ENTRIES_BYTES: usize = 128;
 /// A block's share of the map's nodes, and the allocation of its bound.
 const BLOCK_OVERHEAD: usize = 80;
 
@@ -47,10 +51,12 @@ impl PackedMap {
         let mut previous: &[u8] = &[];
         for (index_key @ (key, _), version) in entries {
             let mut shared = common_prefix_len(previous, key);
-            if block.len() >= BLOCK_BYTES * 3 / 4 && key != previous {
+            // Entries with the same key must stay in one block, even if it is full.
+            if block.len() >= INITIAL_BLOCK_BYTES && key != previous {
                 map.add_block(bound.into(), block[..].into());
                 block.clear();
-                // The shortest prefix that sorts after the previous block. A block's first key is stored in full.
+                // The new block's lower bound is the shortest prefix of its first key that sorts after the previous
+                // key. That first key is stored in full.
                 bound = &key[..=shared];
                 shared = 0;
             }
@@ -75,8 +81,9 @@ impl PackedMap {
 
     /// Sets or removes an entry; true if there was one.
     pub(super) fn set(&mut self, index_key: IndexKey<'_>, version: Option<Version>) -> bool {
-        let Some((bound, block)) = self.blocks.range_mut::<[u8], _>((Unbounded, Included(index_key.0))).next_back()
-        else {
+        let (key, _) = index_key;
+        let covering_block = self.blocks.range_mut::<[u8], _>((Unbounded, Included(key))).next_back();
+        let Some((bound, block)) = covering_block else {
             // No block covers the key, so a new one gets the lowest possible bound.
             if let Some((block, _)) = rewrite_block(&[], index_key, version) {
                 self.entries += 1;
@@ -100,11 +107,11 @@ impl PackedMap {
             self.bound_bytes -= bound.len();
             self.blocks.remove(&bound);
         } else if block.len() > BLOCK_BYTES
-            && let Some([left, bound, right]) = split_block(block)
+            && let Some([left, right_bound, right]) = split_block(block)
         {
             self.block_bytes -= block.len() - left.len();
             *block = left;
-            self.add_block(bound, right);
+            self.add_block(right_bound, right);
         }
 
         existed
@@ -118,9 +125,12 @@ impl PackedMap {
 
     /// Returns a cursor at the first entry at or after the given position.
     pub(super) fn seek(&self, index_key: IndexKey<'_>) -> Cursor<'_> {
-        let before = self.blocks.range::<[u8], _>((Unbounded, Included(index_key.0))).next_back();
-        let blocks =
-            self.blocks.range::<[u8], _>((before.map_or(Unbounded, |(bound, _)| Included(&**bound)), Unbounded));
+        let (key, _) = index_key;
+        let covering_block = self.blocks.range::<[u8], _>((Unbounded, Included(key))).next_back();
+        let start = covering_block.map_or(Unbounded, |(bound, _)| Included(&**bound));
+        let blocks = self.blocks.range::<[u8], _>((start, Unbounded));
+
+        // A new cursor stands before its first entry.
         let mut cursor = Cursor { blocks, reader: BlockReader::new(&[]) };
         cursor.advance();
         while cursor.entry().is_some_and(|(found, _)| found < index_key) {
@@ -193,11 +203,12 @@ impl<'a> BlockReader<'a> {
 /// Appends an entry whose key starts with `shared` bytes of the one before it.
 fn put_entry(out: &mut Vec<u8>, shared: usize, (key, partition): IndexKey<'_>, version: Version) {
     let Version { stamp, is_value, expires_at } = version;
+    // Keys are far shorter than `LENGTH_MASK`, so a length always fits and leaves the top bits to the flags.
     let length = |bytes: usize| u16::try_from(bytes).unwrap_or(LENGTH_MASK);
     let flag = |is_set: bool, bit: u16| if is_set { bit } else { 0 };
-    out.put_u16(
-        length(shared) | flag(is_value, IS_VALUE) | flag(stamp.rmw != 0, HAS_RMW) | flag(expires_at.is_some(), EXPIRES),
-    );
+    let flags = flag(is_value, IS_VALUE) | flag(stamp.rmw != 0, HAS_RMW) | flag(expires_at.is_some(), EXPIRES);
+
+    out.put_u16(flags | length(shared));
     out.put_u16(length(key.len() - shared));
     out.extend_from_slice(&key[shared..]);
     out.put_u16(partition.0);
@@ -217,6 +228,7 @@ fn common_prefix_len(first: &[u8], second: &[u8]) -> usize {
 
 /// The block with one entry set or removed, and whether it had that entry; none if there is nothing to remove.
 fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>) -> Option<(Box<[u8]>, bool)> {
+    let (target_key, _) = index_key;
     let mut reader = BlockReader::new(block);
     let mut unchanged_len = 0;
     let mut shared = 0;
@@ -224,7 +236,7 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
     while reader.entry().is_some_and(|(found, _)| found < index_key) {
         unchanged_len = block.len() - reader.rest.len();
         // The prefix shared with the target key only grows as the scan approaches it.
-        shared += common_prefix_len(&reader.key[shared..], &index_key.0[shared..]);
+        shared += common_prefix_len(&reader.key[shared..], &target_key[shared..]);
         reader.advance();
     }
 
@@ -233,21 +245,22 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
         reader.advance();
     }
 
-    let mut middle = Vec::with_capacity(128);
+    let mut reencoded = Vec::with_capacity(TWO_ENTRIES_BYTES);
     match version {
-        Some(version) => put_entry(&mut middle, shared, index_key, version),
+        Some(version) => put_entry(&mut reencoded, shared, index_key, version),
         None if existed => {}
         None => return None,
     }
 
     // The next entry is stored relative to its predecessor, which has changed, so it is encoded again.
     if let Some((next, next_version)) = reader.entry() {
-        let shared_with_target = common_prefix_len(index_key.0, next.0);
+        let shared_with_target = common_prefix_len(target_key, next.0);
+        // After a removal, the target's two neighbours share only the prefix that both shared with the target.
         let shared_with_previous = if version.is_some() { shared_with_target } else { shared_with_target.min(shared) };
-        put_entry(&mut middle, shared_with_previous, next, next_version);
+        put_entry(&mut reencoded, shared_with_previous, next, next_version);
     }
 
-    Some(([&block[..unchanged_len], &middle[..], reader.rest].concat().into(), existed))
+    Some(([&block[..unchanged_len], &reencoded[..], reader.rest].concat().into(), existed))
 }
 
 /// The first half of a block, a bound between the halves, and the second half.

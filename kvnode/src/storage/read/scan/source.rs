@@ -15,7 +15,7 @@ use crate::storage::shared::SharedStore;
 /// Maximum dead rows that one scan skips: tens of milliseconds of work. The rest is left to the next page.
 const MAX_SKIPPED_ROWS: usize = 20_000;
 /// Minimum run of dead rows that is recorded as a range. A shorter run is faster to read than to seek past.
-const MIN_RUN: usize = 8;
+const MIN_RECORDED_RUN: usize = 8;
 /// Rows read per hold of the dead ranges' lock, which the committer also needs.
 const ROWS_PER_STEP: usize = 64;
 
@@ -37,8 +37,13 @@ impl DeadRowSkipper {
         let dead_from = dead_ranges::visibility_end_time(version).filter(|from| *from <= self.now)?;
         // Only a skipped row is verified here. The others are verified when their records are read.
         record::decode(row, stored).ok()?;
-        self.budget = self.budget.checked_sub(1)?;
-        (!shared.in_flight.contains(row, version.stamp)).then_some(dead_from)
+        if self.budget == 0 {
+            return None;
+        }
+        self.budget -= 1;
+
+        let is_unsynced = shared.in_flight.contains(row, version.stamp);
+        if is_unsynced { None } else { Some(dead_from) }
     }
 }
 
@@ -66,13 +71,14 @@ impl<'a> PartitionScan<'a> {
     ) -> Result<Option<(Bytes, Bytes)>, engine::Error> {
         let Some(skipper) = skipper else { return self.read() };
 
+        // A scan that is about to open its iterator inside a known dead range starts after that range.
         let mut dead_rows = 0;
         if self.rows.is_none()
             && let Some(end) = self.shared.dead_ranges.lock().end_of(&self.position, skipper.now)
         {
-            // A known range is extended by every dead row behind it.
             self.position = end;
-            dead_rows = MIN_RUN - 1;
+            // Even one more dead row is worth recording here, because it extends the known range.
+            dead_rows = MIN_RECORDED_RUN - 1;
         }
 
         while let Some((row, stored)) = self.read()? {
@@ -82,7 +88,7 @@ impl<'a> PartitionScan<'a> {
             }
 
             dead_rows += 1;
-            if dead_rows == MIN_RUN {
+            if dead_rows == MIN_RECORDED_RUN {
                 // The run is long enough to record, so it is read again from its start, under the lock of the ranges.
                 self.rows = None;
                 while self.skip_and_record(skipper)? {}
@@ -92,12 +98,12 @@ impl<'a> PartitionScan<'a> {
         Ok(None)
     }
 
-    /// The next row and its stored head, or without a head the last possible row of a block that cannot be read. Rows
-    /// that the log holds are readable, and split such a block.
+    /// Returns the next row and its stored head. A corrupt block of the engine is skipped, and reported as the last row
+    /// that it may hold, without a head.
     pub(super) fn next_past_unreadable(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>, engine::Error> {
         let mut read = self.read();
         if is_unreadable(&read) {
-            // An iterator that reads ahead fails earlier than a new one.
+            // The iterator may have failed while reading ahead, so a new one checks whether this position is readable.
             self.rows = None;
             self.position = unreadable::first_row_from(&self.position);
             read = self.read();
@@ -112,10 +118,12 @@ impl<'a> PartitionScan<'a> {
         }
 
         self.rows = None;
-        if self.block_end < self.position {
+        let is_new_block = self.block_end < self.position;
+        if is_new_block {
             self.block_end = unreadable::last_row(&self.position, |start| self.is_unreadable_from(start))?;
         }
 
+        // A row of the block that is also in the write-ahead log can be read from there, so the skip stops before it.
         let logged = self.shared.disk.as_ref().and_then(|disk| disk.wal.first_logged(&self.position, &self.end));
         let last_skipped = match logged.filter(|(row, _)| row[..] <= self.block_end[..]) {
             Some((row, stored)) if row == self.position => {
@@ -159,7 +167,8 @@ impl<'a> PartitionScan<'a> {
         self.position.push(0);
     }
 
-    /// Moves over a known range or some dead rows, and records those; false at the end of the run.
+    /// Jumps over any known dead range, then skips up to `ROWS_PER_STEP` dead rows and records them as a range. Returns
+    /// whether more dead rows may follow.
     fn skip_and_record(&mut self, skipper: &mut DeadRowSkipper) -> Result<bool, engine::Error> {
         let shared = self.shared;
         let mut ranges = shared.dead_ranges.lock();
@@ -172,16 +181,16 @@ impl<'a> PartitionScan<'a> {
 
         let start = self.position.clone();
         let mut skipped = 0;
-        let mut dead_from = 0;
+        let mut all_dead_since = 0;
         for found in shared.store.scan(&start, &self.end).take(ROWS_PER_STEP) {
             let (row, stored) = found?;
-            let Some(from) = skipper.try_skip(shared, &row, &stored) else { break };
+            let Some(row_dead_since) = skipper.try_skip(shared, &row, &stored) else { break };
             skipped += 1;
-            dead_from = dead_from.max(from);
+            all_dead_since = all_dead_since.max(row_dead_since);
             self.move_past(&row);
         }
         if skipped > 0 {
-            ranges.record(&start, &self.position, dead_from);
+            ranges.record(&start, &self.position, all_dead_since);
         }
         Ok(skipped == ROWS_PER_STEP)
     }

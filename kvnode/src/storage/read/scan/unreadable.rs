@@ -18,6 +18,8 @@ pub(super) fn first_row_from(position: &[u8]) -> Vec<u8> {
 /// The last possible row before this one.
 pub(super) fn row_before(row: &[u8]) -> Vec<u8> {
     let mut before = row.to_vec();
+    // A row that ends in 0 directly follows the row without that byte. Any other follows the longest and highest row
+    // that has the next lower byte in that place.
     if let Some(byte) = before.pop().and_then(|last| last.checked_sub(1)) {
         before.push(byte);
         before.resize(MAX_ROW_BYTES, u8::MAX);
@@ -27,7 +29,8 @@ pub(super) fn row_before(row: &[u8]) -> Vec<u8> {
 
 /// The last row of the partition from which a scan fails, given that it fails from `first`.
 pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Result<bool, E>) -> Result<Vec<u8>, E> {
-    // The search widens from `first`, so that it does not mistake another unreadable block for this one.
+    // First find the longest prefix of `first` whose rows include the end of the block. Shortening it byte by byte
+    // keeps the search from landing in another unreadable block.
     let mut row = first.to_vec();
     while row.len() > KEY_OFFSET && fails_from(&keyspace::prefix_end(&row))? {
         row.pop();
@@ -36,13 +39,15 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
     // Each round appends the highest byte with which a scan still fails.
     while row.len() < MAX_ROW_BYTES {
         let mut fails_with = |byte: u8| fails_from(&[&row[..], &[byte]].concat());
+        // The bisection needs a byte that fails: the next one of `first` while `row` is a prefix of it, or else 0. If
+        // even 0 is readable, `row` is the last row of the block.
         let mut failing = match first.strip_prefix(&row[..]) {
             Some([byte, ..]) => *byte,
             _ if fails_with(0)? => 0,
             _ => break,
         };
 
-        // A block that ends right before a boundary ends with a long run of this byte.
+        // The highest byte is tried first, because the last row often ends with a long run of it.
         let mut readable = u8::MAX;
         if fails_with(readable)? {
             failing = readable;
