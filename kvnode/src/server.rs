@@ -55,6 +55,8 @@ use stop::TaskGroups;
 const QUORUM_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The poll interval while startup waits for a quorum.
 const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of replicas of a new ring that has enough nodes, unless another is configured.
+const DEFAULT_REPLICAS: u8 = 3;
 /// Delay between attempts to bootstrap the ring.
 const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(500);
 /// Only the first named nodes retry a bootstrap that often. Every attempt asks all nodes, and outbids the other attempts.
@@ -197,20 +199,20 @@ async fn run_with_store(
 ) -> Result<(), Error> {
     let quarantined = storage.quarantined().cloned();
     let batch_at_open = storage.batch_number();
-    let kept = identity::load(&config.name, &storage)?;
+    let stored_identity = identity::load(&config.name, &storage)?;
     let loaded = credentials::load(config)?;
     credentials::api_certificate::verify(config)?;
     let listeners = start::Listeners::bind(config)?;
     let running = TaskGroups::default();
 
-    let local = PeerIdentity { name: config.name.clone(), id: kept.node };
-    let claim = lineage::claim_node_id(&kept, config.addresses.advertise_peer, &storage, batch_at_open)?;
+    let local = PeerIdentity { name: config.name.clone(), id: stored_identity.node };
+    let claim = lineage::claim_node_id(&stored_identity, config.addresses.advertise_peer, &storage, batch_at_open)?;
     let trust = start::peer_trust(&loaded)?;
     let local = Arc::new(LocalIdentity::new(local, None).authenticating(claim, Arc::clone(&trust)));
     let peer_tls = Arc::new(PeerTls::new(&config.name, &loaded.pem)?);
     let (node, gossip) = start::node(NodeStart {
         config,
-        kept,
+        stored_identity,
         storage: storage.clone(),
         trust: Arc::clone(&trust),
         tls: &peer_tls,
@@ -226,7 +228,8 @@ async fn run_with_store(
     let peers = start::peer_server(relay.clone(), &peer_tls, &local, listeners.peer, &running);
 
     // A quarantined store stays on disk until an operator removes it, even long after the rebuild.
-    let quarantined = if node.view().local.put_aside.is_some() { quarantined } else { None };
+    let awaits_rebuild = node.view().local.put_aside.is_some();
+    let quarantined = if awaits_rebuild { quarantined } else { None };
     match &quarantined {
         // Do not bootstrap: that involves voting, and this node has lost its promises.
         Some(store) => tracing::error!(
@@ -246,7 +249,7 @@ async fn run_with_store(
     let open = async {
         open_api(config, &node, listeners.api, api.clone(), &api_tls, &running).await?;
         relay.open(api);
-        log_serving(config, kept.node);
+        log_serving(config, stored_identity.node);
         announce_if_standalone(config, &loaded.files, quarantined.as_ref(), announce);
         Ok(())
     };
@@ -301,8 +304,9 @@ async fn open_api(
     tls: &Arc<ArcSwap<rustls::ServerConfig>>,
     running: &TaskGroups,
 ) -> Result<(), Error> {
-    let latest = clock::monotonic_now() + QUORUM_WAIT_TIMEOUT;
-    while !node.reaches_quorums() && clock::monotonic_now() < latest {
+    // After the timeout the port opens anyway, because an isolated node can serve operators and single-replica reads.
+    let deadline = clock::monotonic_now() + QUORUM_WAIT_TIMEOUT;
+    while !node.reaches_quorums() && clock::monotonic_now() < deadline {
         clock::sleep(QUORUM_POLL_INTERVAL).await;
     }
     let address = config.addresses.listen_api;
@@ -353,12 +357,13 @@ async fn form_ring(node: Node, config: Config) {
         named => named.to_vec(),
     };
 
-    let most = u8::try_from(nodes.len()).unwrap_or(u8::MAX);
-    let replicas = config.replicas.unwrap_or(3.min(most));
+    let node_count = u8::try_from(nodes.len()).unwrap_or(u8::MAX);
+    let replicas = config.replicas.unwrap_or(DEFAULT_REPLICAS.min(node_count));
 
+    // Concurrent attempts abort each other, so nodes further down the list retry less often.
     let rank = nodes.iter().position(|name| *name == config.name).unwrap_or(0);
-    let pause =
-        BOOTSTRAP_PAUSE * if rank < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(rank).unwrap_or(u32::MAX) };
+    let pause_factor = if rank < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(rank).unwrap_or(u32::MAX) };
+    let pause = BOOTSTRAP_PAUSE * pause_factor;
     let request = BootstrapParams { nodes, replicas, partitions: config.partitions };
 
     loop {

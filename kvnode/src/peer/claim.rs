@@ -120,8 +120,8 @@ impl NodeIdClaim {
     /// Evaluates a peer's report of other processes with this node's id.
     pub(super) fn evaluate_report(&self, reporter: &PeerIdentity, others: &[OtherProcess]) {
         let serving = self.is_serving();
-        let within_timeout = self.began.elapsed() < LIVENESS_PROOF_TIMEOUT;
-        let evaluated = others.iter().map(|other| (self.lineage.judge(other, serving, within_timeout), other));
+        let can_wait_for_proof = self.began.elapsed() < LIVENESS_PROOF_TIMEOUT;
+        let evaluated = others.iter().map(|other| (self.lineage.judge(other, serving, can_wait_for_proof), other));
         let worst = evaluated.max_by_key(|(verdict, _)| *verdict);
 
         if matches!(worst, Some((IdClaimVerdict::Doubt, _))) {
@@ -130,9 +130,9 @@ impl NodeIdClaim {
             self.doubts.lock().remove(&reporter.id);
         }
 
-        if let Some((verdict, other)) = worst
-            && verdict > IdClaimVerdict::Doubt
-        {
+        // This process must stop if the other one is still running (`Taken`), or has acknowledged writes that this
+        // store lacks (`Behind`).
+        if let Some((verdict @ (IdClaimVerdict::Taken | IdClaimVerdict::Behind), other)) = worst {
             let behind = verdict == IdClaimVerdict::Behind;
             self.keep_first_conflict(NodeIdConflict {
                 behind,

@@ -74,11 +74,18 @@ pub(super) struct PeerClockEstimate {
 }
 
 impl PeerClockEstimate {
+    /// Keeps `reading`, unless a recent one is more precise and the peer's clock has not been set since.
     pub(super) fn record(&mut self, reading: ClockReading, now: Instant) {
-        self.last_round_trip = Some(Duration::from_micros(reading.uncertainty) * 2);
-        let recent = self.kept.filter(|(_, at)| now.saturating_duration_since(*at) < MAX_READING_AGE);
-        let is_better = recent.is_none_or(|(before, _)| before.or_newer(reading) == reading);
-        if is_better {
+        let half_round_trip = Duration::from_micros(reading.uncertainty);
+        self.last_round_trip = Some(half_round_trip * 2);
+
+        let best = match self.kept {
+            Some((previous, read_at)) if now.saturating_duration_since(read_at) < MAX_READING_AGE => {
+                previous.or_newer(reading)
+            }
+            _ => reading,
+        };
+        if best == reading {
             self.kept = Some((reading, now));
         }
     }

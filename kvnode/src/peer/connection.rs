@@ -185,11 +185,12 @@ where
         writing: BytesMut::new(),
         written: 0,
         unflushed: false,
-        coalesced: false,
+        has_deferred_write: false,
         received: now,
         blocked_since: None,
+        // The first tick is due at once.
         timer: Box::pin(std::future::ready(())),
-        timer_is_busy: false,
+        is_tick_soon: false,
     };
     std::future::poll_fn(|cx| driver.poll(cx)).await
 }
@@ -202,11 +203,11 @@ struct ConnectionDriver<'a, T, S, H> {
     writing: BytesMut,
     written: usize,
     unflushed: bool,
-    coalesced: bool,
+    has_deferred_write: bool,
     received: Instant,
     blocked_since: Option<Instant>,
     timer: Pin<Box<dyn Future<Output = ()> + Send>>,
-    timer_is_busy: bool,
+    is_tick_soon: bool,
 }
 
 /// The result of a read or write step.
@@ -256,17 +257,15 @@ where
 
         let now = clock::monotonic_now();
         self.tick(cx, now)?;
-        let read = if paused { IoStep::Waits } else { self.read(cx, now)? };
-        let written = self.write(cx, now)?;
-        if matches!((&read, &written), (IoStep::Waits, IoStep::Waits)) && self.sleep(paused) {
-            Ok(IoStep::Waits)
-        } else {
-            Ok(IoStep::More)
-        }
+        let read_step = if paused { IoStep::Waits } else { self.read(cx, now)? };
+        let write_step = self.write(cx, now)?;
+
+        let is_idle = matches!((read_step, write_step), (IoStep::Waits, IoStep::Waits));
+        if is_idle && self.try_sleep(paused) { Ok(IoStep::Waits) } else { Ok(IoStep::More) }
     }
 
     /// Marks the task as asleep. Returns false if work was queued or back-pressure changed during this poll.
-    fn sleep(&mut self, was_paused: bool) -> bool {
+    fn try_sleep(&mut self, was_paused: bool) -> bool {
         let mut queue = self.send_queue.queue.lock();
         let all_written = self.written == self.writing.len();
         let pending = queue.wake_requested || queue.stop || (all_written && !queue.outgoing.is_empty());
@@ -277,12 +276,15 @@ where
         true
     }
 
+    /// Runs the handler's tick if it is due. The loop also polls the new timer, which registers the task's waker.
     fn tick(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<(), CloseReason> {
         while self.timer.as_mut().poll(cx).is_ready() {
-            let progress = ConnectionActivity { now, received: self.received, blocked_since: self.blocked_since };
-            let next = self.handler.tick(self.send_queue, progress)?;
-            self.timer_is_busy = self.handler.busy_tick().is_some_and(|busy| next <= busy);
-            self.timer = Box::pin(clock::sleep_until(now + next));
+            let activity = ConnectionActivity { now, received: self.received, blocked_since: self.blocked_since };
+            let delay = self.handler.tick(self.send_queue, activity)?;
+            // A handler may need frequent ticks while it sends. If this delay is too long for that, the next write cuts
+            // it short.
+            self.is_tick_soon = self.handler.busy_tick().is_some_and(|max_delay| delay <= max_delay);
+            self.timer = Box::pin(clock::sleep_until(now + delay));
         }
         Ok(())
     }
@@ -294,13 +296,14 @@ where
                 break Ok(IoStep::More);
             }
 
-            // A large frame gets all its space at once, because growing the buffer copies it.
+            // The buffer starts small, so that idle connections use little memory.
             let room = if total < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES };
+            // A large frame gets all its space at once, because growing the buffer copies it.
             let missing = codec::missing_bytes(&self.incoming);
             let is_large = self.incoming.len() + missing > READ_BYTES;
             self.incoming.reserve(if is_large { missing } else { room });
 
-            // TLS would otherwise decrypt until the whole buffer is full.
+            // Without a limit, TLS would decrypt until the whole buffer is full.
             let mut space = (&mut self.incoming).limit(READ_BYTES);
             let length = match pin!(self.stream.read_buf(&mut space)).poll(cx) {
                 Poll::Pending => break Ok(IoStep::Waits),
@@ -322,7 +325,7 @@ where
             }
         };
 
-        // Also if the connection has ended: a peer that stops sends its last replies just before it closes.
+        // The frames are delivered even after a read error, because a stopping peer replies just before it closes.
         if total > 0 {
             self.received = now;
             self.handler.on_frames_done(self.send_queue, now);
@@ -354,6 +357,7 @@ where
         }
     }
 
+    /// Moves the queued frames into the write buffer, whose previous contents have all been written.
     fn refill(&mut self, cx: &Context<'_>) -> Refill {
         self.written = 0;
         self.writing.clear();
@@ -365,16 +369,19 @@ where
         if queue.outgoing.is_empty() {
             return Refill::Nothing;
         }
-        if queue.outgoing.len() < COALESCE_BYTES && !self.coalesced {
-            self.coalesced = true;
+        // A small write is deferred once, so that other tasks can add their frames to it.
+        if queue.outgoing.len() < COALESCE_BYTES && !self.has_deferred_write {
+            self.has_deferred_write = true;
             return Refill::Later;
         }
-        self.coalesced = false;
+        self.has_deferred_write = false;
         std::mem::swap(&mut self.writing, &mut queue.outgoing);
         drop(queue);
 
-        if self.handler.busy_tick().is_some() && !self.timer_is_busy {
-            // The handler chooses the next tick, so that all connections can share one wake-up.
+        // The new frames may need timeout checks long before an idle timer fires. An immediate tick lets the handler
+        // set a shorter one.
+        let needs_frequent_ticks = self.handler.busy_tick().is_some();
+        if needs_frequent_ticks && !self.is_tick_soon {
             self.timer = Box::pin(std::future::ready(()));
             cx.waker().wake_by_ref();
         }

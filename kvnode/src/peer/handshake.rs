@@ -260,7 +260,8 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
     let (welcome, proofs) = wire::decode_welcome_with_proofs(receive(stream).await?)?;
     match welcome {
         Welcome::Refused(refusal) => {
-            // This report can stop the node and quarantine its store, so it must come from this cluster.
+            // A refusal may name another process with this node's id. That can stop the node and quarantine its store,
+            // so it is believed only if the peer proves that it has a key of this cluster.
             let nonce = HandshakeSide::Acceptor.nonce(&session.binding);
             if let (HelloRefusal::SameNode { holder: Some(holder) }, Some(claim)) = (&refusal, &local.claim)
                 && local.trust().is_none_or(|trust| trust.keyring().verifies(&proofs, nonce))
@@ -277,6 +278,8 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
                 return Err(Malformed { what: "wire version" }.into());
             }
 
+            // `others` lists the other processes that the peer has seen with this node's id. A peer that does not
+            // identify its own process sends no such list.
             if hello.process.is_some()
                 && let Some(claim) = &local.claim
             {
@@ -294,7 +297,7 @@ pub(super) struct AcceptedPeer {
     pub(super) identity: PeerIdentity,
     pub(super) purpose: ConnectionPurpose,
     /// Must be kept for the lifetime of the connection.
-    pub(super) presence: Option<ProcessRegistration>,
+    pub(super) registration: Option<ProcessRegistration>,
 }
 
 /// Performs the acceptor's side of the handshake. A refusal is sent to the dialer before it is returned.
@@ -320,18 +323,23 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     }
 
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
-    let (presence, others) = ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process).unzip();
+    // The dialer is told which other processes have used its node id, so that it can detect a duplicate.
+    let (registration, others) = match ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process)
+    {
+        Some((registration, others)) => (Some(registration), others),
+        None => (None, Vec::new()),
+    };
+    // The fallback is never used, because a peer without a common version was refused above.
     let version = version.unwrap_or(wire::WIRE_VERSION);
-    let others = others.unwrap_or_default();
     let welcome = Welcome::Accepted { version, hello: own_hello, others };
     send(stream, |out| encode(out, &welcome)).await?;
-    Ok(AcceptedPeer { identity: peer_hello.identity, purpose: peer_hello.purpose, presence })
+    Ok(AcceptedPeer { identity: peer_hello.identity, purpose: peer_hello.purpose, registration })
 }
 
 async fn send<T: AsyncWrite + Unpin>(stream: &mut T, encode: impl FnOnce(&mut BytesMut)) -> io::Result<()> {
     let mut body = BytesMut::new();
     encode(&mut body);
-    let mut framed = BytesMut::with_capacity(body.len() + 4);
+    let mut framed = BytesMut::with_capacity(size_of::<u32>() + body.len());
     framed.put_u32(u32::try_from(body.len()).unwrap_or(u32::MAX));
     framed.put_slice(&body);
     stream.write_all(&framed).await?;

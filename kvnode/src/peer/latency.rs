@@ -9,6 +9,8 @@ use std::time::Duration;
 const WINDOW_SAMPLES: u32 = 128;
 /// Minimum number of samples for a meaningful percentile.
 const MIN_SAMPLES: u32 = 32;
+/// A new sample makes up one part in this many of the moving average.
+const MEAN_SMOOTHING: u64 = 8;
 /// The base-2 logarithm of the number of buckets per doubling.
 const SUB_BITS: u32 = 3;
 /// The number of histogram buckets: enough for 2^32 microseconds, over an hour.
@@ -43,12 +45,12 @@ impl LatencyRecorder {
         self.buckets[bucket_index(micros)] += 1;
         self.mean_micros = match self.total {
             0 => micros.into(),
-            _ => (self.mean_micros * 7 + u64::from(micros)) / 8,
+            _ => (self.mean_micros * (MEAN_SMOOTHING - 1) + u64::from(micros)) / MEAN_SMOOTHING,
         };
         self.total += 1;
         self.since_estimate += 1;
-        let due = if self.p95_micros.is_none() { MIN_SAMPLES } else { WINDOW_SAMPLES };
-        if self.since_estimate >= due {
+        let samples_needed = if self.p95_micros.is_none() { MIN_SAMPLES } else { WINDOW_SAMPLES };
+        if self.since_estimate >= samples_needed {
             self.estimate();
         }
     }
@@ -60,7 +62,8 @@ impl LatencyRecorder {
     }
 
     fn estimate(&mut self) {
-        let p95_rank = self.total - self.total / 20;
+        let slowest_five_percent = self.total / 20;
+        let p95_rank = self.total - slowest_five_percent;
         let mut seen = 0;
         let p95_bucket = self.buckets.iter().position(|count| {
             seen += count;

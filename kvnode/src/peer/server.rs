@@ -94,7 +94,7 @@ struct ServerShared<S> {
     service: S,
     tasks: Tasks,
     connections: Arc<AtomicUsize>,
-    unproven: Arc<AtomicUsize>,
+    unauthenticated: Arc<AtomicUsize>,
     counters: Counters,
     clock_reference: ClockReference,
     /// The send queue of each connection.
@@ -160,7 +160,7 @@ impl<S: PeerService> PeerServer<S> {
             service,
             tasks,
             connections: Arc::default(),
-            unproven: Arc::default(),
+            unauthenticated: Arc::default(),
             counters: Counters::default(),
             clock_reference: ClockReference::new(),
             send_queues: Mutex::default(),
@@ -228,16 +228,18 @@ fn increment_counter(counter: &AtomicU64) {
 
 impl<S: PeerService> ServerShared<S> {
     fn admit(self: &Arc<Self>, stream: TcpStream, remote: SocketAddr) {
-        let Some(unproven) = ConnectionSlot::take(&self.unproven, MAX_UNAUTHENTICATED) else {
+        let Some(handshake_slot) = ConnectionSlot::take(&self.unauthenticated, MAX_UNAUTHENTICATED) else {
             increment_counter(&self.counters.over_limit);
             return;
         };
         let shared = Arc::clone(self);
-        self.tasks.spawn("peer server connection", async move { shared.connection(stream, remote, unproven).await });
+        self.tasks
+            .spawn("peer server connection", async move { shared.connection(stream, remote, handshake_slot).await });
     }
 
-    async fn connection(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, unproven: ConnectionSlot) {
+    async fn connection(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, handshake_slot: ConnectionSlot) {
         let deadline = clock::monotonic_now() + HANDSHAKE_TIMEOUT;
+        // The generation is taken first, so that a reload of the credentials during the handshake is noticed.
         let generation = self.tls.generation();
         let handshake = self.handshake(stream);
         let (accepted, session, stream) =
@@ -246,19 +248,19 @@ impl<S: PeerService> ServerShared<S> {
                 Err(refused) => return self.log_refusal(remote, &refused),
             };
 
-        let AcceptedPeer { identity, purpose, presence } = accepted;
+        let AcceptedPeer { identity, purpose, registration } = accepted;
         let Some(_slot) = ConnectionSlot::take(&self.connections, MAX_CONNECTIONS) else {
             increment_counter(&self.counters.over_limit);
             return self.log_refusal(remote, &AcceptError::OverLimit);
         };
-        drop(unproven);
+        drop(handshake_slot);
         increment_counter(&self.counters.accepted);
         tracing::debug!(peer = %identity.name, %remote, ?purpose, "accepted a peer connection");
 
         let send_queue = Arc::new(SendQueue::new(ReplyState { in_flight: 0, ended: false }));
         self.register_queue(&send_queue);
         let mut handler =
-            ServerHandler { shared: Arc::clone(&self), send_queue: Arc::clone(&send_queue), identity, presence };
+            ServerHandler { shared: Arc::clone(&self), send_queue: Arc::clone(&send_queue), identity, registration };
         let end = {
             let _ending = EndOnDrop(&send_queue);
             tokio::select! {
@@ -281,6 +283,7 @@ impl<S: PeerService> ServerShared<S> {
     async fn await_distrust(&self, session: &TlsSession, mut generation: CredentialGeneration) {
         loop {
             generation.replaced().await;
+            // The new generation is taken before the check, so that a reload during the check causes another one.
             let current = self.tls.generation();
             if !session.is_still_trusted(&self.tls, &self.local) {
                 return;
@@ -301,10 +304,10 @@ impl<S: PeerService> ServerShared<S> {
     ) -> Result<(AcceptedPeer, TlsSession, TlsStream<BufReader<TcpStream>>), AcceptError> {
         let tcp = socket::prepare(stream).map_err(AcceptError::Tls)?;
         let mut stream = TlsAcceptor::from(self.tls.accept()).accept(tcp).await.map_err(AcceptError::Tls)?;
-        let tls = stream.get_ref().1;
-        let session =
-            TlsSession::new(tls.peer_certificates(), tls.export_keying_material([0; _], EXPORTER_LABEL, None));
-        let session = session.map_err(AcceptError::Tls)?;
+
+        let (_, tls) = stream.get_ref();
+        let channel_binding = tls.export_keying_material([0; _], EXPORTER_LABEL, None);
+        let session = TlsSession::new(tls.peer_certificates(), channel_binding).map_err(AcceptError::Tls)?;
         let accepted = handshake::accept(&mut stream, &self.local, &session).await?;
         Ok((accepted, session, stream))
     }
@@ -358,6 +361,7 @@ struct ReplyHandle {
 }
 
 impl ReplyHandle {
+    /// Queues the reply, or a refusal in its place if the queue is full or the reply does not fit a frame.
     fn send(mut self, reply: &PeerReply) {
         self.used = true;
         self.send_queue.with(|queue| {
@@ -365,8 +369,9 @@ impl ReplyHandle {
             if queue.state.ended {
                 return;
             }
-            let full = may_be_large(reply) && queue.outgoing.len() >= MAX_QUEUED_BYTES;
-            if full || codec::put_reply(&mut queue.outgoing, self.id, reply).is_err() {
+            let is_full = may_be_large(reply) && queue.outgoing.len() >= MAX_QUEUED_BYTES;
+            let is_queued = !is_full && codec::put_reply(&mut queue.outgoing, self.id, reply).is_ok();
+            if !is_queued {
                 let refusal = refusal_replacing_reply(reply, ReplicaRefusal::Overloaded);
                 codec::put_reply(&mut queue.outgoing, self.id, &refusal).expect("invariant: a refusal is small");
             }
@@ -474,7 +479,7 @@ struct ServerHandler<S> {
     shared: Arc<ServerShared<S>>,
     send_queue: Arc<SendQueue<ReplyState>>,
     identity: PeerIdentity,
-    presence: Option<ProcessRegistration>,
+    registration: Option<ProcessRegistration>,
 }
 
 impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
@@ -482,8 +487,8 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
         let (id, remaining, body) = match frame {
             Frame::Request { id, remaining, body, .. } => (id, remaining, body),
             Frame::Ping { id } => {
-                if let Some(presence) = &mut self.presence {
-                    presence.record_ping(id);
+                if let Some(registration) = &mut self.registration {
+                    registration.record_ping(id);
                 }
                 self.send_queue.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));
                 return Ok(());
@@ -501,6 +506,7 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
             reply_handle.send(&refusal_for_request(&request, ReplicaRefusal::Expired, FailureKind::Deadline));
             return Ok(());
         }
+        // This process must not act as a replica until it has verified that no other one has its node id.
         if !self.shared.local.is_serving() && needs_verified_id(&request) {
             reply_handle.send(&refusal_for_request(
                 &request,

@@ -147,42 +147,48 @@ impl Configs {
         let chain = parse_certificates(&pem.certificate, "certificate")?;
         let key = PrivateKeyDer::from_pem_slice(&pem.key).map_err(|_| Error::Pem { what: "key" })?;
         let provider = Arc::new(provider());
-        let any_name = Arc::new(ChainOnlyVerifier {
+        let chain_verifier = Arc::new(ChainOnlyVerifier {
             roots: Arc::clone(&roots),
             algorithms: provider.signature_verification_algorithms,
         });
         let (own, intermediates) = chain.split_first().ok_or(Error::Pem { what: "certificate" })?;
-        any_name.verify_chain(own, intermediates, UnixTime::now()).map_err(|source| Error::NotTrusted { source })?;
+        chain_verifier
+            .verify_chain(own, intermediates, UnixTime::now())
+            .map_err(|source| Error::NotTrusted { source })?;
         if !is_valid_for_name(own, name) {
             return Err(Error::Name { expected: node_dns_name(name) });
         }
 
-        let verifier = Arc::clone(&any_name);
+        let verifier = Arc::clone(&chain_verifier);
         let unusable = |source| Error::Unusable { source };
         let client = || {
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
             builder.with_protocol_versions(&[&rustls::version::TLS13]).map_err(unusable)
         };
+
+        // A known peer is dialed with a check of its name.
         let mut named = client()?
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
         named.resumption = Resumption::disabled();
+
+        // A seed's name is not known in advance, so only its chain is checked.
         let mut unnamed = client()?
             .dangerous()
-            .with_custom_certificate_verifier(any_name)
+            .with_custom_certificate_verifier(chain_verifier)
             .with_client_auth_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
         unnamed.resumption = Resumption::disabled();
         unnamed.enable_sni = false;
 
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
+        let client_verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .build()
             .map_err(|source| Error::Verifier { source })?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(unusable)?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(client_verifier)
             .with_single_cert(chain, key)
             .map_err(unusable)?;
         server.send_tls13_tickets = 0;

@@ -86,6 +86,8 @@ impl PeerTrust {
             self.mismatches.lock().remove(&peer);
             return Ok(());
         }
+
+        // The health report names the peers that were refused for lack of a common key.
         let mut mismatches = self.mismatches.lock();
         if mismatches.len() < MAX_MISMATCHES {
             mismatches.insert(peer, now);

@@ -23,11 +23,12 @@ pub struct DescriptorLimits {
 pub fn raise_limit(clients: usize) -> DescriptorLimits {
     let needed = RESERVED.saturating_add(clients as u64);
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else {
+        // A limit that cannot be read is assumed to be high enough.
         return DescriptorLimits { limit: needed, clients };
     };
     let raised = needed.min(hard);
-    // If `setrlimit` fails, keep the current limit.
-    let limit = if raised > soft && setrlimit(Resource::RLIMIT_NOFILE, raised, hard).is_ok() { raised } else { soft };
+    let is_raised = raised > soft && setrlimit(Resource::RLIMIT_NOFILE, raised, hard).is_ok();
+    let limit = if is_raised { raised } else { soft };
     DescriptorLimits { limit, clients: client_share(clients, limit) }
 }
 

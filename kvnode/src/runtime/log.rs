@@ -125,7 +125,8 @@ fn run_writer(shared: &LogShared, mut target: impl Write, on_dropped: &impl Fn(u
         std::mem::swap(&mut lines, &mut state.waiting);
         drop(state);
 
-        // Terminate a partly written line, so that it does not run into the next one.
+        // Terminate a partly written line, so that it does not run into the next one. If even that fails, the output is
+        // still stuck, and all the new lines are dropped.
         if is_mid_line && target.write(b"\n").is_ok() {
             is_mid_line = false;
         }
@@ -137,7 +138,9 @@ fn run_writer(shared: &LogShared, mut target: impl Write, on_dropped: &impl Fn(u
 
         let mut state = shared.state.lock();
         state.drop_lines(count_lines(&lines[written..]));
-        let unreported = if written == lines.len() { std::mem::take(&mut state.unreported) } else { 0 };
+        // Dropped lines are reported only once the output works again, because the report is itself a log line.
+        let is_output_working = written == lines.len();
+        let unreported = if is_output_working { std::mem::take(&mut state.unreported) } else { 0 };
         drop(state);
         if unreported > 0 {
             on_dropped(unreported);

@@ -23,16 +23,25 @@ impl<T: Unpin> SlicedStream<T> {
         Self { stream, moved: 0 }
     }
 
-    /// `transfer` returns the number of bytes that it moved.
+    /// Runs `transfer`, which returns the number of bytes that it moved, or yields if a whole slice has been moved.
     fn poll_slice(
         &mut self,
         cx: &mut Context<'_>,
         transfer: impl FnOnce(Pin<&mut T>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        // Waking the task directly would run it again before any socket is polled.
-        let yields = self.moved >= SLICE_BYTES && pin!(tokio::task::yield_now()).poll(cx).is_pending();
-        let polled = if yields { Poll::Pending } else { transfer(Pin::new(&mut self.stream), cx) };
-        self.moved = if let Poll::Ready(Ok(bytes)) = polled { self.moved + bytes } else { 0 };
+        // Polling `yield_now` once schedules a wake-up for after the runtime has polled its sockets. Waking the task
+        // directly would run it again before that.
+        if self.moved >= SLICE_BYTES && pin!(tokio::task::yield_now()).poll(cx).is_pending() {
+            self.moved = 0;
+            return Poll::Pending;
+        }
+
+        let polled = transfer(Pin::new(&mut self.stream), cx);
+        match polled {
+            Poll::Ready(Ok(bytes)) => self.moved += bytes,
+            // The task gives way to the others anyway, so a new slice begins.
+            Poll::Pending | Poll::Ready(Err(_)) => self.moved = 0,
+        }
         polled
     }
 }
@@ -50,23 +59,24 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for SlicedStream<T> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
-    /// Passes on one slice at most, because TLS would otherwise write for as long as the socket takes it.
+    /// Writes the buffers only up to the one that crosses [`SLICE_BYTES`], and at most that many bytes of it. TLS would
+    /// otherwise write for as long as the socket takes data.
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
+        buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut ends = slices.iter().scan(0, |end, slice| {
-            *end += slice.len();
-            Some(*end)
+        let mut total_bytes = 0;
+        let first_over_limit = buffers.iter().position(|buffer| {
+            total_bytes += buffer.len();
+            total_bytes > SLICE_BYTES
         });
-        self.poll_slice(cx, |stream, cx| match ends.position(|end| end > SLICE_BYTES) {
-            None => stream.poll_write_vectored(cx, slices),
-            Some(last) => {
-                let mut part = slices[..=last].to_vec();
-                part[last] = io::IoSlice::new(&slices[last][..slices[last].len().min(SLICE_BYTES)]);
-                stream.poll_write_vectored(cx, &part)
-            }
+        self.poll_slice(cx, |stream, cx| {
+            let Some(last) = first_over_limit else { return stream.poll_write_vectored(cx, buffers) };
+            let last_length = buffers[last].len().min(SLICE_BYTES);
+            let mut truncated = buffers[..=last].to_vec();
+            truncated[last] = io::IoSlice::new(&buffers[last][..last_length]);
+            stream.poll_write_vectored(cx, &truncated)
         })
     }
 

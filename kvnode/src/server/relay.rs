@@ -38,10 +38,13 @@ impl PeerService for RelayReceiver {
         let message = message.clone();
         let api = api.clone();
         self.tasks.spawn("relayed", async move {
-            respond(match clock::until(deadline, api.respond_to_relayed(&message)).await {
-                Some(Some(response)) => PeerReply::Relay(response),
-                Some(None) => PeerReply::Refused(ReplicaRefusal::NotReplica),
-                None => PeerReply::Refused(ReplicaRefusal::Expired),
+            let Some(response) = clock::until(deadline, api.respond_to_relayed(&message)).await else {
+                return respond(PeerReply::Refused(ReplicaRefusal::Expired));
+            };
+            respond(match response {
+                Some(response) => PeerReply::Relay(response),
+                // The message is malformed or the API is full. This refusal tells the sender that nothing was executed.
+                None => PeerReply::Refused(ReplicaRefusal::NotReplica),
             });
         });
     }

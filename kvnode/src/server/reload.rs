@@ -61,10 +61,10 @@ pub(super) struct CredentialReloader {
     tokens: Tokens,
     token_text: String,
     /// The valid tokens whose lines an operator seems to have commented out.
-    commented: BTreeSet<String>,
+    commented_tokens: BTreeSet<String>,
     refused: BTreeMap<String, String>,
     /// The file from which each list was last loaded.
-    lists: BTreeMap<&'static str, FileIdentity>,
+    loaded_files: BTreeMap<&'static str, FileIdentity>,
 }
 
 impl CredentialReloader {
@@ -80,13 +80,13 @@ impl CredentialReloader {
             keyring: loaded.gossip_keys.clone(),
             tokens: loaded.tokens.clone(),
             token_text: String::new(),
-            commented: BTreeSet::new(),
+            commented_tokens: BTreeSet::new(),
             refused: BTreeMap::new(),
-            lists: BTreeMap::new(),
+            loaded_files: BTreeMap::new(),
         };
         // The files at the start count as intended, as after SIGHUP.
-        let is_requested = true;
-        reloader.apply(CredentialSnapshot::read(config, &loaded.files), is_requested, Duration::ZERO);
+        let is_sighup = true;
+        reloader.apply(CredentialSnapshot::read(config, &loaded.files), is_sighup, Duration::ZERO);
         reloader
     }
 
@@ -94,19 +94,20 @@ impl CredentialReloader {
     pub(super) async fn run(mut self, requested: Arc<Notify>) {
         let mut previous = None;
         let mut is_applied = false;
-        let mut renewed_at = clock::wall_micros();
+        let mut renewal_checked_at = clock::wall_micros();
         let mut changed_at = clock::monotonic_now();
 
         loop {
-            let is_requested =
-                clock::until(clock::monotonic_now() + POLL_INTERVAL, requested.notified()).await.is_some();
-            // The wall clock also advances while the machine is suspended.
-            let renews = is_requested || clock::wall_micros().abs_diff(renewed_at) >= RENEWAL_INTERVAL_MICROS;
-            if renews {
-                renewed_at = clock::wall_micros();
+            let is_sighup = clock::until(clock::monotonic_now() + POLL_INTERVAL, requested.notified()).await.is_some();
+            // A certificate that the node generated itself is regularly checked for renewal. The interval uses the wall
+            // clock, which also advances while the machine is suspended.
+            let checks_renewal =
+                is_sighup || clock::wall_micros().abs_diff(renewal_checked_at) >= RENEWAL_INTERVAL_MICROS;
+            if checks_renewal {
+                renewal_checked_at = clock::wall_micros();
             }
 
-            let Some(snapshot) = self.read_files(renews).await else { continue };
+            let Some(snapshot) = self.read_files(checks_renewal).await else { continue };
 
             let is_stable = previous.as_ref() == Some(&snapshot);
             if !is_stable {
@@ -114,11 +115,11 @@ impl CredentialReloader {
                 changed_at = clock::monotonic_now();
             }
 
-            if is_requested || (is_stable && !is_applied) {
-                self.apply(snapshot.clone(), is_requested, clock::monotonic_now() - changed_at);
+            if is_sighup || (is_stable && !is_applied) {
+                self.apply(snapshot.clone(), is_sighup, clock::monotonic_now() - changed_at);
                 is_applied = self.refused.is_empty();
             }
-            if is_requested && is_applied {
+            if is_sighup && is_applied {
                 tracing::info!("reloaded certificates and tokens");
             }
             previous = Some(snapshot);
@@ -126,12 +127,12 @@ impl CredentialReloader {
     }
 
     /// Reads on a thread of its own, so that a hanging file system delays neither requests nor the shutdown.
-    async fn read_files(&self, renews: bool) -> Option<CredentialSnapshot> {
+    async fn read_files(&self, checks_renewal: bool) -> Option<CredentialSnapshot> {
         let config = self.config.clone();
         let paths = self.paths.clone();
         let (done, snapshot) = oneshot::channel();
         let read = move || {
-            if renews {
+            if checks_renewal {
                 renewal::renew_generated(&config);
             }
             drop(done.send(CredentialSnapshot::read(&config, &paths)));
@@ -142,46 +143,58 @@ impl CredentialReloader {
         snapshot.await.ok()
     }
 
-    fn apply(&mut self, mut snapshot: CredentialSnapshot, is_requested: bool, stable_for: Duration) {
-        // If a list is still in the file that it was loaded from, any change was made in place and may be unfinished.
-        let [ca_may_grow, keyring_may_grow, tokens_may_grow] = [CERTIFICATE, KEYRING, TOKENS].map(|group| {
-            !is_requested && stable_for < REWRITE_GRACE && snapshot.lists.get(group) == self.lists.get(group)
-        });
-        if !is_requested {
+    /// Loads each group of files, and reports which were refused. The files have been unchanged for `stable_for`.
+    fn apply(&mut self, mut snapshot: CredentialSnapshot, is_sighup: bool, stable_for: Duration) {
+        // A file that was edited in place, and not replaced by a rename, may still be incomplete for a while.
+        let is_in_grace_period = !is_sighup && stable_for < REWRITE_GRACE;
+        let is_same_file = |group: &str| snapshot.lists.get(group) == self.loaded_files.get(group);
+        let ca_may_be_partial = is_in_grace_period && is_same_file(CERTIFICATE);
+        let keyring_may_be_partial = is_in_grace_period && is_same_file(KEYRING);
+        let tokens_may_be_partial = is_in_grace_period && is_same_file(TOKENS);
+        if !is_sighup {
             self.refuse_unrelated(&mut snapshot);
         }
 
         let outcomes = [
-            (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_may_grow)),
+            (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_may_be_partial)),
             (API_CERTIFICATE, snapshot.api.map_or(Ok(()), |files| self.load_api_certificate(files))),
-            (KEYRING, self.load_keyring(snapshot.keyring, keyring_may_grow)),
-            (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_requested, tokens_may_grow))),
+            (KEYRING, self.load_keyring(snapshot.keyring, keyring_may_be_partial)),
+            (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_sighup, tokens_may_be_partial))),
         ];
 
         let refused_before = std::mem::take(&mut self.refused);
         for (name, outcome) in outcomes {
             let Err(reason) = outcome else { continue };
-            if is_requested || !refused_before.contains_key(name) {
+            if is_sighup || !refused_before.contains_key(name) {
                 reload_audit::log_refusal(&reason);
             }
             self.refused.insert(name.to_owned(), reason);
         }
 
-        self.lists.extend(snapshot.lists.into_iter().filter(|(group, _)| !self.refused.contains_key(*group)));
+        for (group, file_identity) in snapshot.lists {
+            if !self.refused.contains_key(group) {
+                self.loaded_files.insert(group, file_identity);
+            }
+        }
+
         let report = self.report();
         expiry::set_certificate_expiry(report.validities.get(CERTIFICATE).map_or(0, |it| it.not_after));
         self.users.node.set_credentials(report);
     }
 
-    /// Turns the files of another cluster or CA into errors. A token list that keeps a token in force is not one of them,
-    /// so that a revocation still takes effect.
+    /// Replaces files in `snapshot` with errors if its CA is unrelated to the one in force. The keyring and the tokens
+    /// are spared if they share an entry with those in force, so that a revocation still takes effect.
     fn refuse_unrelated(&self, snapshot: &mut CredentialSnapshot) {
         let Ok([ca, certificate, _]) = &snapshot.node else { return };
         let [in_force, ..] = &self.node;
         let now = (clock::wall_micros() / 1_000_000).cast_signed();
-        let is_trusted = || certificates::check_client(in_force.as_bytes(), certificate.as_bytes()).is_ok();
-        // An incomplete file gets its own error.
-        if CertificateFacts::first(ca).is_none() || !ca_change::is_unrelated(in_force, ca, now) || is_trusted() {
+        // A file without any certificate is refused later, with a more precise error.
+        let has_unrelated_ca = CertificateFacts::first(ca).is_some() && ca_change::is_unrelated(in_force, ca, now);
+        if !has_unrelated_ca {
+            return;
+        }
+        let is_signed_by_ca_in_force = certificates::check_client(in_force.as_bytes(), certificate.as_bytes()).is_ok();
+        if is_signed_by_ca_in_force {
             return;
         }
 
@@ -213,7 +226,7 @@ impl CredentialReloader {
         keyring.ids().any(|id| in_force.ids().any(|old| old == id))
     }
 
-    fn load_node_certificate(&mut self, files: FileGroup<3>, may_grow: bool) -> Result<(), String> {
+    fn load_node_certificate(&mut self, files: FileGroup<3>, may_be_partial: bool) -> Result<(), String> {
         let files = files?;
         if files == self.node {
             return Ok(());
@@ -224,6 +237,7 @@ impl CredentialReloader {
         let api_tls =
             build_api_tls(&files, self.api.as_ref().map(|(_, api)| api)).map_err(|why| unusable(path, &why))?;
         let refuse = |error: &dyn std::error::Error| unusable(path, &describe_with_source(error));
+        // This only validates the files. Nothing is replaced until all checks have passed.
         PeerTls::new(&self.config.name, &pem).map_err(|error| refuse(&error))?;
         // A node without peers needs no client certificate.
         if self.users.node.has_connected_peer() {
@@ -232,8 +246,8 @@ impl CredentialReloader {
 
         let [ca, certificate, _] = &files;
         let [old_ca, old_certificate, _] = &self.node;
-        if may_grow && lacks_end(ca, old_ca) {
-            return Err(unfinished(&self.paths.credentials.ca_file));
+        if may_be_partial && lacks_end(ca, old_ca) {
+            return Err(unfinished_file_message(&self.paths.credentials.ca_file));
         }
 
         self.users.peer_tls.reload(&pem).map_err(|error| refuse(&error))?;
@@ -245,6 +259,7 @@ impl CredentialReloader {
         if ca != old_ca {
             let is_still_trusted = |old: CertificateFacts| CertificateFacts::all(ca).any(|new| new.has_key_of(&old));
             if !CertificateFacts::all(old_ca).all(is_still_trusted) {
+                // Open API connections may have been made under the CA that was removed.
                 self.users.access.end_connections();
             }
             reload_audit::log_change("ca-change", &format!("trusted CAs: {}", CertificateFacts::all(ca).count()));
@@ -262,19 +277,22 @@ impl CredentialReloader {
         let Some(paths) = &self.config.api_certificate else { return Ok(()) };
 
         let identity = ApiIdentity::parse(&files).map_err(|why| unusable(&paths.cert_file, &why))?;
-        if self.api.is_some() && !identity.is_valid_now() {
+        // Only a replacement must be valid now, because at startup there is no earlier certificate to keep.
+        let is_replacement = self.api.is_some();
+        if is_replacement && !identity.is_valid_now() {
             return Err(unusable(&paths.cert_file, "it has expired or is not valid yet"));
         }
 
         self.users.api_tls.store(build_api_tls(&self.node, Some(&identity))?);
-        if self.api.is_some() {
-            reload_audit::log_certificate("api-certificate-change", &files[0]);
+        if is_replacement {
+            let [certificate, _key] = &files;
+            reload_audit::log_certificate("api-certificate-change", certificate);
         }
         self.api = Some((files, identity));
         Ok(())
     }
 
-    fn load_keyring(&mut self, file: FileGroup<1>, may_grow: bool) -> Result<(), String> {
+    fn load_keyring(&mut self, file: FileGroup<1>, may_be_partial: bool) -> Result<(), String> {
         let [text] = file?;
         let path = &self.paths.credentials.gossip_key_file;
         if text == self.keyring {
@@ -282,8 +300,9 @@ impl CredentialReloader {
         }
 
         let keyring = Keyring::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
-        // Such a file is probably another cluster's. A node that is already cut off has nothing to lose by it.
         let in_force = self.users.trust.keyring();
+        // A keyring without a common key would cut this node off from its peers. It is accepted only if none is
+        // connected anyway.
         if !self.shares_key_with(&keyring) && self.users.node.has_connected_peer() {
             return Err(unusable(
                 path,
@@ -292,8 +311,8 @@ impl CredentialReloader {
         }
 
         let lacks_last_key = in_force.ids().last().is_some_and(|last| keyring.ids().all(|id| id != last));
-        if may_grow && lacks_last_key {
-            return Err(unfinished(path));
+        if may_be_partial && lacks_last_key {
+            return Err(unfinished_file_message(path));
         }
 
         let ids: Vec<String> = keyring.ids().map(|id| id.to_string()).collect();
@@ -305,28 +324,30 @@ impl CredentialReloader {
         Ok(())
     }
 
-    fn load_tokens(&mut self, file: FileGroup<1>, is_requested: bool, may_grow: bool) -> Result<(), String> {
+    fn load_tokens(&mut self, file: FileGroup<1>, is_sighup: bool, may_be_partial: bool) -> Result<(), String> {
         let [text] = file?;
         let path = &self.paths.tokens;
         let new = Tokens::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
 
         if new != self.tokens {
-            if !is_requested && (new.entries().is_empty() || is_cut_mid_line(&text, &self.token_text)) {
+            let looks_truncated = new.entries().is_empty() || is_cut_mid_line(&text, &self.token_text);
+            if looks_truncated && !is_sighup {
                 return Err(unusable(
                     path,
                     "it has no token or ends in the middle of a line; if that is intended, send SIGHUP",
                 ));
             }
             let is_missing = |last: &tokens::Entry| new.entries().iter().all(|entry| entry.owner() != last.owner());
-            if may_grow && self.tokens.entries().last().is_some_and(is_missing) {
-                return Err(unfinished(path));
+            let lacks_last_token = self.tokens.entries().last().is_some_and(is_missing);
+            if may_be_partial && lacks_last_token {
+                return Err(unfinished_file_message(path));
             }
 
             reload_audit::log_tokens(self.tokens.entries(), new.entries());
             self.users.access.replace_tokens(new.clone());
         }
 
-        self.commented = self.find_commented_tokens(&text);
+        self.commented_tokens = self.find_commented_tokens(&text);
         self.tokens = new;
         self.token_text = text;
         Ok(())
@@ -334,7 +355,8 @@ impl CredentialReloader {
 
     /// Returns the tokens that an operator seems to have commented out in order to revoke them.
     ///
-    /// kvctl writes commented token lines itself, so in its files only a line that was uncommented before counts.
+    /// The line of a token with a key prefix stays valid behind a comment marker. kvctl itself writes such lines that
+    /// way, so in its files a line counts only if it had no marker at an earlier load.
     fn find_commented_tokens(&self, text: &str) -> BTreeSet<String> {
         let previous_lines: BTreeSet<&str> = self.token_text.lines().map(str::trim).collect();
         let uncommented_before = self
@@ -344,12 +366,13 @@ impl CredentialReloader {
             .filter(|entry| entry.prefix().is_some() && previous_lines.contains(entry.line().as_str()));
         let uncommented_before: BTreeSet<&str> = uncommented_before.map(tokens::Entry::owner).collect();
 
-        let is_by_hand = |name: &&str| {
-            !text.contains(tokens::HEADER) || uncommented_before.contains(name) || self.commented.contains(*name)
-        };
-        let commented: BTreeSet<String> = tokens::commented_names(text).filter(is_by_hand).map(str::to_owned).collect();
+        let is_kvctl_file = text.contains(tokens::HEADER);
+        let is_commented_by_operator =
+            |name: &&str| !is_kvctl_file || uncommented_before.contains(name) || self.commented_tokens.contains(*name);
+        let commented: BTreeSet<String> =
+            tokens::commented_names(text).filter(is_commented_by_operator).map(str::to_owned).collect();
 
-        for token in commented.difference(&self.commented) {
+        for token in commented.difference(&self.commented_tokens) {
             tracing::warn!(
                 token,
                 "a commented-out token with a key prefix is still valid; delete its line to revoke it"
@@ -362,6 +385,7 @@ impl CredentialReloader {
         let [ca, certificate, _] = &self.node;
         let api = self.api.as_ref().map(|([certificate, _], _)| certificate.as_str());
         let chain: Vec<_> = CertificateFacts::all(certificate).collect();
+        // The bundle may hold several CAs. The report describes the longest-lived one that issued this node's chain.
         let issuers = CertificateFacts::all(ca).filter(|ca| chain.iter().any(|link| link.names_issuer(ca)));
         let issuer = issuers.max_by_key(|ca| ca.not_after);
 
@@ -377,20 +401,23 @@ impl CredentialReloader {
         let trusts_newer_ca =
             issuer.as_ref().is_some_and(|own| CertificateFacts::all(ca).any(|other| other.not_after > own.not_after));
         // An intermediate certificate may expire before the node's own.
-        let node = chain.into_iter().min_by_key(|link| link.not_after);
-        let validities = [(CA, issuer), (CERTIFICATE, node), (API_CERTIFICATE, api.and_then(CertificateFacts::first))];
-        let validity = |facts: CertificateFacts| Validity { not_before: facts.not_before, not_after: facts.not_after };
+        let first_to_expire = chain.into_iter().min_by_key(|link| link.not_after);
+        let api_leaf = api.and_then(CertificateFacts::first);
+        let mut validities = BTreeMap::new();
+        for (name, facts) in [(CA, issuer), (CERTIFICATE, first_to_expire), (API_CERTIFICATE, api_leaf)] {
+            if let Some(facts) = facts {
+                validities
+                    .insert(name.to_owned(), Validity { not_before: facts.not_before, not_after: facts.not_after });
+            }
+        }
 
         let entries = self.tokens.entries().iter();
         CredentialReport {
-            fingerprints: fingerprints.into_iter().filter_map(|(name, it)| Some((name.to_owned(), it?))).collect(),
-            validities: validities
-                .into_iter()
-                .filter_map(|(name, it)| Some((name.to_owned(), validity(it?))))
-                .collect(),
+            fingerprints: fingerprints.into_iter().filter_map(|(name, hash)| Some((name.to_owned(), hash?))).collect(),
+            validities,
             trusts_newer_ca,
             refused: self.refused.clone(),
-            commented_tokens: self.commented.iter().take(MAX_REPORTED_TOKENS).cloned().collect(),
+            commented_tokens: self.commented_tokens.iter().take(MAX_REPORTED_TOKENS).cloned().collect(),
             token_expiries: entries.map(|entry| (entry.owner().to_owned(), entry.terms().expires_at)).collect(),
             ..CredentialReport::default()
         }
@@ -406,7 +433,7 @@ fn lacks_end(text: &str, previous: &str) -> bool {
     previous.strip_prefix(text).is_some_and(|rest| !rest.trim().is_empty())
 }
 
-fn unfinished(path: &Path) -> String {
+fn unfinished_file_message(path: &Path) -> String {
     format!(
         "{} has lost its last entry, and its writer may not have finished; it is loaded after {} s without a change, \
          or on SIGHUP",

@@ -103,11 +103,14 @@ async fn scrub_once(storage: &Storage, tasks: &Tasks, pause: Duration) -> Result
     let mut scrub = storage.scrub();
     loop {
         clock::sleep(pause).await;
+        // The scrub moves to a blocking thread for each step, and comes back with the result.
         let step = move || (scrub.step(), scrub);
-        let Some((found, next)) = tasks.run_blocking("scrub", step).await else { return Err(ReadError::Closed) };
-        if let Some(found) = found? {
-            return Ok(found);
+        let Some((step_result, returned_scrub)) = tasks.run_blocking("scrub", step).await else {
+            return Err(ReadError::Closed);
+        };
+        if let Some(final_report) = step_result? {
+            return Ok(final_report);
         }
-        scrub = next;
+        scrub = returned_scrub;
     }
 }

@@ -29,11 +29,14 @@ const MAX_PAUSE: Duration = Duration::from_secs(15);
 const MAX_CONTACTS: usize = 8;
 /// How long a seed may fail without a warning, since nodes rarely start at the same moment.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
+/// The pause before a repeated warning, as a multiple of how long the seed has been failing.
+const WARNING_BACKOFF_FACTOR: u32 = 3;
 const MAX_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Resolves `name` and contacts its addresses, until the task is cancelled.
 pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerPool, warnings: Arc<SeedWarnings>) {
     let mut resolved = BTreeSet::new();
+    // Each round contacts only a few addresses. This count lets the next round continue with the others.
     let mut tried = 0;
     let mut pause = MIN_PAUSE;
     loop {
@@ -143,7 +146,8 @@ impl SeedWarnings {
         let outage = outage.get_or_insert(SeedOutage { since: now, next_warning: now + WARNING_DELAY });
         let is_due = now >= outage.next_warning;
         if is_due {
-            outage.next_warning = now + (now.saturating_duration_since(outage.since) * 3).min(MAX_WARNING_INTERVAL);
+            let failing_for = now.saturating_duration_since(outage.since);
+            outage.next_warning = now + (failing_for * WARNING_BACKOFF_FACTOR).min(MAX_WARNING_INTERVAL);
         }
         is_due
     }

@@ -76,6 +76,7 @@ pub(super) fn storage_config(config: &Config, failed: watch::Sender<Option<Strin
             StorageEngine::Fjall => storage::Engine::Fjall,
             StorageEngine::Memory => storage::Engine::Memory(storage::engine::memory::MemoryStore::new()),
         },
+        // The default size assumes that this node has the machine to itself.
         cache_bytes: settings.cache_bytes.unwrap_or_else(memory::cache_alone),
         free_floor: storage::DiskFloor { percent: settings.disk_floor_percent, ..storage::DiskFloor::DEFAULT },
         hint_bytes_per_target: settings.hint_bytes,
@@ -126,7 +127,7 @@ pub(super) fn peer_trust(loaded: &LoadedCredentials) -> Result<Arc<PeerTrust>, E
 /// The inputs for starting a node.
 pub(super) struct NodeStart<'a> {
     pub(super) config: &'a Config,
-    pub(super) kept: StoredIdentity,
+    pub(super) stored_identity: StoredIdentity,
     pub(super) storage: Storage,
     pub(super) trust: Arc<PeerTrust>,
     pub(super) tls: &'a Arc<PeerTls>,
@@ -138,16 +139,17 @@ pub(super) struct NodeStart<'a> {
 }
 
 /// Starts gossip and then the node.
-pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> {
-    let tasks = start.tasks.clone();
+pub(super) fn node(inputs: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> {
+    let tasks = inputs.tasks.clone();
     let limits = client::PoolLimits::default();
-    let listening = Some(start.config.addresses.listen_peer.ip());
-    let peers = PeerPool::with_source(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), limits, listening);
-    let gossip = start_gossip(&start, &peers)?;
+    let listening = Some(inputs.config.addresses.listen_peer.ip());
+    let peers =
+        PeerPool::with_source(Arc::clone(inputs.tls), Arc::clone(inputs.local), tasks.clone(), limits, listening);
+    let gossip = start_gossip(&inputs, &peers)?;
 
     let event_gossip = gossip.clone();
-    let replaced = Mutex::new(HashMap::new());
-    peers.on_state_change(Arc::new(move |event| on_peer_event(&event_gossip, &replaced, event)));
+    let logged_replacements = Mutex::new(HashMap::new());
+    peers.on_state_change(Arc::new(move |event| on_peer_event(&event_gossip, &logged_replacements, event)));
 
     // The task only holds the subscription, so that it is dropped when the node's tasks shut down.
     let subscription = PeerEventSubscription(peers.clone());
@@ -156,15 +158,15 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
         std::future::pending::<()>().await;
     });
 
-    let capacity = NodeCapacity::new(memory::request_budget(memory::usable()), start.config.limits.max_in_flight);
+    let capacity = NodeCapacity::new(memory::request_budget(memory::usable()), inputs.config.limits.max_in_flight);
     let parts = NodeParts {
-        id: start.kept.node,
-        name: start.config.name.clone(),
-        zone: start.config.zone.clone(),
-        writer: start.kept.writer,
-        storage: start.storage,
+        id: inputs.stored_identity.node,
+        name: inputs.config.name.clone(),
+        zone: inputs.config.zone.clone(),
+        writer: inputs.stored_identity.writer,
+        storage: inputs.storage,
         peers,
-        local: Arc::clone(start.local),
+        local: Arc::clone(inputs.local),
         gossip: gossip.clone(),
         metrics: Metrics::new(),
         tasks,
@@ -199,25 +201,27 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
     }
 }
 
-fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
-    let config = start.config;
+fn start_gossip(inputs: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
+    let config = inputs.config;
     let (addresses, names): (Vec<_>, Vec<_>) =
         config.join.iter().cloned().partition(|seed| seed.parse::<SocketAddr>().is_ok());
-    let warnings = Arc::new(SeedWarnings::new(&config.join));
+    let seed_warnings = Arc::new(SeedWarnings::new(&config.join));
     let setup = gossip::GossipSetup {
         config: membership::config::MembershipConfig::default(),
-        local: local_member(config, start.kept)?,
-        remembered: load_gossip_state(&start.storage)?,
+        local: local_member(config, inputs.stored_identity)?,
+        remembered: load_gossip_state(&inputs.storage)?,
         seeds: addresses.iter().filter_map(|text| ContactAddress::new(text)).collect(),
-        keyring: Arc::unwrap_or_clone(start.trust.keyring()),
-        socket: tokio_socket(start.socket.try_clone(), config)?,
-        exchange: gossip_exchange_via_pool(peers.clone(), Arc::clone(&warnings)),
-        remember: gossip_state_saver(start.storage.clone()),
+        keyring: Arc::unwrap_or_clone(inputs.trust.keyring()),
+        socket: tokio_socket(inputs.socket.try_clone(), config)?,
+        exchange: gossip_exchange_via_pool(peers.clone(), Arc::clone(&seed_warnings)),
+        remember: gossip_state_saver(inputs.storage.clone()),
         on_datagram: Box::new(|_| {}),
     };
-    let gossip = gossip::Gossip::start(setup, start.tasks).map_err(Error::Gossip)?;
+    let gossip = gossip::Gossip::start(setup, inputs.tasks).map_err(Error::Gossip)?;
     for name in names {
-        start.seed_tasks.spawn("seed", seeds::follow_name(name, gossip.clone(), peers.clone(), Arc::clone(&warnings)));
+        inputs
+            .seed_tasks
+            .spawn("seed", seeds::follow_name(name, gossip.clone(), peers.clone(), Arc::clone(&seed_warnings)));
     }
     Ok(gossip)
 }
@@ -230,10 +234,10 @@ fn tokio_socket(socket: std::io::Result<UdpSocket>, config: &Config) -> Result<t
     tokio::net::UdpSocket::from_std(socket).map_err(failed)
 }
 
-fn local_member(config: &Config, kept: StoredIdentity) -> Result<Member, Error> {
+fn local_member(config: &Config, stored_identity: StoredIdentity) -> Result<Member, Error> {
     let addresses = &config.addresses;
     Ok(Member {
-        id: kept.node,
+        id: stored_identity.node,
         name: config.name.clone(),
         zone: config.zone.clone(),
         addresses: MemberAddresses {
@@ -260,22 +264,24 @@ fn gossip_state_saver(storage: Storage) -> gossip::PersistGossipState {
     })
 }
 
-fn gossip_exchange_via_pool(peers: PeerPool, warnings: Arc<SeedWarnings>) -> gossip::ExchangeWith {
+/// Returns the callback with which gossip exchanges its state with an address, over a temporary connection.
+fn gossip_exchange_via_pool(peers: PeerPool, seed_warnings: Arc<SeedWarnings>) -> gossip::ExchangeWith {
     let next_warning = Arc::new(Mutex::new(clock::monotonic_now()));
     Box::new(move |contact, bytes| {
         let peers = peers.clone();
         let next_warning = Arc::clone(&next_warning);
-        let warnings = Arc::clone(&warnings);
+        let seed_warnings = Arc::clone(&seed_warnings);
         Box::pin(async move {
             let deadline = clock::monotonic_now() + EXCHANGE_DEADLINE;
             let request = PeerRequest::GossipExchange(bytes);
             let result = peers.request_address(contact.as_str(), &request, deadline).await;
-            warnings.record(contact.as_str(), result.as_ref().err().map(ToString::to_string));
+            seed_warnings.record(contact.as_str(), result.as_ref().err().map(ToString::to_string));
 
             match result {
                 Ok((_, PeerReply::GossipExchange(reply))) => Some(reply),
                 Ok(_) => None,
                 Err(error) => {
+                    // A peer of another cluster or an incompatible release needs an operator, so it gets a warning.
                     let mut next_warning = next_warning.lock();
                     let now = clock::monotonic_now();
                     if error.is_foreign() && now >= *next_warning {

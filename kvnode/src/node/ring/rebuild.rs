@@ -45,7 +45,7 @@ pub(in crate::node) fn load_progress(state: &RingState) {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CopyTask {
     /// The epoch that started the copy.
-    since: EpochNumber,
+    start_epoch: EpochNumber,
     partitions: Vec<PartitionId>,
     /// True for a rebuild after data loss, in which a partition is served only once it is merged.
     lost: bool,
@@ -55,18 +55,19 @@ impl CopyTask {
     /// Returns the copy that `ring` requires of this node, if any.
     fn required_by(ring: &RingEpoch, me: NodeId) -> Option<Self> {
         if let Some(rebuild) = ring.rebuild_of(me) {
-            return Some(Self { since: rebuild.since, partitions: ring.partitions_of(me).collect(), lost: true });
+            return Some(Self { start_epoch: rebuild.since, partitions: ring.partitions_of(me).collect(), lost: true });
         }
         let partitions: Vec<PartitionId> = ring.moving_to(me).collect();
         if partitions.is_empty() {
             return None;
         }
-        Some(Self { since: ring.rebalance()?.since, partitions, lost: false })
+        Some(Self { start_epoch: ring.rebalance()?.since, partitions, lost: false })
     }
 
     fn missing(&self, state: &RingState) -> Vec<PartitionId> {
         let rebuilt = state.replica.rebuilt.load();
-        let merged = |it: &PartitionId| rebuilt.as_ref().is_some_and(|progress| progress.is_merged(self.since, *it));
+        let merged =
+            |it: &PartitionId| rebuilt.as_ref().is_some_and(|progress| progress.is_merged(self.start_epoch, *it));
         self.partitions.iter().copied().filter(|partition| !merged(partition)).collect()
     }
 }
@@ -94,7 +95,7 @@ pub(in crate::node) fn pending_copy(state: &RingState) -> Option<(EpochNumber, C
     let task = CopyTask::required_by(state.replica.ring().as_deref()?, state.id)?;
     let all = task.partitions.len();
     let missing = task.missing(state);
-    Some((task.since, CopyProgress { done: all - missing.len(), all, lost: task.lost }, missing))
+    Some((task.start_epoch, CopyProgress { done: all - missing.len(), all, lost: task.lost }, missing))
 }
 
 /// Copies partitions whenever the ring requires it, until shutdown.
@@ -108,29 +109,25 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         let Some(ring) = state.replica.ring() else { continue };
         let Some(task) = CopyTask::required_by(&ring, me) else { continue };
 
-        // A returning partition is emptied first, because its old rows may hold values whose tombstones are gone.
-        if cleanup::remove_stale(&state, &ring).await.is_none() {
+        // A partition that this node has held before is emptied first, because its old rows could bring deleted keys
+        // back. If that fails, the next poll tries again.
+        let is_emptied = cleanup::remove_stale(&state, &ring).await.is_some();
+        if !is_emptied {
             continue;
         }
 
-        cursors.lock().retain(|(since, ..), _| *since == task.since);
-        if !merge_all(&state, &ring, &task, &cursors).await {
-            if warned_at.elapsed() >= WARN_INTERVAL {
-                warned_at = clock::monotonic_now();
-                let left = task.missing(&state).len();
-                let all = task.partitions.len();
-                let disk_full = state.storage.disk_full();
-                tracing::warn!(
-                    left,
-                    all,
-                    disk_full,
-                    "partitions cannot be read completely from enough other nodes yet"
-                );
-            }
-            continue;
+        // The cursors of an earlier copy must not be resumed.
+        cursors.lock().retain(|(start_epoch, ..), _| *start_epoch == task.start_epoch);
+        let is_complete = merge_all(&state, &ring, &task, &cursors).await;
+        if is_complete {
+            propose_completion(&state, &ring, &task).await;
+        } else if warned_at.elapsed() >= WARN_INTERVAL {
+            warned_at = clock::monotonic_now();
+            let left = task.missing(&state).len();
+            let all = task.partitions.len();
+            let disk_full = state.storage.disk_full();
+            tracing::warn!(left, all, disk_full, "partitions cannot be read completely from enough other nodes yet");
         }
-
-        propose_completion(&state, &ring, &task).await;
     }
 }
 
@@ -158,21 +155,29 @@ async fn merge_all(state: &Arc<RingState>, ring: &Arc<RingEpoch>, task: &CopyTas
     let groups = group_by_sources(ring, state.id, &task.missing(state));
     let mut is_complete = true;
     let merging = groups.into_iter().map(|partitions| async move {
-        let merged = merge_partition_group(state, ring, task.since, &partitions, cursors).await;
+        let merged = merge_partition_group(state, ring, task.start_epoch, &partitions, cursors).await;
         (partitions, merged)
     });
     let mut merging = stream::iter(merging).buffer_unordered(CONCURRENT_PULLS);
     while let Some((partitions, merged)) = merging.next().await {
-        is_complete &= merged && mark_merged(state, ring, task.since, &partitions).await;
+        let is_recorded = merged && mark_merged(state, ring, task.start_epoch, &partitions).await;
+        if !is_recorded {
+            is_complete = false;
+        }
     }
     is_complete
 }
 
-/// Persists that partitions are merged, and only then starts serving them.
-async fn mark_merged(state: &Arc<RingState>, ring: &RingEpoch, since: EpochNumber, partitions: &[PartitionId]) -> bool {
+/// Persists that partitions are merged, and only then starts serving them. Returns false if the write fails.
+async fn mark_merged(
+    state: &Arc<RingState>,
+    ring: &RingEpoch,
+    start_epoch: EpochNumber,
+    partitions: &[PartitionId],
+) -> bool {
     let earlier = match state.replica.rebuilt.load_full() {
-        Some(progress) if progress.is_of(since) => RebuildProgress::clone(&progress),
-        _ => RebuildProgress::new(since, ring.partitioner().count()),
+        Some(progress) if progress.is_of(start_epoch) => RebuildProgress::clone(&progress),
+        _ => RebuildProgress::new(start_epoch, ring.partitioner().count()),
     };
     let progress = partitions.iter().fold(earlier, |progress, partition| progress.with(*partition));
 
@@ -187,7 +192,7 @@ async fn mark_merged(state: &Arc<RingState>, ring: &RingEpoch, since: EpochNumbe
 async fn merge_partition_group(
     state: &Arc<RingState>,
     ring: &RingEpoch,
-    since: EpochNumber,
+    start_epoch: EpochNumber,
     partitions: &[PartitionId],
     cursors: &PullCursors,
 ) -> bool {
@@ -205,12 +210,14 @@ async fn merge_partition_group(
         if should_stop(&merge) {
             return merge.is_complete();
         }
-        if pull_from_source(state, ring, since, partitions, source, cursors, SourceReadMode::Intact).await {
+        if pull_from_source(state, ring, start_epoch, partitions, source, cursors, SourceReadMode::Intact).await {
             merge.merged_from(source);
+            // One source may lack an acknowledged write. Only a test that demonstrates this loss stops here.
             if !Safeguard::TwoSources.is_on() {
                 return true;
             }
         } else if ring.rebuild_of(source).is_none() && Safeguard::CopyPastCorrupt.is_on() {
+            // The cause may be a corrupt record, so this source is tried again below, skipping such records.
             failed.push(source);
         }
     }
@@ -219,8 +226,8 @@ async fn merge_partition_group(
         return merge.is_complete();
     }
 
-    // A source that is temporarily down may hold a record that is corrupt on another. If it is permanently lost, the
-    // operator removes it or starts it with an empty store.
+    // Nothing is skipped while a source that is down may return, because it may hold the only intact copy of a record.
+    // If it is lost for good, the operator removes it or starts it with an empty store.
     let may_return = |node: &RingNode| {
         let is_unread = merge.missing().any(|source| source == node.id) && !failed.contains(&node.id);
         is_unread && ring.rebuild_of(node.id).is_none() && node.state != NodeState::Leaving
@@ -229,12 +236,13 @@ async fn merge_partition_group(
         return false;
     }
 
-    // The intact sources are too few. A node with a corrupt record waits for this copy before it gives up its store, so
-    // waiting for that node would never end. Every live source is read, so that the key gets the newest intact record.
+    // Waiting for a corrupt source would deadlock, because it is rebuilt only after this copy. So corrupt records are
+    // skipped, and all failed sources are read, which gives each key its newest intact record.
     for source in failed {
-        let mode = SourceReadMode::PastCorrupt { is_second: merge.missing().count() < source_count };
+        let mode = SourceReadMode::PastCorrupt { follows_other_source: merge.missing().count() < source_count };
+        // A pull can skip an unreadable block only if it reads a single partition.
         for partition in partitions.chunks(1) {
-            if !pull_from_source(state, ring, since, partition, source, cursors, mode).await {
+            if !pull_from_source(state, ring, start_epoch, partition, source, cursors, mode).await {
                 return false;
             }
         }
@@ -248,32 +256,33 @@ async fn merge_partition_group(
 enum SourceReadMode {
     /// A corrupt record fails the copy attempt.
     Intact,
-    /// Corrupt records and unreadable blocks are skipped. `is_second` if another source has been read to its end.
-    PastCorrupt { is_second: bool },
+    /// Corrupt records and unreadable blocks are skipped. The flag is set if another source was read to its end.
+    PastCorrupt { follows_other_source: bool },
 }
 
 /// Merges one source's records and votes, resuming from its cursor. Returns whether the pull completed.
 async fn pull_from_source(
     state: &RingState,
     ring: &RingEpoch,
-    since: EpochNumber,
+    start_epoch: EpochNumber,
     partitions: &[PartitionId],
     source: NodeId,
     cursors: &PullCursors,
     mode: SourceReadMode,
 ) -> bool {
-    let cursor_key = |source: NodeId| (since, partitions.to_vec(), source);
-    // Once another source has supplied records, this one is only compared, and sends values where it is newer.
+    let cursor_key = |source: NodeId| (start_epoch, partitions.to_vec(), source);
     let has_supplied =
         |source: NodeId| cursors.lock().get(&cursor_key(source)).is_some_and(|cursor| !cursor.is_empty());
-    let is_second = match mode {
+    let follows_other_source = match mode {
         SourceReadMode::Intact => {
+            // All partitions of a group have the same sources.
             ring.replicas(partitions[0]).any(|other| other.id != source && has_supplied(other.id))
         }
-        SourceReadMode::PastCorrupt { is_second } => is_second,
+        SourceReadMode::PastCorrupt { follows_other_source } => follows_other_source,
     };
 
-    let known = if is_second { LocalCompleteness::Most } else { LocalCompleteness::Nothing };
+    // After another source, this node has most records already, so only newer values need to be transferred.
+    let known = if follows_other_source { LocalCompleteness::Most } else { LocalCompleteness::Nothing };
     let pull = PartitionPull {
         repair: &state.repair,
         ring,

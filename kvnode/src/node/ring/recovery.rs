@@ -31,13 +31,19 @@ pub(in crate::node) async fn force_replacement_epoch(
     let refused = |reason: String| RingChangeError::Refused { reason };
 
     let members = state.members.gossip.members();
-    let returned = replacement::find_replacements(&ring, &members).into_iter();
-    let returned = returned.filter_map(|(lost, record)| Some((lost, bootstrap::ring_node(&record.member).ok()?)));
-    let returned: Vec<(NodeId, RingNode)> = returned.collect();
-    let survivors = ring.nodes().iter().filter(|node| !returned.iter().any(|(lost, _)| *lost == node.id));
-    let survivors: Vec<&RingNode> = survivors.collect();
-    check_all_reachable(state, &ring, survivors.iter().copied().chain(returned.iter().map(|(_, node)| node)).collect())
-        .await?;
+    let mut returned: Vec<(NodeId, RingNode)> = Vec::new();
+    for (lost_id, record) in replacement::find_replacements(&ring, &members) {
+        // A member that is not valid as a ring node cannot replace its old id.
+        if let Ok(successor) = bootstrap::ring_node(&record.member) {
+            returned.push((lost_id, successor));
+        }
+    }
+
+    let is_lost = |id: NodeId| returned.iter().any(|(lost_id, _)| *lost_id == id);
+    let survivors: Vec<&RingNode> = ring.nodes().iter().filter(|node| !is_lost(node.id)).collect();
+    let mut participants = survivors.clone();
+    participants.extend(returned.iter().map(|(_, successor)| successor));
+    check_all_reachable(state, &ring, participants).await?;
 
     let recovery::ForcedRecovery { epoch, at_risk, without_copy } =
         recovery::force(&ring, &returned, &change::local_epoch_author(state))
@@ -137,6 +143,7 @@ pub(in crate::node) async fn give_up_store(state: &Arc<RingState>) -> Result<(),
     let vacancy = RingNode { id: NodeId::from_bits(rand::random()), ..own.clone() };
     let next = replace(&ring, me, vacancy, change::local_epoch_author(state));
     let next = next.map_err(|error| GiveUpStoreError::Ring(error.to_string()))?;
+    // All live ring nodes must respond. None is exempt as lost, and there is no new node to ask.
     change::check_change_support(state, &ring, None, &[]).await.map_err(GiveUpStoreError::Ring)?;
 
     verify_other_replicas(state, &ring).await?;

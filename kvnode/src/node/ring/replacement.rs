@@ -28,7 +28,8 @@ const HINT_DROP_BATCH: usize = 1000;
 
 /// Replaces nodes that came back without their data, until shutdown.
 pub(in crate::node) async fn run(state: Arc<RingState>) {
-    let mut noticed = HashMap::new();
+    // The time at which the wait for this node's turn to propose began, by the new id of each returned node.
+    let mut waiting_since = HashMap::new();
     loop {
         clock::sleep(POLL_INTERVAL).await;
         drop_orphaned_hints(&state).await;
@@ -38,17 +39,17 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         };
         let members = state.members.gossip.members();
         let returned = find_replacements(&ring, &members);
-        noticed.retain(|id, _| returned.iter().any(|(_, record)| record.member.id == *id));
+        waiting_since.retain(|id, _| returned.iter().any(|(_, record)| record.member.id == *id));
 
         for (lost, record) in returned {
-            let since = *noticed.entry(record.member.id).or_insert_with(clock::monotonic_now);
+            let since = *waiting_since.entry(record.member.id).or_insert_with(clock::monotonic_now);
             if clock::monotonic_now() < proposal_time(&state, &ring, &members, since) {
                 continue;
             }
             if let Err(reason) = propose_replacement(&state, &ring, lost, record).await {
                 tracing::warn!(node = %record.member.name, %reason, "a node came back without its data and cannot be rebuilt yet");
                 // Back off, because the cause is unlikely to clear immediately.
-                noticed.insert(record.member.id, clock::monotonic_now() + PROPOSER_STAGGER);
+                waiting_since.insert(record.member.id, clock::monotonic_now() + PROPOSER_STAGGER);
             }
             // A proposal may have made `ring` outdated, so the next replacement waits for the next poll.
             break;
@@ -63,11 +64,16 @@ async fn drop_orphaned_hints(state: &Arc<RingState>) {
     let Some(ring) = state.replica.ring().filter(|ring| ring.is_stable()) else { return };
     for (target, count) in counts.into_iter().filter(|(target, _)| ring.node(*target).is_none()) {
         let storage = state.storage.clone();
+        // Each call drops only the first page. Later calls drop the rest, and retry after a failed read.
         let read = move || storage.hints(target, None, HINT_DROP_BATCH);
         let Some(Ok(page)) = state.tasks.run_blocking("hints of a replaced node", read).await else { continue };
         let hints = page.hints.into_iter().map(|(partition, key, record)| (partition, key, record.stamp));
         state.storage.remove_hints(target, hints.collect());
-        count.dirty.iter().for_each(|partition| state.storage.clear_dirty(target, *partition, count.marks));
+
+        // The partitions that were marked for a repair of the target no longer need one.
+        for partition in &count.dirty {
+            state.storage.clear_dirty(target, *partition, count.marks);
+        }
     }
 }
 
@@ -109,5 +115,7 @@ async fn propose_replacement(
         replacement::replace(ring, lost, newcomer, local_epoch_author(state)).map_err(|error| error.to_string())?;
     check_change_support(state, ring, Some(lost), &[with.member.id]).await?;
     tracing::info!(node = %with.member.name, %lost, new = %with.member.id, "a node came back without its data: replacing it");
-    propose(state, ring, next).await.map(|_own| ())
+    // If another node's proposal wins, the next poll shows whether the replacement is still needed.
+    propose(state, ring, next).await?;
+    Ok(())
 }

@@ -48,6 +48,7 @@ impl RingChangeActors {
 
     /// Adds the entries that are new. The receiver resolves once they are durable, or at once if there are none.
     pub(in crate::node) fn add(&self, entries: BTreeMap<u64, String>) -> tokio::sync::oneshot::Receiver<()> {
+        // Nothing is ever sent: dropping `done` resolves the receiver, also at the early return.
         let (done, stored) = tokio::sync::oneshot::channel::<()>();
         let mut known = self.known.lock();
         if entries.keys().all(|epoch| known.contains_key(epoch)) {

@@ -30,12 +30,12 @@ impl LastBackup {
 
     /// Adopts a peer's backup record if it is newer.
     pub(super) fn adopt(&self, record: Option<BackupDocument>) {
+        let Some(record) = record else { return };
         let mut known = self.known.lock();
-        let newest = BackupDocument::newest(known.iter().copied().chain(record), clock::wall_micros());
-        if newest == record
-            && *known != record
-            && let Some(record) = record
-        {
+        let newest = BackupDocument::newest(known.iter().copied().chain([record]), clock::wall_micros());
+        let is_newer = newest == Some(record) && *known != Some(record);
+        if is_newer {
+            // The write is not awaited, because the peers report the record again if it is lost.
             drop(self.store(&mut known, record));
         }
     }
@@ -49,7 +49,9 @@ impl LastBackup {
             let newest = BackupDocument::newest(known.iter().copied().chain([new]), now).unwrap_or(new);
             (newest, self.store(&mut known, newest))
         };
-        stored.await.unwrap_or(Err(WriteError::Closed)).map(|()| newest).map_err(|error| error.to_string())
+        let write_result = stored.await.unwrap_or(Err(WriteError::Closed));
+        write_result.map_err(|error| error.to_string())?;
+        Ok(newest)
     }
 
     /// Called under the lock, so that an older record never overwrites a newer one.

@@ -40,14 +40,14 @@ impl CredentialReports {
         CredentialReport { unchanged_seconds: changed_at.elapsed().as_secs(), peers_without_common_key, ..report }
     }
 
-    /// Returns all reports by node id.
+    /// Returns all reports by node id. The time since a peer's report arrived is added to its `unchanged_seconds`.
     pub(super) fn all(&self, local: &LocalIdentity) -> BTreeMap<String, CredentialReport> {
         let own = (local.identity().id.to_string(), self.own(local));
-        let aged = |(report, received_at): &(CredentialReport, Instant)| CredentialReport {
+        let with_current_age = |(report, received_at): &(CredentialReport, Instant)| CredentialReport {
             unchanged_seconds: report.unchanged_seconds.saturating_add(received_at.elapsed().as_secs()),
             ..report.clone()
         };
-        self.peers.lock().iter().map(|(id, last)| (id.to_string(), aged(last))).chain([own]).collect()
+        self.peers.lock().iter().map(|(id, last)| (id.to_string(), with_current_age(last))).chain([own]).collect()
     }
 
     #[expect(clippy::cast_precision_loss, reason = "seconds and connections are far below 2^53")]

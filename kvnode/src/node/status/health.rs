@@ -34,17 +34,20 @@ const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
 /// Assesses the cluster periodically, until shutdown.
 pub(in crate::node) async fn run(status: Arc<StatusState>) {
+    // Neighbours are asked in every round. Other peers are left out until this time, which limits the request rate.
     let mut others_due_at = clock::monotonic_now();
     loop {
         // Without jitter, the rounds could fall into step with a peer's periodic pauses and miss them all.
         clock::sleep(ROUND_INTERVAL.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
         let now = clock::monotonic_now();
         let neighbours = status.members.neighbours.load_full();
-        let requests = plan_round(&status, &neighbours, now >= others_due_at);
+        let may_ask_others = now >= others_due_at;
+        let requests = plan_round(&status, &neighbours, may_ask_others);
         others_due_at = others_due_at.max(now + pause_after(requests.len()));
 
         let mut samples = collect_reports(&status, requests).await;
         let statistics = status.storage.statistics();
+        // Slowness is detected from one latency sample per round, which only the neighbours provide.
         samples.retain(|peer, _| neighbours.contains(peer));
         {
             let mut detector = status.detector.lock();
@@ -59,11 +62,13 @@ pub(in crate::node) async fn run(status: Arc<StatusState>) {
 /// Returns the requests of a background round: to the neighbours and, if allowed, to the other peers that need one.
 fn plan_round(status: &StatusState, neighbours: &[NodeId], may_ask_others: bool) -> Vec<(NodeId, PeerRequest)> {
     let peers = retain_present_peers(status);
-    // Where all nodes are neighbours, they see a change without being notified.
-    let fingerprint = (peers.len() > neighbours.len()).then(|| report::local_fingerprint(status));
+    // The fingerprint shows which peers hold an outdated report of this node and must be notified. That is unnecessary
+    // if all peers are neighbours, because they fetch the report in every round.
+    let has_other_peers = peers.len() > neighbours.len();
+    let fingerprint = has_other_peers.then(|| report::local_fingerprint(status));
 
     let exchange = status.exchange.lock();
-    // This renews the fields that the fingerprint leaves out.
+    // Peers send no notice when only their counters change, so each round also refreshes the oldest report.
     let oldest = exchange.least_recently_asked();
 
     let mut requests = Vec::new();
@@ -115,7 +120,8 @@ fn assess_and_record(status: &Arc<StatusState>) -> HealthDocument {
     health
 }
 
-/// Assesses the current view and this node's current report with the peers' last reports. It has no events.
+/// Assesses the cluster from this node's current state and the peers' last reports, without sending a request. The
+/// result's list of events is left empty.
 pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocument {
     let view = view::build_cluster_view(status);
     let mut facts = view.facts();
@@ -162,12 +168,17 @@ fn plain_requests(peers: impl IntoIterator<Item = NodeId>) -> Vec<(NodeId, PeerR
 async fn collect_reports(status: &StatusState, requests: Vec<(NodeId, PeerRequest)>) -> BTreeMap<NodeId, PeerSample> {
     let began = clock::monotonic_now();
     let asked = requests.into_iter().map(|(peer, request)| async move {
-        let is_asked = status.peers.is_connected(peer);
+        let was_connected = status.peers.is_connected(peer);
         let contact = request_report(status, peer, &request, began + REPORT_TIMEOUT).await;
-        status.replica.set_disk_full(peer, matches!(&contact, Contact::Reported(report) if report.disk_full));
-        let started = if let Contact::Reported(report) = &contact { Some(report.started.clone()) } else { None };
+
+        let is_disk_full = matches!(&contact, Contact::Reported(report) if report.disk_full);
+        status.replica.set_disk_full(peer, is_disk_full);
+        let process_start = if let Contact::Reported(report) = &contact { Some(report.started.clone()) } else { None };
         status.exchange.lock().record_received(peer, began, contact);
-        (peer, PeerSample { latency: is_asked.then(|| began.elapsed()), started })
+
+        // The time spent on a disconnected peer says nothing about its speed.
+        let latency = was_connected.then(|| began.elapsed());
+        (peer, PeerSample { latency, started: process_start })
     });
     join_all(asked).await.into_iter().collect()
 }
@@ -193,8 +204,11 @@ fn ingest_peer_report(status: &StatusState, peer: NodeId, bytes: &[u8]) -> Conta
     status.reported_failures.lock().insert(peer, failures);
     status.reported_slowness.lock().insert(peer, slowness);
     status.credentials.peers.lock().insert(peer, (credentials, clock::monotonic_now()));
+    // There is no need to wait until the authors of ring changes are stored, because every report repeats them.
     drop(status.actors.add(actors));
     status.backup.adopt(report.backup);
+
+    // The event journal is kept in memory, so a node that has just started takes over a peer's.
     if status.started_at.elapsed().as_secs() < report::EVENT_INHERITANCE_SECONDS {
         status.journal.lock().inherit(events);
     }

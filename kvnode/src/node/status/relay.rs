@@ -24,6 +24,7 @@ pub(in crate::node) async fn send(
     // Not `TrafficClass::Sync`: on that connection it would wait behind the pages of a transfer.
     match status.peers.request(peer, &PeerRequest::Relay(request), TrafficClass::Repair, deadline).await {
         Ok(PeerReply::Relay(response)) => Ok(response),
+        // The request was certainly not executed. A peer replies `NotReplica` if its API cannot take the request.
         Ok(PeerReply::Refused(ReplicaRefusal::NotReplica))
         | Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => Err(RelayError::Unreachable),
         Ok(_) | Err(CallError::Broken | CallError::TimedOut) => Err(RelayError::NoResponse),

@@ -69,9 +69,12 @@ impl ReportMessage {
         let epoch = self.report.epoch.min(1);
         let report = NodeReport { uptime_seconds: 0, epoch, keys: 0, store_bytes: 0, disk: None, ..self.report };
         let credentials = CredentialReport { unchanged_seconds: 0, ..self.credentials };
+        let stable_fields = Self { report, credentials, events: Vec::new(), ..self };
+
         let mut hasher = DefaultHasher::new();
-        // A peer that fetches the report also reads this node's clock.
-        (Self { report, credentials, events: Vec::new(), ..self }.encode(), has_trusted_clock).hash(&mut hasher);
+        stable_fields.encode().hash(&mut hasher);
+        // A change in the clock's state must make peers fetch the report too, because they then measure the clock.
+        has_trusted_clock.hash(&mut hasher);
         hasher.finish()
     }
 
@@ -83,11 +86,14 @@ impl ReportMessage {
 /// Encodes the reply to a peer's request for this node's report.
 pub(in crate::node) fn encode_local_report(status: &StatusState, peer: NodeId) -> Bytes {
     let mut message = local_message(status);
-    let uptime = status.exchange.lock().uptime(peer, clock::monotonic_now());
-    if uptime.is_some_and(|uptime| uptime.as_secs() < EVENT_INHERITANCE_SECONDS) {
+    // A peer that has just started has lost its event journal, so it gets this node's events.
+    let peer_uptime = status.exchange.lock().uptime(peer, clock::monotonic_now());
+    if peer_uptime.is_some_and(|uptime| uptime.as_secs() < EVENT_INHERITANCE_SECONDS) {
         message.events = status.journal.lock().events();
     }
     let bytes = message.encode();
+
+    // Remember what the peer has seen, so that it can be notified when the report changes.
     let fingerprint = message.into_fingerprint(clocks::own_is_trusted(&status.members));
     status.exchange.lock().record_given(peer, fingerprint);
     bytes
@@ -125,16 +131,16 @@ pub(super) fn local_report(status: &StatusState) -> NodeReport {
     let epoch_lag_seconds = status.timers.lock().epoch_lag(epoch, is_behind, clock::monotonic_now());
 
     let peers = ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id).filter(|node| *node != status.id);
+    let is_id_verified = status.members.local.claim().is_none_or(NodeIdClaim::is_serving);
     let is_out_of_space = storage.is_out_of_space();
+    let can_serve = ring.is_some() && is_id_verified && !is_out_of_space;
     NodeReport {
         started: times::moment(status.started_micros).unwrap_or_default(),
         pid: std::process::id(),
         uptime_seconds: status.started_at.elapsed().as_secs(),
         epoch: epoch.0,
         epoch_lag_seconds,
-        starting: is_out_of_space
-            || ring.is_none()
-            || !status.members.local.claim().is_none_or(NodeIdClaim::is_serving),
+        starting: !can_serve,
         draining: status.members.is_draining(),
         keys: statistics.records.saturating_sub(statistics.tombstones),
         store_bytes: statistics.store_bytes,
@@ -157,24 +163,35 @@ fn is_peer_reachable(status: &StatusState, peer: NodeId) -> bool {
 }
 
 fn transfer_report(status: &StatusState) -> Option<TransferReport> {
-    let (task, copied, pending) = rebuild::pending_copy(&status.ring_state)?;
+    let (start_epoch, progress, pending) = rebuild::pending_copy(&status.ring_state)?;
     let pages = status.repair.filled_pages.load(Ordering::Relaxed);
-    let sample = TransferSample { task, pending: pending.len(), pages };
+    let sample = TransferSample { task: start_epoch, pending: pending.len(), pages };
     let (idle_seconds, remaining_seconds) = status.timers.lock().transfer(sample, clock::monotonic_now());
     let pending = pending.into_iter().map(|partition| partition.0).collect();
-    Some(TransferReport { rebuild: copied.lost, total: copied.all, pending, idle_seconds, remaining_seconds })
+    Some(TransferReport { rebuild: progress.lost, total: progress.all, pending, idle_seconds, remaining_seconds })
 }
 
 fn hint_backlogs(status: &StatusState) -> BTreeMap<String, HintBacklog> {
     let counts = status.storage.hint_counts();
-    let sizes = counts.iter().map(|(target, count)| (*target, count.count + count.dirty.len() as u64));
-    let deliverable: Vec<(NodeId, u64)> =
-        sizes.filter(|(target, size)| *size > 0 && is_peer_reachable(status, *target)).collect();
-    let idle = status.timers.lock().backlogs(&deliverable, clock::monotonic_now());
-    let backlogs = counts.iter().map(|(target, count)| {
-        (target.to_string(), HintBacklog { writes: count.count, idle_seconds: idle.get(target).copied().unwrap_or(0) })
-    });
-    backlogs.filter(|(_, backlog)| *backlog != HintBacklog::default()).collect()
+
+    // A backlog consists of hints and dirty partitions. It can count as stalled only while its target is reachable.
+    let mut deliverable_sizes = Vec::new();
+    for (target, hints) in &counts {
+        let size = hints.count + hints.dirty.len() as u64;
+        if size > 0 && is_peer_reachable(status, *target) {
+            deliverable_sizes.push((*target, size));
+        }
+    }
+    let idle_by_target = status.timers.lock().backlogs(&deliverable_sizes, clock::monotonic_now());
+
+    let mut backlogs = BTreeMap::new();
+    for (target, hints) in &counts {
+        let idle_seconds = idle_by_target.get(target).copied().unwrap_or(0);
+        if hints.count > 0 || idle_seconds > 0 {
+            backlogs.insert(target.to_string(), HintBacklog { writes: hints.count, idle_seconds });
+        }
+    }
+    backlogs
 }
 
 #[cfg(test)]

@@ -84,10 +84,12 @@ impl SlownessDetector {
         let mut delays = Vec::new();
         for (peer, PeerSample { latency, started }) in samples {
             let history = self.peers.entry(peer).or_default();
-            if started.is_some() && started != history.started {
+            let has_restarted = started.is_some() && started != history.started;
+            if has_restarted {
                 *history = PeerHistory { started, ..PeerHistory::default() };
             }
             let Some(latency) = latency else { continue };
+            // A peer's fastest reply reflects its distance, so only the time beyond that counts as delay.
             let fastest = history.fastest.map_or(latency, |fastest| fastest.min(latency));
             history.fastest = Some(fastest);
             delays.push((peer, latency.saturating_sub(fastest)));
@@ -96,9 +98,11 @@ impl SlownessDetector {
         // A delay that all peers share is probably this node's own.
         let common_delay = delays.iter().map(|(_, delay)| *delay).min().unwrap_or_default();
         for (peer, delay) in delays {
+            let is_late = delay >= common_delay + LATE_REPLY;
+            // A peer is flagged only if it is late much more often than the typical other peer.
             let bad_to_raise = PEER_RULE.bad_to_raise.max(OUTLIER_FACTOR * self.median_late_replies_without(peer));
             let flag = &mut self.peers.entry(peer).or_default().flag;
-            flag.add(delay >= common_delay + LATE_REPLY, Rule { bad_to_raise, ..PEER_RULE });
+            flag.add(is_late, Rule { bad_to_raise, ..PEER_RULE });
         }
     }
 

@@ -39,7 +39,10 @@ struct TransferTimer {
 impl StallTimers {
     /// Returns the seconds since the last progress and, once a partition has finished, the estimated seconds left.
     pub(super) fn transfer(&mut self, sample: TransferSample, now: Instant) -> (u64, Option<u64>) {
-        self.transfer.take_if(|timer| timer.first.task != sample.task);
+        let is_other_transfer = self.transfer.as_ref().is_some_and(|timer| timer.first.task != sample.task);
+        if is_other_transfer {
+            self.transfer = None;
+        }
         let new_timer = TransferTimer { first: sample, started_at: now, last: sample, progressed_at: now };
         let timer = self.transfer.get_or_insert(new_timer);
         if timer.last != sample {
@@ -47,6 +50,7 @@ impl StallTimers {
             timer.progressed_at = now;
         }
 
+        // The estimate assumes that each pending partition takes as long as the finished ones did on average.
         let finished = timer.first.pending.saturating_sub(sample.pending);
         let elapsed_millis = now.saturating_duration_since(timer.started_at).as_millis();
         let remaining_millis = (elapsed_millis * sample.pending as u128).checked_div(finished as u128);
@@ -66,15 +70,17 @@ impl StallTimers {
 
     /// Returns the seconds since each backlog last shrank. The timers of omitted peers are reset.
     pub(super) fn backlogs(&mut self, sizes: &[(NodeId, u64)], now: Instant) -> BTreeMap<NodeId, u64> {
-        let next = |&(target, size): &(NodeId, u64)| {
-            let shrank_at = match self.backlogs.get(&target) {
+        let previous = std::mem::take(&mut self.backlogs);
+        let mut idle_seconds = BTreeMap::new();
+        for &(target, size) in sizes {
+            let shrank_at = match previous.get(&target) {
                 Some(&(size_before, shrank_at)) if size >= size_before => shrank_at,
                 _ => now,
             };
-            (target, (size, shrank_at))
-        };
-        self.backlogs = sizes.iter().map(next).collect();
-        self.backlogs.iter().map(|(target, (_, since))| (*target, seconds_between(*since, now))).collect()
+            self.backlogs.insert(target, (size, shrank_at));
+            idle_seconds.insert(target, seconds_between(shrank_at, now));
+        }
+        idle_seconds
     }
 }
 

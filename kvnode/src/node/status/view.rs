@@ -92,6 +92,7 @@ fn build_node_view(status: &StatusState, record: &MemberRecord, in_ring: bool) -
         peer: member.addresses.peer.to_string(),
         gossip: member.addresses.gossip.to_string(),
         epoch: member.facts.epoch,
+        // The caller fills in the hint count.
         hints: 0,
         connected: is_self || status.peers.is_connected(member.id),
     }
@@ -106,9 +107,10 @@ fn change_under_way(ring: &RingEpoch) -> Option<RingChangeView> {
     let change = ring.change()?;
     let partition_move = |number| {
         let partition = PartitionId(number);
-        let moving = ring.move_of(PartitionId(number))?;
-        let from = ring.replicas(partition).nth(usize::from(moving.position))?;
-        Some((partition, from.id, ring.arriving(partition)?.id))
+        let replica_index = usize::from(ring.move_of(partition)?.position);
+        let from = ring.replicas(partition).nth(replica_index)?;
+        let to = ring.arriving(partition)?;
+        Some((partition, from.id, to.id))
     };
     let leaving = ring.nodes().iter().filter(|node| node.state == NodeState::Leaving);
     Some(RingChangeView {
@@ -225,6 +227,7 @@ pub(super) fn stuck_sync_duration(status: &StatusState) -> Option<Duration> {
 
 /// Runs the `/livez` checks. Reaching this function proves that the event loop responds.
 pub(in crate::node) fn liveness(status: &StatusState) -> Vec<ProbeCheck> {
+    // A failed check gets the node restarted, which would not help if its peers are failing too.
     let committer = match stuck_sync_duration(status) {
         Some(stuck) if !is_fault_shared(&status.outcomes) => {
             Some(format!("no sync has finished for {} s", stuck.as_secs()))
@@ -242,6 +245,7 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
     let awaits_rebuild = "this node cannot serve until its store is rebuilt; if the rebuild does not start: kvctl ring \
         force-recover --dry-run";
     let ring_failure = match ring.as_ref() {
+        // The cluster's ring still lists this node under the id that it had before it lost its store.
         None if status.ring_state.former.load().is_some() => Some(awaits_rebuild.to_owned()),
         None if status.storage.quarantined().is_some() => {
             Some("this node cannot serve until its store is rebuilt".to_owned())
@@ -275,7 +279,7 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
         ProbeCheck { name: "draining", failure: draining },
         ProbeCheck { name: "rebuild", failure: rebuild },
     ]);
-    // Without a failure here, the API checks the quorums by the liveness of the members.
+    // The `quorum` check is added only if it fails. Otherwise the API derives it from which members are alive.
     checks.extend(failing.quorum.map(|reason| ProbeCheck { name: "quorum", failure: Some(reason) }));
     checks
 }

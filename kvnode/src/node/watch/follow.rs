@@ -72,10 +72,12 @@ struct ReadFailed;
 pub(in crate::node) async fn run(hub: Arc<WatchHub>) {
     loop {
         let check_at = clock::monotonic_now() + FEED_IDLE_CHECK_INTERVAL;
-        if clock::until(check_at, hub.subscriptions.wait_for_watcher()).await.is_some() {
-            let mut following = FollowSession::new(Arc::clone(&hub));
-            following.run().await;
+        let has_watcher = clock::until(check_at, hub.subscriptions.wait_for_watcher()).await.is_some();
+        if has_watcher {
+            let mut session = FollowSession::new(Arc::clone(&hub));
+            session.run().await;
         }
+        // This loop also stops the node's own feed once nobody polls it, which is why the wait above has a timeout.
         hub.replica.feed.stop_if_idle();
     }
 }
@@ -89,7 +91,7 @@ struct FollowSession {
     paces: HashMap<NodeId, PollPacer>,
     reads: FuturesUnordered<Pin<Box<dyn Future<Output = FinishedRead> + Send>>>,
     /// The records that came with the reports of pending keys, and their senders.
-    supplied: HashMap<Key, (NodeId, Record)>,
+    feed_records: HashMap<Key, (NodeId, Record)>,
     refresh_at: Instant,
     /// The last time that there was a watcher.
     needed_at: Instant,
@@ -109,31 +111,34 @@ struct AllFeedsPeriod {
 }
 
 impl AllFeedsPeriod {
-    /// Opens the hub once the feeds cover all writes. Resets or closes the watches of prefixes if they no longer do.
-    fn check_coverage(&mut self, hub: &WatchHub, follower: &mut FeedFollower, began: Instant) {
-        let now = hub.now();
+    /// Opens the hub to watchers of prefixes once the received feeds report every write. Those watchers are reset after
+    /// a gap in that coverage, and closed if it lasts for [`COVERAGE_TIMEOUT`].
+    fn check_coverage(&mut self, hub: &WatchHub, follower: &mut FeedFollower, now: Instant) {
+        let follower_time = hub.now();
         let was_open = *hub.is_open.borrow();
-        let awaits_more = began < self.awaits_all_until && follower.sources.awaits_first_poll();
-        let is_covered = !awaits_more && follower.sources.is_covered();
+        let awaits_first_polls = now < self.awaits_all_until && follower.sources.awaits_first_poll();
+        let is_covered = !awaits_first_polls && follower.sources.is_covered();
         if is_covered && !was_open {
-            // The positions must be assumed before `rely`, after which they are ignored.
+            // Feeds that have not replied yet start from the cursor of a waiting watcher. That must be set before
+            // `rely`, which declares that watchers depend on the feeds and forgets the gaps up to now.
             if let Some(cursor) = hub.waiting_cursor.lock().take() {
-                follower.sources.assume_positions(&cursor, now);
+                follower.sources.assume_positions(&cursor, follower_time);
             }
             follower.sources.rely();
             hub.publish_cursor(follower);
         }
 
-        if follower.sources.is_doubtful(now) {
+        let may_have_missed_writes = follower.sources.is_doubtful(follower_time);
+        if may_have_missed_writes {
             follower.sources.rely();
             tracing::info!("changes may have been missed: watchers receive all current values again");
             hub.subscriptions.reset(Subscription::follows_all_feeds);
         }
 
         if is_covered {
-            self.covered_at = began;
+            self.covered_at = now;
         }
-        let lost_coverage = began.saturating_duration_since(self.covered_at) >= COVERAGE_TIMEOUT;
+        let lost_coverage = now.saturating_duration_since(self.covered_at) >= COVERAGE_TIMEOUT;
         if lost_coverage {
             hub.subscriptions.close(Subscription::follows_all_feeds);
         }
@@ -147,16 +152,16 @@ impl AllFeedsPeriod {
 
 impl FollowSession {
     fn new(hub: Arc<WatchHub>) -> Self {
-        let began = clock::monotonic_now();
+        let now = clock::monotonic_now();
         Self {
             hub,
             polls: FuturesUnordered::new(),
             next_poll: HashMap::new(),
             paces: HashMap::new(),
             reads: FuturesUnordered::new(),
-            supplied: HashMap::new(),
-            refresh_at: began,
-            needed_at: began,
+            feed_records: HashMap::new(),
+            refresh_at: now,
+            needed_at: now,
             all_feeds: None,
             was_draining: false,
         }
@@ -166,23 +171,26 @@ impl FollowSession {
     async fn run(&mut self) {
         let hub = Arc::clone(&self.hub);
         loop {
-            let began = clock::monotonic_now();
-            if began >= self.refresh_at {
-                self.refresh(began);
-                let opens_at = self.all_feeds.as_ref().map(|period| period.awaits_all_until).filter(|at| began < *at);
-                self.refresh_at = opens_at.unwrap_or(began + REFRESH_INTERVAL);
+            let now = clock::monotonic_now();
+            if now >= self.refresh_at {
+                self.refresh(now);
+                self.refresh_at = match &self.all_feeds {
+                    // Watchers of prefixes may be able to start as soon as the wait for the first polls ends.
+                    Some(period) if now < period.awaits_all_until => period.awaits_all_until,
+                    _ => now + REFRESH_INTERVAL,
+                };
             }
-            if began.saturating_duration_since(self.needed_at) >= IDLE_TIMEOUT && self.try_close() {
+            if now.saturating_duration_since(self.needed_at) >= IDLE_TIMEOUT && self.try_close() {
                 return;
             }
 
-            self.start_polls(began);
-            let next = self.read_keys();
+            self.start_polls(now);
+            let wake_at = self.start_reads();
             tokio::select! {
                 Some((poll, page)) = self.polls.next() => self.on_poll_end(&poll, page),
                 Some((read, found)) = self.reads.next() => self.on_read(&read, found),
-                () = hub.polls_due.notified() => self.refresh_at = began,
-                () = clock::sleep_until(next) => {}
+                () = hub.polls_due.notified() => self.refresh_at = now,
+                () = clock::sleep_until(wake_at) => {}
             }
         }
     }
@@ -202,42 +210,51 @@ impl FollowSession {
     }
 
     /// Handles new scopes, ring and membership changes, expiries and draining.
-    fn refresh(&mut self, began: Instant) {
+    fn refresh(&mut self, now: Instant) {
         let hub = &self.hub;
         if hub.watchers() > 0 {
-            self.needed_at = began;
+            self.needed_at = now;
         }
 
         let Some(ring) = hub.replica.ring() else { return };
         let mut follower = hub.follower.lock();
+        // All feeds are followed while any prefix is watched, and for `IDLE_TIMEOUT` afterwards.
         if follower.has_prefixes() {
-            let new = AllFeedsPeriod { awaits_all_until: began + FIRST_POLL_WAIT, needed_at: began, covered_at: began };
-            self.all_feeds.get_or_insert(new).needed_at = began;
-        } else if self.all_feeds.take_if(|period| period.needed_at + IDLE_TIMEOUT <= began).is_some() {
-            // A watcher adds its scope under the lock before it checks `is_open`.
+            let new_period =
+                AllFeedsPeriod { awaits_all_until: now + FIRST_POLL_WAIT, needed_at: now, covered_at: now };
+            let period = self.all_feeds.get_or_insert(new_period);
+            period.needed_at = now;
+        } else if let Some(period) = &self.all_feeds
+            && period.needed_at + IDLE_TIMEOUT <= now
+        {
+            self.all_feeds = None;
+            // A new watcher cannot see an outdated `is_open`, because it first takes the follower's lock.
             hub.is_open.send_replace(false);
         }
 
         let all_members = self.all_feeds.is_some().then(|| present_members(hub));
-        if follower.follow(all_members, &ring, hub.now()) {
+        let is_new_epoch = follower.follow(all_members, &ring, hub.now());
+        if is_new_epoch {
             hub.subscriptions.wake_all();
             hub.feeds_changed.notify_waiters();
             self.paces.clear();
         }
         for node in follower.unpolled() {
-            self.next_poll.entry(node).or_insert(began);
+            self.next_poll.entry(node).or_insert(now);
         }
 
-        if follower.queue_expired(clocks::now_micros(&hub.members), hub.now()) {
+        let has_dropped_expiries = follower.queue_expired(clocks::now_micros(&hub.members), hub.now());
+        if has_dropped_expiries {
             tracing::info!("expiries may have been missed: watchers receive all current values again");
             hub.subscriptions.reset_after_listing();
         }
 
         if let Some(period) = &mut self.all_feeds {
-            period.check_coverage(hub, &mut follower, began);
+            period.check_coverage(hub, &mut follower, now);
         }
         drop(follower);
 
+        // A drain sends the watchers to other nodes. Those that connect during it stay, as they probably know no other.
         let is_draining = hub.members.is_draining();
         if is_draining && !self.was_draining {
             hub.subscriptions.close(|subscription| !subscription.joined_during_drain);
@@ -245,13 +262,14 @@ impl FollowSession {
         self.was_draining = is_draining;
     }
 
-    fn start_polls(&mut self, began: Instant) {
-        let due: Vec<NodeId> = self.next_poll.iter().filter(|(_, at)| **at <= began).map(|(node, _)| *node).collect();
+    fn start_polls(&mut self, now: Instant) {
+        let due: Vec<NodeId> = self.next_poll.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
         for node in due {
             self.next_poll.remove(&node);
             let hub = Arc::clone(&self.hub);
             let can_filter = true;
-            // Without a poll, the next refresh tries again.
+            // The follower declines if it has dropped the node, or while too many keys wait to be read. The next
+            // refresh schedules the node again if it is still followed.
             let Some(poll) = hub.follower.lock().begin_poll(node, can_filter) else { continue };
             self.polls.push(Box::pin(async move {
                 let page = send_poll(&hub, &poll).await;
@@ -260,11 +278,13 @@ impl FollowSession {
         }
     }
 
+    /// Handles the result of a poll, which is `None` if it failed, and schedules the node's next poll.
     fn on_poll_end(&mut self, poll: &Poll, page: Option<ConfirmedPage>) {
         let hub = Arc::clone(&self.hub);
         let node = poll.node;
         let mut follower = hub.follower.lock();
-        if !follower.end_poll(poll) {
+        let was_cancelled = !follower.end_poll(poll);
+        if was_cancelled {
             return;
         }
 
@@ -283,12 +303,13 @@ impl FollowSession {
         }
         drop(follower);
 
+        // A poll that does not wait starts a feed or reads its backlog, and joining watchers are waiting for that.
         if !poll.may_wait {
             hub.feeds_changed.notify_waiters();
         }
 
         self.next_poll.insert(node, clock::monotonic_now() + pause);
-        // This poll may have completed the coverage, so a closed hub does not wait for the next regular refresh.
+        // This may be the last feed that the watchers of prefixes need in order to start, so check that at once.
         if self.all_feeds.is_some() && !*hub.is_open.borrow() {
             self.refresh_at = clock::monotonic_now();
         }
@@ -301,15 +322,21 @@ impl FollowSession {
         let unwatched = Cell::new(0);
         let is_watched = |key: &Key| {
             let is_watched = self.hub.subscriptions.is_watched(key);
-            unwatched.set(unwatched.get() + usize::from(!is_watched));
+            if !is_watched {
+                unwatched.set(unwatched.get() + 1);
+            }
             is_watched
         };
         follower.confirmed_page(poll, (&page, confirmed), is_watched, now);
         self.publish(follower);
 
-        for (index, record) in records.into_iter().take(MAX_SUPPLIED_RECORDS - self.supplied.len()) {
-            if let Some(hint) = page.hints.get(usize::from(index)).filter(|hint| follower.is_pending(&hint.key)) {
-                self.supplied.insert(hint.key.clone(), (poll.node, record));
+        // The node may attach the records of some entries. Keeping them can save reading those keys from the replicas.
+        let free_slots = MAX_SUPPLIED_RECORDS - self.feed_records.len();
+        for (entry_index, record) in records.into_iter().take(free_slots) {
+            if let Some(entry) = page.hints.get(usize::from(entry_index))
+                && follower.is_pending(&entry.key)
+            {
+                self.feed_records.insert(entry.key.clone(), (poll.node, record));
             }
         }
 
@@ -321,17 +348,19 @@ impl FollowSession {
     }
 
     /// Starts the reads that are due, and returns the time of the next wake-up.
-    fn read_keys(&mut self) -> Instant {
+    fn start_reads(&mut self) -> Instant {
         let mut follower = self.hub.follower.lock();
         while self.reads.len() < MAX_READS
             && let Some(read) = follower.next_read(self.hub.now())
         {
             let hub = Arc::clone(&self.hub);
-            let (supplier, supplied) = self.supplied.remove(&read.key).unzip();
-            // Decided under the lock, so that no watcher joins or finishes a read of its own in between.
-            let stamp = follower.confirmed_stamp(&read, required_confirmations(&hub, &read.key, supplier));
+            let (supplier, feed_record) = self.feed_records.remove(&read.key).unzip();
+            // A version that enough feeds have confirmed needs no quorum read. This is decided under the follower's
+            // lock, so that no watcher joins or finishes a read of its own in between.
+            let required = required_confirmations(&hub, &read.key, supplier);
+            let confirmed_stamp = follower.confirmed_stamp(&read, required);
             self.reads.push(Box::pin(async move {
-                let found = fetch_record(&hub, &read, stamp, supplied).await;
+                let found = fetch_record(&hub, &read, confirmed_stamp, feed_record).await;
                 (read, found)
             }));
         }
@@ -345,6 +374,7 @@ impl FollowSession {
         wake_at
     }
 
+    /// Passes the result of a read to the follower, and to the key's watchers if it is a new version.
     fn on_read(&mut self, read: &KeyRead, found: Result<Option<Record>, ReadFailed>) {
         let hub = &self.hub;
         let mut change = found.ok().map(|record| to_watched_change(&self.hub, &read.key, record));
@@ -354,17 +384,19 @@ impl FollowSession {
         } else if let Some(change) = &mut change
             && let Some(expiry) = follower.passed_expiry(&read.key)
         {
+            // The key was read because its value expired. Watchers must get that expiry even if the replicas have
+            // already garbage-collected the value.
             mark_expired_if_erased(change, expiry);
         }
 
-        let is_news = follower.read(read, change.as_ref().map(|change| change.seen), self.hub.now());
+        let is_new_version = follower.read(read, change.as_ref().map(|change| change.seen), self.hub.now());
         // Offer under the lock, before a watcher can see that the read has finished.
-        if is_news && let Some(change) = change {
+        if is_new_version && let Some(change) = change {
             hub.subscriptions.offer(&change, read.number);
         }
 
         if !follower.is_pending(&read.key) {
-            self.supplied.remove(&read.key);
+            self.feed_records.remove(&read.key);
         }
         self.publish(&follower);
     }
@@ -387,14 +419,15 @@ fn required_confirmations(hub: &WatchHub, key: &Key, supplier: Option<NodeId>) -
     Required { supplier: supplier.unwrap_or(hub.id), after_poll, needs_quorum: Safeguard::ReportedByQuorum.is_on() }
 }
 
-/// Returns the supplied or the local record if it has the confirmed stamp, and otherwise reads the replicas.
+/// Returns the record that came with a feed page, or else the local one, if it has the stamp that the feeds confirmed.
+/// Otherwise the replicas are read.
 async fn fetch_record(
     hub: &Arc<WatchHub>,
     read: &KeyRead,
     confirmed_stamp: Option<Stamp>,
-    supplied: Option<Record>,
+    feed_record: Option<Record>,
 ) -> Result<Option<Record>, ReadFailed> {
-    let confirmed = confirmed_stamp.and_then(|stamp| match supplied {
+    let confirmed = confirmed_stamp.and_then(|stamp| match feed_record {
         Some(record) => confirmation::is_current(&hub.replica, record.version(), stamp).then_some(record),
         None => confirmation::read_confirmed_record(&hub.replica, &read.key, stamp),
     });
@@ -413,7 +446,8 @@ async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Result<Option
         if let Some(result) = clock::until(clock::monotonic_now() + STRAGGLER_WAIT, reading.as_mut()).await {
             return result.map_err(|_| ReadFailed);
         }
-        if read.number <= hub.awaited_read.load(Ordering::Relaxed) || hub.follower.lock().delays_changes(read) {
+        let delays_new_watcher = read.number <= hub.awaited_read.load(Ordering::Relaxed);
+        if delays_new_watcher || hub.follower.lock().delays_changes(read) {
             return Err(ReadFailed);
         }
     }

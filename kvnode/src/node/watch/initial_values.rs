@@ -63,9 +63,11 @@ pub(super) async fn read_page(hub: &Arc<WatchHub>, range: &ListingRange<'_>) -> 
     Some((changes, round.next))
 }
 
-/// Scans a quorum. A replica with a slow disk may lack many writes; the others then show which are on a quorum.
+/// Scans one page on a quorum. If the replies disagree on many keys, as when one replica lags, all replicas are scanned
+/// instead, to save a separate quorum read of each such key.
 async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -> Option<(ScanPlan, MergedPage)> {
-    let unheard = || hub.follower.lock().unheard().into_iter().collect();
+    // The scan avoids the nodes whose change feeds this node is not receiving.
+    let excluded_nodes = || hub.follower.lock().unheard().into_iter().collect();
     let request = |partitions, nodes| range.scan_of(ring.number(), partitions, nodes);
     let read = |consistency, deadline| {
         listing::read_round(
@@ -73,16 +75,19 @@ async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -
             ring,
             OperationOptions { consistency, deadline },
             ValueSenders::All,
-            unheard,
+            excluded_nodes,
             request,
         )
     };
 
     let began = clock::monotonic_now();
     let (plan, round) = read(Consistency::Quorum, began + PAGE_TIMEOUT).await.ok()?;
-    if round.records.iter().filter(|(key, merged)| needs_read(key, merged, &plan, ring)).count() <= MAX_SINGLE_READS {
+    let keys_to_read = round.records.iter().filter(|(key, merged)| needs_read(key, merged, &plan, ring)).count();
+    if keys_to_read <= MAX_SINGLE_READS {
         return Some((plan, round));
     }
+
+    // The second scan is optional. It gets little more time than the first took, whose result is used if it fails.
     let deadline = clock::monotonic_now() + began.elapsed() + 2 * follow::STRAGGLER_WAIT;
     Some(read(Consistency::All, deadline).await.unwrap_or((plan, round)))
 }
@@ -116,9 +121,12 @@ impl ListingRange<'_> {
         let expires_at = record.version().expires_at;
         let change = follow::to_watched_change(hub, key, Some(record));
         let is_reported = match self.expired_since {
+            // A full listing reports every live value.
             None => change.value.is_some(),
+            // A listing that only supplements the feeds reports the values that have expired since that time.
             Some(since) => change.seen.ended && expires_at >= Some(since),
         };
+        // The watcher must learn of a future expiry even if the value is not reported now.
         let change = track_expiry(hub, change);
         is_reported.then_some(change)
     }

@@ -22,13 +22,18 @@ pub(super) struct PollPacer {
 impl PollPacer {
     /// Returns the pause after a page of `changes`, of which `unwatched` have no watcher. `now` is a monotonic time.
     pub(super) fn pause_after(&mut self, changes: usize, unwatched: usize, now: Duration) -> Duration {
-        let weigh = |weight: Duration, count: usize| weight * u32::from(u16::try_from(count).unwrap_or(u16::MAX));
-        let added =
-            weigh(WATCHED_CHANGE_COST, changes.saturating_sub(unwatched)) + weigh(UNWATCHED_CHANGE_COST, unwatched);
-        // The bucket is shallow, so that a burst is forgotten after one pause.
-        let level = (self.empty_at.saturating_sub(now) + added).min(BUSY_POLL_PAUSE + BUSY_POLL_PAUSE / 2);
+        let total_cost = |cost: Duration, count: usize| cost * u32::from(u16::try_from(count).unwrap_or(u16::MAX));
+        let watched = changes.saturating_sub(unwatched);
+        let page_cost = total_cost(WATCHED_CHANGE_COST, watched) + total_cost(UNWATCHED_CHANGE_COST, unwatched);
+
+        // The bucket's level is the time that it needs to drain. Its low capacity lets one pause absorb any burst.
+        let capacity = BUSY_POLL_PAUSE + BUSY_POLL_PAUSE / 2;
+        let level_before = self.empty_at.saturating_sub(now);
+        let level = (level_before + page_cost).min(capacity);
         self.empty_at = now + level;
-        if changes > 0 && level > BUSY_POLL_PAUSE { BUSY_POLL_PAUSE } else { Duration::ZERO }
+
+        let is_busy = changes > 0 && level > BUSY_POLL_PAUSE;
+        if is_busy { BUSY_POLL_PAUSE } else { Duration::ZERO }
     }
 }
 

@@ -26,25 +26,29 @@ pub(super) async fn keys_changed_since(
     subscription: &Subscription,
 ) -> Option<BTreeSet<Key>> {
     let mut resume = CursorResume::new(cursor, &hub.follower.lock().sources)?;
-    let ask = |(node, since)| async move { (node, follow::poll_feed(hub, node, since, Duration::ZERO).await) };
-    let mut pages: FuturesUnordered<_> = resume.asks().into_iter().map(ask).collect();
+    let poll_feed = |(node, since)| async move { (node, follow::poll_feed(hub, node, since, Duration::ZERO).await) };
+    let mut pages: FuturesUnordered<_> = resume.asks().into_iter().map(poll_feed).collect();
 
     loop {
+        // Once the replies cover every write since the cursor, the remaining nodes get only a short wait.
         let next = if resume.is_covered() {
             clock::until(clock::monotonic_now() + follow::STRAGGLER_WAIT, pages.next()).await.flatten()
         } else {
             pages.next().await
         };
         let Some((node, page)) = next else { break };
-        if let Some(since) = page.and_then(|page| resume.page(node, &page, |key| subscription.watches(key))) {
-            pages.push(ask((node, since)));
+        // A failed poll is not retried. `finish` decides whether the other nodes make up for it.
+        let Some(page) = page else { continue };
+        if let Some(next_page_start) = resume.page(node, &page, |key| subscription.watches(key)) {
+            pages.push(poll_feed((node, next_page_start)));
         }
     }
 
+    // The follower rewinds the feeds that were not read to their end, and polls them for this watcher.
     let missed = resume.finish()?;
     let mut follower = hub.follower.lock();
     follower.missed(&missed.nodes, hub.now());
-    // The published cursor may be past feed entries that this watcher has not received.
+    // The cursor is rewound too, because it may be past feed entries that this watcher has not received.
     hub.publish_cursor(&follower);
     if !missed.nodes.is_empty() {
         hub.polls_due.notify_one();

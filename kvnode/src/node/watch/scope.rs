@@ -34,12 +34,15 @@ pub(super) fn choose(query: &WatchQuery) -> WatchScope {
 pub(super) async fn wait_for_feeds(hub: &WatchHub, scope: &WatchScope, deadline: Instant) -> bool {
     if let WatchScope::Key(key) = scope {
         let is_covered = wait_until(hub, deadline, |follower| single_key::is_covered(&follower.sources, key)).await;
-        // A feed that starts after the first read causes a second one.
+        // The key must be read again whenever another of its feeds starts, so the remaining feeds get a moment to start
+        // first. A timeout here only costs that extra read.
         let soon = clock::monotonic_now() + STRAGGLER_WAIT;
         wait_until(hub, soon, |follower| !single_key::awaits_first_poll(&follower.sources, key)).await;
         return is_covered;
     }
-    // A lagging feed would report writes from before the watch began.
+
+    // A lagging feed would report writes from before the watch began, so the feeds get a moment to catch up. After a
+    // timeout the watch starts anyway, as soon as the hub is open, which means that no future write can be missed.
     let last_poll = hub.follower.lock().last_poll();
     wait_until(hub, clock::monotonic_now() + FIRST_POLL_WAIT, |follower| follower.has_caught_up(last_poll)).await;
     let mut is_open = hub.is_open.subscribe();

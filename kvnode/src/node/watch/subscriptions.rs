@@ -33,7 +33,7 @@ pub(super) struct Subscription {
     /// Set under the follower's lock once the feeds are current. Earlier reports may be older than the watch.
     pub(super) has_joined: AtomicBool,
     /// The memory reservation for the viewer's keys.
-    keys: Mutex<AdmissionTicket>,
+    key_reservation: Mutex<AdmissionTicket>,
     /// The follower's last poll when this watcher joined or last read for itself. Accessed under the follower's lock.
     pub(super) caught_up_at_poll: AtomicU64,
     pub(super) woken: Notify,
@@ -56,10 +56,13 @@ impl Subscription {
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Viewer<Arc<WatchedChange>>) -> T) -> T {
         let mut viewer = self.viewer.lock();
         let result = change(&mut viewer);
-        let mut keys = self.keys.lock();
-        if !keys.try_hold(viewer.key_bytes() / KEY_STEP_BYTES * KEY_STEP_BYTES) {
+
+        // The size is rounded down to whole steps, because every watcher's base allowance includes the first step.
+        let charged_bytes = viewer.key_bytes() / KEY_STEP_BYTES * KEY_STEP_BYTES;
+        let mut reservation = self.key_reservation.lock();
+        if !reservation.try_hold(charged_bytes) {
             viewer.overflow();
-            keys.hold(0);
+            reservation.hold(0);
         }
         result
     }
@@ -69,12 +72,16 @@ impl Subscription {
 pub(super) struct Subscriptions {
     by_prefix: RwLock<BTreeMap<Bytes, Vec<Arc<Subscription>>>>,
     seats: Mutex<FairSlots<Arc<Subscription>>>,
-    taken: Notify,
+    watcher_added: Notify,
 }
 
 impl Default for Subscriptions {
     fn default() -> Self {
-        Self { by_prefix: RwLock::default(), seats: Mutex::new(FairSlots::new(MAX_WATCHERS)), taken: Notify::new() }
+        Self {
+            by_prefix: RwLock::default(),
+            seats: Mutex::new(FairSlots::new(MAX_WATCHERS)),
+            watcher_added: Notify::new(),
+        }
     }
 }
 
@@ -86,7 +93,7 @@ impl Subscriptions {
     /// Waits until there is at least one watcher.
     pub(super) async fn wait_for_watcher(&self) {
         while self.count() == 0 {
-            self.taken.notified().await;
+            self.watcher_added.notified().await;
         }
     }
 
@@ -101,7 +108,7 @@ impl Subscriptions {
     ) -> Option<(Arc<Subscription>, SlotHandle)> {
         let prefix = viewer.prefix().clone();
         let viewer = Mutex::new(viewer);
-        let keys = Mutex::new(AdmissionTicket::for_watch(Arc::clone(&account)));
+        let key_reservation = Mutex::new(AdmissionTicket::for_watch(Arc::clone(&account)));
         let woken = Notify::new();
         let is_closed = AtomicBool::new(false);
         let subscription = Arc::new(Subscription {
@@ -111,7 +118,7 @@ impl Subscriptions {
             end,
             scope,
             has_joined: AtomicBool::new(false),
-            keys,
+            key_reservation,
             caught_up_at_poll: AtomicU64::new(0),
             woken,
             is_closed,
@@ -119,23 +126,23 @@ impl Subscriptions {
         });
 
         let mut seats = self.seats.lock();
-        let (seat, displaced) = seats.take(subscription.account.id(), Arc::clone(&subscription))?;
+        let (seat, evicted) = seats.take(subscription.account.id(), Arc::clone(&subscription))?;
         let update_count = |account: &TokenAccount| account.set_watchers(seats.held_by(account.id()));
-        if let Some(displaced) = &displaced {
-            update_count(&displaced.account);
+        if let Some(evicted) = &evicted {
+            update_count(&evicted.account);
         }
         update_count(&subscription.account);
         drop(seats);
 
-        if let Some(displaced) = displaced {
-            displaced.is_closed.store(true, Ordering::Relaxed);
-            displaced.woken.notify_one();
-            // The evicted client may not be reading, so its task may not notice for a minute.
-            self.unlist(&displaced);
+        if let Some(evicted) = evicted {
+            evicted.is_closed.store(true, Ordering::Relaxed);
+            evicted.woken.notify_one();
+            // The task of an evicted client that is not reading can take a minute to end, so stop queueing for it now.
+            self.unlist(&evicted);
         }
 
         self.by_prefix.write().entry(prefix).or_default().push(Arc::clone(&subscription));
-        self.taken.notify_one();
+        self.watcher_added.notify_one();
         Some((subscription, seat))
     }
 
@@ -182,7 +189,7 @@ impl Subscriptions {
         watching.map(|subscription| subscription.caught_up_at_poll.load(Ordering::Relaxed)).max().unwrap_or(0)
     }
 
-    /// Queues a change for all watchers of its key.
+    /// Queues a change for all watchers of its key. `read` is the number of the follower's read that found it.
     pub(super) fn offer(&self, change: &WatchedChange, read: u64) {
         // The watchers of a token share one copy of the change. It is `None` if the token has no memory for it.
         let mut copy_by_account: BTreeMap<u64, Option<Arc<WatchedChange>>> = BTreeMap::new();
@@ -229,9 +236,12 @@ fn prefixes_of<'a, T>(map: &'a BTreeMap<Bytes, T>, key: &'a [u8]) -> impl Iterat
     std::iter::from_fn(move || {
         loop {
             let longest = longest_possible?;
+            // No prefix sorts after the key, so the best candidate is the last entry up to the longest possible prefix.
             let (candidate, entry) = map.range::<[u8], _>((Bound::Unbounded, Bound::Included(longest))).next_back()?;
             let common_length = candidate.iter().zip(longest).take_while(|(a, b)| a == b).count();
-            if common_length == candidate.len() {
+            let is_prefix = common_length == candidate.len();
+            if is_prefix {
+                // The search continues with shorter prefixes, and ends after the empty one.
                 longest_possible = common_length.checked_sub(1).map(|shorter| &key[..shorter]);
                 return Some(entry);
             }

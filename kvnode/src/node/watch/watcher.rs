@@ -60,7 +60,7 @@ struct Watcher {
     /// Expiries from this wall time on, in microseconds, are reported.
     expired_since: u64,
     /// A step that precedes the viewer's next one: a failed read, or one that `key_feeds` requested.
-    retry_step: Option<ViewerStep<Arc<WatchedChange>>>,
+    pending_step: Option<ViewerStep<Arc<WatchedChange>>>,
     /// Whether the client's last cursor is older than the changes that it has received.
     owes_cursor: bool,
     cursors: CursorPacer,
@@ -85,27 +85,31 @@ pub(in crate::node) async fn watch(
 ) -> Result<NoticeStream, WatchError> {
     hub.replica.ring().ok_or(WatchError::NoRing)?;
 
-    let is_listing = matches!(query.start, WatchStart::Present);
-    let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, is_listing));
+    let lists_current_values = matches!(query.start, WatchStart::Present);
+    let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, lists_current_values));
     let scope = scope::choose(&query);
     let WatchQuery { prefix, end, start } = query;
-    let reads_feeds = matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
+    let resumes_from_feeds = matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
 
-    // This precedes the subscription, which starts the follower.
+    // If the feeds are not followed yet, those that reply late start from this client's cursor. It is stored before the
+    // subscription, because subscribing starts the polls.
     if let WatchStart::Cursor(cursor) = &start
-        && reads_feeds
+        && resumes_from_feeds
         && !*hub.is_open.borrow()
     {
         *hub.waiting_cursor.lock() = Some(cursor.clone());
     }
 
-    let viewer = Viewer::new(prefix, !is_listing);
-    let taken = hub.subscriptions.subscribe(viewer, scope, end, account, hub.members.is_draining());
-    let (subscription, seat) = taken.ok_or(WatchError::TooMany)?;
-    if hub.follower.lock().add_scope(&subscription.scope) {
+    let skips_current_values = !lists_current_values;
+    let viewer = Viewer::new(prefix, skips_current_values);
+    let subscribed = hub.subscriptions.subscribe(viewer, scope, end, account, hub.members.is_draining());
+    let (subscription, seat) = subscribed.ok_or(WatchError::TooMany)?;
+    let is_new_scope = hub.follower.lock().add_scope(&subscription.scope);
+    if is_new_scope {
         hub.polls_due.notify_one();
     }
 
+    // The client is told of expiries from this wall time on, in microseconds. A cursor holds the time in seconds.
     let expired_since = match &start {
         WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
         _ => clocks::now_micros(&hub.members),
@@ -116,7 +120,7 @@ pub(in crate::node) async fn watch(
         subscription,
         seat,
         expired_since,
-        retry_step: None,
+        pending_step: None,
         owes_cursor: true,
         cursors: CursorPacer::default(),
         key_view,
@@ -128,12 +132,13 @@ pub(in crate::node) async fn watch(
         return Err(WatchError::Unreachable);
     }
 
-    let bytes = if reads_feeds { RESUME_BYTES } else { 0 };
-    let ticket = watcher.admit(bytes, deadline).await.ok_or(WatchError::TooMany)?;
+    let reserved_bytes = if resumes_from_feeds { RESUME_BYTES } else { 0 };
+    let ticket = watcher.admit(reserved_bytes, deadline).await.ok_or(WatchError::TooMany)?;
     watcher.begin(&start).await;
     drop(ticket);
 
-    if watcher.key_feeds.is_some() && matches!(start, WatchStart::Now) {
+    let follows_single_key = watcher.key_feeds.is_some();
+    if follows_single_key && matches!(start, WatchStart::Now) {
         clock::until(deadline, watcher.read_baseline()).await.ok_or(WatchError::Unreachable)?;
     }
 
@@ -141,7 +146,8 @@ pub(in crate::node) async fn watch(
 }
 
 impl Watcher {
-    /// Positions the watcher at `start`.
+    /// Positions the watcher at `start`. If a cursor cannot be resumed, [`Viewer::overrun`] schedules a reset, after
+    /// which the client gets all current values.
     async fn begin(&mut self, start: &WatchStart) {
         let hub = &self.hub;
         // Reads in flight may be older than what the client has seen, possibly on another node, so wait for them.
@@ -150,14 +156,15 @@ impl Watcher {
             clock::sleep(JOIN_POLL_INTERVAL).await;
         }
 
-        let is_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&hub.members));
+        let is_cursor_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&hub.members));
         if let (WatchScope::Key(key), Some(view)) = (&self.subscription.scope, &mut self.key_view) {
             // The viewer's first step reads the key, which finds every change since the cursor.
             self.key_feeds = Some(KeyFeeds::new(key.clone(), &hub.follower.lock().sources, hub.now()));
-            if let WatchStart::Cursor(cursor) = start
-                && !(is_recent && view.resume(cursor))
-            {
-                self.subscription.update(Viewer::overrun);
+            if let WatchStart::Cursor(cursor) = start {
+                let is_resumed = is_cursor_recent && view.resume(cursor);
+                if !is_resumed {
+                    self.subscription.update(Viewer::overrun);
+                }
             }
             return;
         }
@@ -166,8 +173,10 @@ impl Watcher {
         let changed = match start {
             WatchStart::Present => return,
             WatchStart::Now => Some(BTreeSet::new()),
-            WatchStart::Cursor(cursor) if !is_recent || !cursor.has_feed_positions() => None,
-            WatchStart::Cursor(cursor) => resume::keys_changed_since(hub, cursor, &self.subscription).await,
+            WatchStart::Cursor(cursor) if is_cursor_recent && cursor.has_feed_positions() => {
+                resume::keys_changed_since(hub, cursor, &self.subscription).await
+            }
+            WatchStart::Cursor(_) => None,
         };
         self.subscription.update(|viewer| match changed {
             Some(keys) => viewer.catch_up(keys.into_iter().chain(keys_in_flight)),
@@ -184,7 +193,8 @@ impl Watcher {
                     clock::sleep(READ_RETRY_DELAY).await;
                 }
             }
-            step => self.retry_step = Some(step),
+            // Any other step, such as a reset, is kept for the stream to execute first.
+            step => self.pending_step = Some(step),
         }
     }
 
@@ -197,6 +207,7 @@ impl Watcher {
     }
 
     /// Joins the follower again, now that its feeds cover all watched writes.
+    /// Returns the number of the last read that the follower has started, and the keys that it is still reading.
     fn rejoin(&self) -> (u64, Vec<Key>) {
         let follower = self.hub.follower.lock();
         let (last_read, keys_in_flight) = follower.join();
@@ -217,7 +228,7 @@ impl Watcher {
                 return self.cursors.flush().map(|cursor| WatchNotice::Quiet(Some(cursor)));
             }
 
-            let step = self.retry_step.take().unwrap_or_else(|| self.subscription.update(Viewer::step));
+            let step = self.pending_step.take().unwrap_or_else(|| self.subscription.update(Viewer::step));
             match step {
                 ViewerStep::Reset => {
                     self.cursors = CursorPacer::default();
@@ -233,27 +244,32 @@ impl Watcher {
                     }
                     return Some(WatchNotice::Complete);
                 }
-                ViewerStep::Tell { what, is_all } => {
-                    if self.advance_key_view(&what) {
-                        let cursor = self.next_cursor(is_all.then_some(feed_cursor));
-                        return Some(WatchNotice::Changed { change: what, cursor });
+                ViewerStep::Tell { what: change, is_all: is_caught_up } => {
+                    let is_new_to_client = self.advance_key_view(&change);
+                    if is_new_to_client {
+                        let cursor = self.next_cursor(is_caught_up.then_some(feed_cursor));
+                        return Some(WatchNotice::Changed { change, cursor });
                     }
                 }
                 ViewerStep::Wait => {
-                    let is_due = self.owes_cursor || clock::monotonic_now() >= heartbeat_at;
-                    if is_due && let Some(cursor) = self.next_cursor(Some(feed_cursor)) {
+                    let is_cursor_due = self.owes_cursor || clock::monotonic_now() >= heartbeat_at;
+                    if is_cursor_due && let Some(cursor) = self.next_cursor(Some(feed_cursor)) {
                         return Some(WatchNotice::Quiet(Some(cursor)));
                     }
-                    self.check_key_feeds()?;
-                    if self.retry_step.is_none() {
+                    if self.check_key_feeds() == KeyFeedsVerdict::Unreachable {
+                        return None;
+                    }
+                    if self.pending_step.is_none() {
                         let woken = pin!(self.subscription.woken.notified());
                         clock::until(self.cursors.due_at().unwrap_or(heartbeat_at), woken).await;
                     }
                 }
                 ViewerStep::List { .. } | ViewerStep::Read(_) => {
                     if !self.read(&step).await {
-                        self.retry_step = Some(step);
-                        self.check_key_feeds()?;
+                        self.pending_step = Some(step);
+                        if self.check_key_feeds() == KeyFeedsVerdict::Unreachable {
+                            return None;
+                        }
                         clock::sleep(READ_RETRY_DELAY).await;
                         return Some(WatchNotice::Quiet(None));
                     }
@@ -273,26 +289,29 @@ impl Watcher {
     /// Returns the cursor to send now, if any. `feed_cursor` is set if the client has all changes before it.
     fn next_cursor(&mut self, feed_cursor: Option<Arc<WatchCursor>>) -> Option<Arc<WatchCursor>> {
         let key_cursor = self.key_view.as_ref().and_then(|view| view.cursor(clocks::now_micros(&self.hub.members)));
-        let cursor = match key_cursor {
+        // The feed cursor is not valid for a watcher that follows only the replicas of its key.
+        let follows_all_feeds = self.key_feeds.is_none();
+        let candidate = match key_cursor {
             Some(cursor) => Some(Arc::new(cursor)),
-            None if self.key_feeds.is_none() => feed_cursor,
+            None if follows_all_feeds => feed_cursor,
             None => None,
         };
-        let cursor = cursor.and_then(|cursor| self.cursors.admit(cursor, clock::monotonic_now()));
+        let cursor = candidate.and_then(|cursor| self.cursors.admit(cursor, clock::monotonic_now()));
         self.owes_cursor = cursor.is_none();
         cursor
     }
 
-    /// Schedules a read of a single key if its feeds may have left a write out; `None` if too few are reachable.
-    fn check_key_feeds(&mut self) -> Option<()> {
+    /// Checks the feeds of a single-key watch, and schedules a read if needed. Other watches always pass.
+    fn check_key_feeds(&mut self) -> KeyFeedsVerdict {
         let (WatchScope::Key(key), Some(feeds)) = (&self.subscription.scope, &mut self.key_feeds) else {
-            return Some(());
+            return KeyFeedsVerdict::Complete;
         };
         let verdict = feeds.check(&self.hub.follower.lock().sources, self.hub.now());
+        // Without this read, the client would never see a write that happened during a gap in a feed.
         if verdict == KeyFeedsVerdict::Read && Safeguard::ReadAfterFeedGap.is_on() {
-            self.retry_step.get_or_insert_with(|| ViewerStep::Read(key.clone()));
+            self.pending_step.get_or_insert_with(|| ViewerStep::Read(key.clone()));
         }
-        if verdict == KeyFeedsVerdict::Unreachable { None } else { Some(()) }
+        verdict
     }
 
     /// Runs a read step. Returns false if too few nodes reply, or if no memory is available before the next heartbeat.
@@ -300,6 +319,7 @@ impl Watcher {
         let Some(mut ticket) = self.admit(READ_BYTES, clock::monotonic_now() + HEARTBEAT).await else { return false };
         let found = match (step, &self.subscription.scope) {
             (ViewerStep::List { start, is_quiet }, WatchScope::Prefix(_)) => {
+                // A quiet listing reports only what the feeds may lack: expired values and writes in flight.
                 let expired_since = is_quiet.then_some(self.expired_since);
                 let range = ListingRange { start: start.clone(), end: &self.subscription.end, expired_since };
                 initial_values::read_page(&self.hub, &range).await
@@ -307,18 +327,19 @@ impl Watcher {
             (ViewerStep::Read(key), _) | (_, WatchScope::Key(key)) => {
                 initial_values::look_up(&self.hub, key).await.map(|change| (vec![change], None))
             }
+            // The other steps have nothing to read.
             _ => return true,
         };
         let Some((changes, next)) = found else { return false };
 
-        // A slow client can take so long to catch up that the replicas erase what it has missed.
+        // A slow client can take so long that the replicas no longer hold the expired values. It then needs a reset.
         if matches!(step, ViewerStep::List { is_quiet: true, .. })
             && !are_expiries_retained(self.expired_since, clocks::now_micros(&self.hub.members))
         {
             self.subscription.update(Viewer::overrun);
         }
 
-        // The read gives up its turn, and its reservation is resized to the memory that the changes hold until sent.
+        // The token's next request may now start, but the memory of the changes stays reserved until they are sent.
         let bytes: usize = changes.iter().map(WatchedChange::footprint).sum();
         ticket.note_response(ENCODING_COST * bytes);
         ticket.finish();
@@ -326,13 +347,13 @@ impl Watcher {
         let ticket = Arc::new(ticket);
         let page = changes.iter().map(|change| to_viewer_change(&change.charged_to(&ticket)));
 
-        // A follower read in flight may return an older version than this one, so such keys are reported to the viewer.
+        // The viewer must know which keys the follower is still reading, because those reads may return older versions.
         let follower = self.hub.follower.lock();
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
-        let is_read = |key: &Key| follower.is_reading(key);
+        let is_being_read = |key: &Key| follower.is_reading(key);
         self.subscription.update(|viewer| match step {
-            ViewerStep::List { .. } => viewer.listed(page.collect(), next, is_read),
-            _ => page.for_each(|change| viewer.read(change, is_read)),
+            ViewerStep::List { .. } => viewer.listed(page.collect(), next, is_being_read),
+            _ => page.for_each(|change| viewer.read(change, is_being_read)),
         });
         true
     }

@@ -54,9 +54,11 @@ pub(super) async fn dial(
     let tcp = socket::prepare(tcp).map_err(|source| DialError::Connect { source })?;
     let connector = TlsConnector::from(config);
     let mut stream = connector.connect(name, tcp).await.map_err(|source| DialError::Tls { source })?;
-    let tls = stream.get_ref().1;
-    let session = TlsSession::new(tls.peer_certificates(), tls.export_keying_material([0; _], EXPORTER_LABEL, None));
-    let session = session.map_err(|source| DialError::Tls { source })?;
+
+    let (_, tls) = stream.get_ref();
+    let channel_binding = tls.export_keying_material([0; _], EXPORTER_LABEL, None);
+    let session =
+        TlsSession::new(tls.peer_certificates(), channel_binding).map_err(|source| DialError::Tls { source })?;
     let identity = handshake::initiate(&mut stream, local, purpose, &session).await?;
     Ok((identity, session, stream))
 }

@@ -141,7 +141,8 @@ impl Lane {
 
     pub(super) fn call(&self, request: &PeerRequest, class: TrafficClass, deadline: Instant, sink: ReplySink) {
         let now = clock::monotonic_now();
-        let mut call = Some(PendingCall { sink, deadline, sent: now, timed: is_read(request) });
+        // `enqueue` takes the call on success. A refused call stays here, so that its sink runs outside the lock.
+        let mut call = Some(PendingCall { sink, deadline, sent: now, samples_latency: is_read(request) });
         let result = self.with_queue(|queue| self.enqueue(queue, request, class, now, &mut call));
         debug_assert_eq!(result.is_ok(), call.is_none(), "a call is either queued or failed, so that it always ends");
 
@@ -180,8 +181,11 @@ impl Lane {
         let queued = queue.outgoing.len();
         let is_full = queued >= class_limit(limits.queued_bytes, class);
         // One client's large values must not fail the small requests of all others.
-        let takes_small = class == TrafficClass::Client && queued / 2 < limits.queued_bytes;
-        if queue.state.pending.len() >= class_limit(limits.in_flight, class) || (is_full && !takes_small) {
+        // A full queue therefore still takes small client calls, until it holds twice its limit.
+        let takes_small_calls = class == TrafficClass::Client && queued < limits.queued_bytes.saturating_mul(2);
+        let may_fit = !is_full || takes_small_calls;
+        let has_too_many_calls = queue.state.pending.len() >= class_limit(limits.in_flight, class);
+        if has_too_many_calls || !may_fit {
             return Err(CallError::QueueFull);
         }
 
@@ -190,7 +194,8 @@ impl Lane {
             return Err(CallError::TimedOut);
         }
 
-        // The ping shares the call's packet. A health report always comes with a current reading of the clock.
+        // A ping measures the peer's clock, and costs no extra packet when it is sent with a call. A request for a
+        // health report always gets one, so that the report comes with a current measurement.
         let is_report = matches!(request, PeerRequest::Report | PeerRequest::ReportChanged);
         let is_ping_due = is_report || queue.state.last_ping.is_none_or(|last| now >= last + CLOCK_PING_INTERVAL);
         if is_ping_due && self.pings_periodically() {
@@ -299,7 +304,8 @@ impl Lane {
         let deadline = clock::monotonic_now() + self.shared.limits.connect;
         let (found, session, stream) = clock::until(deadline, dial).await.unwrap_or(Err(DialError::TimedOut))?;
         if found.id != target.id {
-            // If nodes share a wildcard certificate, this may be another node that took over the address.
+            // Only the same name with a new id means that the peer has lost its data. With a wildcard certificate, a
+            // node of another name may have taken over the address.
             if found.name == target.name {
                 self.shared.report(PeerEvent::Replaced { expected: target.id, found: found.clone() });
             }
@@ -349,15 +355,15 @@ impl Lane {
         end
     }
 
-    /// Drives a connection and its replacements, until one ends.
+    /// Drives a connection until it ends, and replaces it with a new one whenever this node's credentials change.
     async fn drive(&self, mut dialed: DialedConnection) -> CloseReason {
         loop {
             let DialedConnection { stream, session, mut generation } = dialed;
-            let mut caller = ClientHandler::new(self);
+            let mut handler = ClientHandler::new(self);
             let purpose = self.purpose;
             let send_queue = self.send_queue.load_full();
             let mut running =
-                Box::pin(async move { connection::drive(stream, purpose, &send_queue, &mut caller).await });
+                Box::pin(async move { connection::drive(stream, purpose, &send_queue, &mut handler).await });
             let replacement = tokio::select! {
                 biased;
                 end = &mut running => return end,
@@ -366,7 +372,8 @@ impl Lane {
 
             let Some(replacement) = replacement else { return CloseReason::Distrusted };
             let Some(retired) = self.retire_queue() else { return CloseReason::Stopped };
-            // The old connection stays open for its pending calls, and counts as outdated until then.
+            // The old connection stays open for its pending calls. It holds `generation` meanwhile, so that the metrics
+            // count it as a connection with outdated credentials.
             self.shared.tasks.spawn("replaced peer connection", async move {
                 let _generation = generation;
                 tokio::select! {

@@ -38,6 +38,9 @@ use lane::Lane;
 /// The interval of timeout checks, and so the most that a timeout is late. One timer serves all calls of a connection.
 pub const TIMEOUT_SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The upper bound of [`PoolLimits::connections`].
+const MAX_CLIENT_LANES: usize = 4;
+
 /// The limits of a pool. A call that reaches one fails instead of waiting.
 #[derive(Debug, Clone)]
 pub struct PoolLimits {
@@ -151,7 +154,7 @@ impl PoolShared {
 /// One peer's connections and their shared state.
 #[derive(Clone)]
 struct PeerLanes {
-    facts: Arc<PeerShared>,
+    state: Arc<PeerShared>,
     lanes: Arc<[Arc<Lane>]>,
     bulk: Arc<Lane>,
 }
@@ -182,7 +185,7 @@ struct Counters {
 
 impl PeerLanes {
     fn start(address: PeerAddress, shared: &Arc<PoolShared>) -> Self {
-        let facts = Arc::new(PeerShared {
+        let state = Arc::new(PeerShared {
             address,
             up: AtomicUsize::new(0),
             is_monitored: AtomicBool::new(false),
@@ -191,10 +194,11 @@ impl PeerLanes {
             wall_clock: Mutex::default(),
             counters: Counters::default(),
         });
-        let lane = |purpose| Lane::start(Arc::clone(&facts), purpose, Arc::clone(shared));
-        let lanes = (0..shared.limits.connections.clamp(1, 4)).map(|_| lane(ConnectionPurpose::Clients)).collect();
+        let lane = |purpose| Lane::start(Arc::clone(&state), purpose, Arc::clone(shared));
+        let lane_count = shared.limits.connections.clamp(1, MAX_CLIENT_LANES);
+        let lanes = (0..lane_count).map(|_| lane(ConnectionPurpose::Clients)).collect();
         let bulk = lane(ConnectionPurpose::Bulk);
-        Self { facts, lanes, bulk }
+        Self { state, lanes, bulk }
     }
 
     fn all_lanes(&self) -> impl Iterator<Item = &Arc<Lane>> {
@@ -206,7 +210,7 @@ impl PeerLanes {
             TrafficClass::Hints | TrafficClass::Sync => &self.bulk,
             TrafficClass::Client | TrafficClass::Repair => match &*self.lanes {
                 [only] => only,
-                several => &several[self.facts.next_lane.fetch_add(1, Ordering::Relaxed) % several.len()],
+                several => &several[self.state.next_lane.fetch_add(1, Ordering::Relaxed) % several.len()],
             },
         }
     }
@@ -248,12 +252,12 @@ impl PeerPool {
         let mut after = BTreeMap::new();
         for address in desired {
             let id = address.id;
-            let kept = before.get(&id).filter(|peer| peer.facts.address == address).cloned();
+            let kept = before.get(&id).filter(|peer| peer.state.address == address).cloned();
             after.insert(id, kept.unwrap_or_else(|| PeerLanes::start(address, &self.shared)));
         }
 
         let is_kept = |id: &NodeId, peer: &PeerLanes| {
-            after.get(id).is_some_and(|current| Arc::ptr_eq(&current.facts, &peer.facts))
+            after.get(id).is_some_and(|current| Arc::ptr_eq(&current.state, &peer.state))
         };
         let dropped: Vec<PeerLanes> =
             before.iter().filter(|(id, peer)| !is_kept(id, peer)).map(|(_, peer)| peer.clone()).collect();
@@ -266,7 +270,7 @@ impl PeerPool {
     pub(crate) fn set_monitored(&self, monitored: &[NodeId]) {
         for (id, peer) in self.peers.load().iter() {
             let is_monitored = monitored.contains(id);
-            let was_monitored = peer.facts.is_monitored.swap(is_monitored, Ordering::Relaxed);
+            let was_monitored = peer.state.is_monitored.swap(is_monitored, Ordering::Relaxed);
             if is_monitored && !was_monitored {
                 peer.lanes.iter().for_each(|lane| lane.ping_now());
             }
@@ -323,7 +327,7 @@ impl PeerPool {
     /// Repeats the handshake with a peer on a temporary connection, to get a new report on this node's id. `request` is
     /// only a placeholder, and errors are ignored.
     pub async fn greet(&self, target: NodeId, request: &PeerRequest, deadline: Instant) {
-        let address = self.peers.load().get(&target).map(|peer| peer.facts.address.address.clone());
+        let address = self.peers.load().get(&target).map(|peer| peer.state.address.address.clone());
         if let Some(address) = address {
             drop(self.request_address(&address, request, deadline).await);
         }
@@ -337,24 +341,24 @@ impl PeerPool {
     /// Whether client calls to this peer can be sent now.
     #[must_use]
     pub fn is_connected(&self, peer: NodeId) -> bool {
-        self.peers.load().get(&peer).is_some_and(|peer| peer.facts.up.load(Ordering::Relaxed) > 0)
+        self.peers.load().get(&peer).is_some_and(|peer| peer.state.up.load(Ordering::Relaxed) > 0)
     }
 
     /// Returns a peer's recent read latency; `None` until there are enough samples.
     #[must_use]
     pub fn latency(&self, peer: NodeId) -> Option<PeerLatency> {
-        self.peers.load().get(&peer).and_then(|peer| peer.facts.latency.lock().latency())
+        self.peers.load().get(&peer).and_then(|peer| peer.state.latency.lock().latency())
     }
 
     /// Returns the round trip of the last ping, which is known even if the peer gets no reads.
     pub(crate) fn ping_round_trip(&self, peer: NodeId) -> Option<Duration> {
-        self.peers.load().get(&peer)?.facts.wall_clock.lock().last_round_trip
+        self.peers.load().get(&peer)?.state.wall_clock.lock().last_round_trip
     }
 
     /// Returns the time until a peer's clock has certainly reached `wall_micros`, or `None` if its clock is unknown.
     #[must_use]
     pub fn time_until(&self, peer: NodeId, wall_micros: u64) -> Option<Duration> {
-        let reading = self.peers.load().get(&peer)?.facts.wall_clock.lock().reading()?;
+        let reading = self.peers.load().get(&peer)?.state.wall_clock.lock().reading()?;
         let remaining_micros = self.shared.clock_reference.until(reading, wall_micros, clock::monotonic_now());
         Some(Duration::from_micros(u64::try_from(remaining_micros).unwrap_or(0)))
     }
@@ -363,15 +367,15 @@ impl PeerPool {
     #[must_use]
     pub fn wall_clocks(&self) -> (ClockReading, Vec<(NodeId, ClockReading)>) {
         let peers = self.peers.load();
-        let reported = peers.iter().filter(|(_, peer)| peer.facts.up.load(Ordering::Relaxed) > 0);
-        let reported = reported.filter_map(|(id, peer)| Some((*id, peer.facts.wall_clock.lock().reading()?)));
+        let reported = peers.iter().filter(|(_, peer)| peer.state.up.load(Ordering::Relaxed) > 0);
+        let reported = reported.filter_map(|(id, peer)| Some((*id, peer.state.wall_clock.lock().reading()?)));
         (self.shared.clock_reference.local_reading(), reported.collect())
     }
 
     /// Returns the last reading of each peer's clock, including disconnected peers.
     #[must_use]
     pub fn remembered_clocks(&self) -> Vec<ClockReading> {
-        self.peers.load().values().filter_map(|peer| peer.facts.wall_clock.lock().reading()).collect()
+        self.peers.load().values().filter_map(|peer| peer.state.wall_clock.lock().reading()).collect()
     }
 
     /// Reads this node's wall clock, against the reference of the peers' readings.
@@ -381,7 +385,7 @@ impl PeerPool {
 
     /// Returns the last reading of a peer's clock, even if the peer is disconnected.
     pub(crate) fn last_clock_of(&self, node: NodeId) -> Option<ClockReading> {
-        self.peers.load().get(&node)?.facts.wall_clock.lock().reading()
+        self.peers.load().get(&node)?.state.wall_clock.lock().reading()
     }
 
     /// Pings all connected peers immediately, to report that this process is alive and its batch number.
@@ -392,7 +396,7 @@ impl PeerPool {
     /// Returns the counters of all peers, sorted by name.
     #[must_use]
     pub fn statistics(&self) -> Vec<PeerStatistics> {
-        let mut all: Vec<PeerStatistics> = self.peers.load().values().map(|peer| peer.facts.statistics()).collect();
+        let mut all: Vec<PeerStatistics> = self.peers.load().values().map(|peer| peer.state.statistics()).collect();
         all.sort_by(|left, right| left.name.cmp(&right.name));
         all
     }

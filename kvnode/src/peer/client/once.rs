@@ -19,6 +19,9 @@ use crate::peer::wire::{self, ConnectionPurpose, HelloRefusal, Malformed, TooLar
 use crate::peer::{PeerIdentity, PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
 
+/// The id of the only request on a temporary connection.
+const REQUEST_ID: u64 = 0;
+
 /// The failure of a request over a temporary connection.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestAddressError {
@@ -76,12 +79,13 @@ pub(super) async fn request(
 
         let mut out = BytesMut::new();
         let remaining = deadline.saturating_duration_since(clock::monotonic_now());
-        codec::put_request(&mut out, 0, remaining, TrafficClass::Sync, request)?;
+        codec::put_request(&mut out, REQUEST_ID, remaining, TrafficClass::Sync, request)?;
         stream.write_all(&out).await?;
         stream.flush().await?;
 
         let (reply, bytes) = read_reply(&mut stream).await?;
-        local.traffic.record(identity.id, 1, bytes);
+        let frames = 1;
+        local.traffic.record(identity.id, frames, bytes);
         // The reply has arrived, so a failed TLS shutdown does not matter.
         drop(stream.shutdown().await);
         Ok((identity, reply))
@@ -97,7 +101,7 @@ async fn read_reply(stream: &mut PeerStream) -> Result<(PeerReply, usize), Reque
     loop {
         while let Some(frame) = codec::take_frame(&mut incoming)? {
             match frame {
-                Frame::Reply { id: 0, body } => return Ok((wire::decode_reply(body)?, bytes)),
+                Frame::Reply { id: REQUEST_ID, body } => return Ok((wire::decode_reply(body)?, bytes)),
                 Frame::Pong { .. } => {}
                 _ => return Err(Malformed { what: "frame kind" }.into()),
             }

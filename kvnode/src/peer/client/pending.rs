@@ -13,7 +13,7 @@ pub(super) struct PendingCall {
     pub(super) deadline: Instant,
     pub(super) sent: Instant,
     /// Whether the call counts toward the peer's latency estimate.
-    pub(super) timed: bool,
+    pub(super) samples_latency: bool,
 }
 
 #[derive(Default)]
@@ -104,7 +104,7 @@ mod tests {
     use crate::runtime::clock;
 
     fn call(deadline: Instant) -> PendingCall {
-        PendingCall { sink: Box::new(|_| {}), deadline, sent: deadline, timed: false }
+        PendingCall { sink: Box::new(|_| {}), deadline, sent: deadline, samples_latency: false }
     }
 
     proptest! {

@@ -73,6 +73,7 @@ pub(super) fn decode_page(reader: &mut Reader) -> Result<FeedPage, Malformed> {
     let hints = reader.items(count, STAMP_BYTES + MIN_KEY_BYTES, what, |reader| {
         Ok(FeedEntry { stamp: decode_stamp(reader)?, key: decode_key(reader)? })
     })?;
+    // Only a filtered page skips entries, and `decode_confirmed_page` reads their number.
     Ok(FeedPage { after, first, hints, continues, skipped: 0 })
 }
 
@@ -105,8 +106,11 @@ pub(super) fn decode_confirmed_page(reader: &mut Reader) -> Result<ConfirmedPage
     page.skipped = reader.u16(what)?;
     let confirmed = Confirmed { epoch: EpochNumber(reader.u64(what)?), entries: reader.u64(what)? };
     let count = usize::from(reader.u8(what)?);
-    let records =
-        reader.items(count, 1 + MIN_RECORD_BYTES, what, |reader| Ok((reader.u8(what)?, decode_record(reader)?)))?;
+    let min_item_bytes = size_of::<u8>() + MIN_RECORD_BYTES;
+    let records = reader.items(count, min_item_bytes, what, |reader| {
+        let entry_index = reader.u8(what)?;
+        Ok((entry_index, decode_record(reader)?))
+    })?;
     Ok(ConfirmedPage { page, confirmed, records })
 }
 

@@ -35,7 +35,8 @@ pub(super) fn decode_roots(reader: &mut Reader) -> Result<Vec<(PartitionId, u64)
 
 pub(super) fn decode_digests(reader: &mut Reader) -> Result<Vec<(PartitionId, PartitionDigest)>, Malformed> {
     let count = usize::from(reader.u16(WHAT)?);
-    reader.items(count, 2 + 8 * SEGMENTS, WHAT, |reader| {
+    let item_bytes = size_of::<u16>() + SEGMENTS * size_of::<u64>();
+    reader.items(count, item_bytes, WHAT, |reader| {
         let partition = PartitionId(reader.u16(WHAT)?);
         let mut digest = PartitionDigest::default();
         for hash in &mut digest.0 {

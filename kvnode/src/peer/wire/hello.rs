@@ -139,6 +139,7 @@ pub fn encode_welcome(out: &mut BytesMut, welcome: &Welcome) {
             out.put_u8(ACCEPTED);
             out.put_u16(*version);
             put_body(out, hello);
+            // Optional fields are known by their position, so the list can only follow the sender's own process.
             if hello.process.is_some() {
                 put_other_processes(out, others);
             }
@@ -166,6 +167,7 @@ fn decode_welcome_fields(reader: &mut Reader) -> Result<Welcome, Malformed> {
         ACCEPTED => {
             let version = reader.u16("wire version")?;
             let hello = decode_body(reader)?;
+            // The list is optional and can only follow the sender's own process. An unreadable list counts as absent.
             let others =
                 if hello.process.is_some() { decode_other_processes(reader).unwrap_or_default() } else { Vec::new() };
             Ok(Welcome::Accepted { version, hello, others })
@@ -271,6 +273,7 @@ fn decode_body(reader: &mut Reader) -> Result<Hello, Malformed> {
         _ => return Err(Malformed { what: "purpose" }),
     };
     let identity = PeerIdentity { name: decode_name(reader)?, id };
+    // The hello of release 0.1.0 ends here, so a missing process is not an error.
     let process = decode_process(reader).ok();
     Ok(Hello { versions, cluster: has_cluster.then_some(cluster), identity, purpose, process })
 }
@@ -309,6 +312,7 @@ fn decode_refusal(reader: &mut Reader) -> Result<HelloRefusal, Malformed> {
         1 => HelloRefusal::Version { versions: reader.u16(what)?..=reader.u16(what)? },
         2 => HelloRefusal::Cluster { theirs: ClusterId::from_bits(reader.u128(what)?) },
         3 => HelloRefusal::Name,
+        // Release 0.1.0 does not say which process holds the id.
         4 => HelloRefusal::SameNode { holder: decode_other_process(reader).ok() },
         5 => HelloRefusal::NameTaken { theirs: NodeId::from_bits(reader.u128(what)?) },
         6 => HelloRefusal::Keyring,

@@ -49,8 +49,8 @@ pub(super) fn decode_proposal(reader: &mut Reader) -> Result<Proposal, Malformed
     let what = "proposal";
     let stamp = decode_stamp(reader)?;
     let count = reader.u64(what)?;
-    let length = reader.u8(what)?;
-    let decided = reader.items(usize::from(length), OUTCOME_BYTES, what, decode_outcome)?;
+    let decided_length = usize::from(reader.u8(what)?);
+    let decided = reader.items(decided_length, OUTCOME_BYTES, what, decode_outcome)?;
     Ok(Proposal { stamp, count, decided, record: decode_optional_record(reader)? })
 }
 

@@ -91,7 +91,9 @@ pub(super) fn decode_optional_value(reader: &mut Reader) -> Result<Option<Value>
     if flags == 0 {
         return Ok(None);
     }
-    if flags & HAS_VALUE == 0 || flags & !(HAS_VALUE | HAS_EXPIRY | HAS_CONTENT_TYPE) != 0 {
+    let has_value = flags & HAS_VALUE != 0;
+    let has_unknown_flags = flags & !(HAS_VALUE | HAS_EXPIRY | HAS_CONTENT_TYPE) != 0;
+    if has_unknown_flags || !has_value {
         return Err(Malformed { what });
     }
     let expires_at = if flags & HAS_EXPIRY == 0 { None } else { Some(reader.u64(what)?) };

@@ -47,6 +47,11 @@ const RELAY: u8 = 29;
 /// The tag of an omitted reply inside [`MANY`].
 const LEFT_OUT: u8 = 0;
 
+/// The shortest reply is only a tag.
+const MIN_REPLY_BYTES: usize = 1;
+/// Room for the lengths, stamp, expiry and content type of a typical scanned record.
+const ITEM_OVERHEAD_BYTES: usize = 96;
+
 fn failure_number(kind: FailureKind) -> u8 {
     match kind {
         FailureKind::QuorumUnavailable => 1,
@@ -173,7 +178,7 @@ fn decode_reply_batch(reader: &mut Reader) -> Result<PeerReply, Malformed> {
         LEFT_OUT => Ok(None),
         tag => decode_register(reader, tag).map(Some),
     };
-    reader.items(count, 1, what, reply).map(PeerReply::Many)
+    reader.items(count, MIN_REPLY_BYTES, what, reply).map(PeerReply::Many)
 }
 
 fn put_opaque(out: &mut BytesMut, tag: u8, body: &[u8]) {
@@ -287,8 +292,10 @@ fn decode_failure(reader: &mut Reader) -> Result<OperationFailure, Malformed> {
 }
 
 fn put_scan_reply(out: &mut BytesMut, items: &[(Key, Record)], more: bool) -> Result<(), TooLarge> {
-    // Growing step by step would copy a large page twice. The constant covers a usual stamp, expiry and content type.
-    out.reserve(items.iter().map(|(key, record)| key.as_bytes().len() + record.value_bytes() + 96).sum());
+    // The space is reserved at once, because growing step by step would copy a large page twice.
+    let item_sizes =
+        items.iter().map(|(key, record)| key.as_bytes().len() + record.value_bytes() + ITEM_OVERHEAD_BYTES);
+    out.reserve(item_sizes.sum());
     out.put_u8(SCANNED);
     out.put_u8(u8::from(more));
     out.put_u32(u32::try_from(items.len()).map_err(|_| TooLarge { what: "list of items" })?);

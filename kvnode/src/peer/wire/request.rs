@@ -46,6 +46,8 @@ const CONFIRMED_CHANGES: u8 = 23;
 const RELAY: u8 = 29;
 const REPORT_CHANGED: u8 = 30;
 
+const PARTITION_BYTES: usize = 2;
+
 /// Appends a request. On error `out` holds a partial message, which the caller must truncate.
 pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
     match request {
@@ -289,7 +291,7 @@ fn decode_write_many(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
     if count > MAX_WRITE_MANY {
         return Err(Malformed { what });
     }
-    let records = reader.items(count, 2 + MIN_KEY_BYTES + MIN_RECORD_BYTES, what, |reader| {
+    let records = reader.items(count, PARTITION_BYTES + MIN_KEY_BYTES + MIN_RECORD_BYTES, what, |reader| {
         Ok((decode_partition(reader)?, decode_key(reader)?, decode_record(reader)?))
     })?;
     Ok(PeerRequest::WriteMany { epoch, records })
@@ -316,7 +318,7 @@ fn decode_scan(reader: &mut Reader) -> Result<ScanRequest, Malformed> {
     let count = usize::from(reader.u16(what)?);
     Ok(ScanRequest {
         epoch,
-        partitions: reader.items(count, 2, what, decode_partition)?,
+        partitions: reader.items(count, PARTITION_BYTES, what, decode_partition)?,
         start: reader.u16_bytes("start of a range")?,
         end: reader.u16_bytes("end of a range")?,
         limit: reader.u32("limit")?,

@@ -106,6 +106,8 @@ pub enum UpdateMessage {
 }
 
 impl UpdateMessage {
+    /// Encodes the message. The `TIMED_` and `MARKED_` tags announce appended fields, which hold the times at which
+    /// requests were issued. Without those fields, a message keeps its older tag and layout.
     pub fn encode(&self) -> Result<Bytes, TooLarge> {
         let mut bytes = BytesMut::with_capacity(128);
         let out = &mut bytes;
@@ -159,7 +161,8 @@ impl UpdateMessage {
         Ok(bytes.freeze())
     }
 
-    /// Decodes a message, and rejects trailing bytes.
+    /// Decodes a message, and rejects trailing bytes. A `TIMED_` or `MARKED_` message has the layout of the plain one,
+    /// followed by the times at which requests were issued.
     pub fn decode(body: Bytes) -> Result<Self, Malformed> {
         let what = "update message";
         decode_all(body, |reader| match reader.u8(what)? {
@@ -174,8 +177,8 @@ impl UpdateMessage {
                 Ok(Self::Run(ForwardedWrite { until, epoch: EpochNumber(epoch), key, consistency, work }))
             }
             tag @ (DONE | CONTENDED_DONE) => {
-                let verdict = UpdateResult::decode(&mut &reader.take(UpdateResult::BYTES, what)?[..])
-                    .ok_or(Malformed { what })?;
+                let result_bytes = reader.take(UpdateResult::BYTES, what)?;
+                let verdict = UpdateResult::decode(&mut &result_bytes[..]).ok_or(Malformed { what })?;
                 let acked = decode_list(reader, MIN_NAME_BYTES, decode_name)?;
                 Ok(if tag == DONE { Self::Done(verdict, acked) } else { Self::ContendedDone(verdict, acked) })
             }
@@ -249,7 +252,10 @@ fn decode_queued_write(reader: &mut Reader) -> Result<QueuedWrite, Malformed> {
         REPLACE => UpdateEffect::Replace(decode_optional_value(reader)?.ok_or(Malformed { what })?),
         _ => return Err(Malformed { what }),
     };
-    let expires_at = Some(reader.u64(what)?).filter(|at| *at > 0);
+    let expires_at = match reader.u64(what)? {
+        0 => None,
+        micros => Some(micros),
+    };
     let name = decode_update_id(reader)?;
     let condition = if reader.bool(what)? { Some(decode_condition(reader)?) } else { None };
     Ok(QueuedWrite::Update(AtomicUpdate { name, issued: None, condition, effect, expires_at }))

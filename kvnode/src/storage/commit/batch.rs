@@ -92,8 +92,8 @@ pub(in crate::storage) struct BatchBuilder<'a> {
 }
 
 impl<'a> BatchBuilder<'a> {
-    /// Creates an empty batch. `now_micros` is the wall time, for hint ages, and `marks` the previous batch's mark
-    /// count.
+    /// Creates an empty batch. `now_micros` is the wall time, for hint ages, and `marks` the number of times
+    /// that this process has marked a partition as dirty.
     pub(in crate::storage) fn new(
         store: &'a dyn Store,
         ledger: &'a HintLedger,
@@ -128,9 +128,7 @@ impl<'a> BatchBuilder<'a> {
     pub(in crate::storage) fn add(&mut self, mutation: &Mutation) -> Result<MutationOutcome, WriteError> {
         let outcome = match mutation {
             Mutation::Write(write) => self.merge(write),
-            Mutation::WriteMany(writes) => {
-                writes.iter().try_fold(MutationOutcome::Durable, |all, write| Ok(all.and(self.merge(write)?)))
-            }
+            Mutation::WriteMany(writes) => self.merge_all(writes),
             Mutation::Hint { target, partition, record } => self.add_hint(*target, *partition, record),
             Mutation::RemoveHints { target, delivered } => self.remove_hints(*target, delivered),
             Mutation::MarkDirty { target, partition } => Ok(self.mark_dirty(*target, *partition)),
@@ -149,22 +147,36 @@ impl<'a> BatchBuilder<'a> {
         outcome
     }
 
+    fn merge_all(&mut self, writes: &[EncodedRecord]) -> Result<MutationOutcome, WriteError> {
+        let mut combined = MutationOutcome::Durable;
+        for write in writes {
+            combined = combined.and(self.merge(write)?);
+        }
+        Ok(combined)
+    }
+
+    /// Adds independent requests, and stores the reply to each in `replies`.
     fn add_requests(&mut self, parts: &[RequestPart], replies: &Replies) -> MutationOutcome {
         let mut combined = MutationOutcome::Durable;
-        let reply_to = |part: &RequestPart| {
+        let mut part_replies = Vec::with_capacity(parts.len());
+        for part in parts {
             let result = match part {
                 RequestPart::Write(write) => self.merge(write).map(|outcome| (ReplicaReply::Written, outcome)),
                 RequestPart::Vote(vote) => self.vote(vote),
                 RequestPart::Decide(vote) => self.decide(vote),
             };
-            // A part that failed may have left a change in the batch.
-            combined = combined.and(result.as_ref().map_or(MutationOutcome::InBatch, |(_, outcome)| *outcome));
+            let outcome = match &result {
+                Ok((_, outcome)) => *outcome,
+                // A part that failed may have left a change in the batch.
+                Err(_) => MutationOutcome::InBatch,
+            };
+            combined = combined.and(outcome);
             if matches!(result, Err(WriteError::Damaged)) {
                 self.effects.corrupt += 1;
             }
-            result.map(|(reply, _)| reply)
-        };
-        *replies.lock() = parts.iter().map(reply_to).collect();
+            part_replies.push(result.map(|(reply, _)| reply));
+        }
+        *replies.lock() = part_replies;
         combined
     }
 
@@ -192,16 +204,17 @@ impl<'a> BatchBuilder<'a> {
     /// Stores a record unless its row already has the same or a higher stamp.
     fn merge(&mut self, write: &EncodedRecord) -> Result<MutationOutcome, WriteError> {
         let before = self.stored(&write.row)?;
-        let restores = write.restores_erased && before.is_some_and(|stored| write.version.is_erased_in(stored.version));
-        if !restores && before.is_some_and(|stored| stored.version.stamp >= write.version.stamp) {
-            return Ok(if self.changed_rows.contains_key(&write.row) {
-                MutationOutcome::InBatch
-            } else {
-                MutationOutcome::Durable
-            });
+        let is_superseded = before.is_some_and(|stored| stored.version.stamp >= write.version.stamp);
+        // An expired value is erased by a tombstone with the same stamp. If that happened too early, a write may ask to
+        // put the value back.
+        let restores_value =
+            write.restores_erased && before.is_some_and(|stored| write.version.is_erased_in(stored.version));
+        if is_superseded && !restores_value {
+            let awaits_sync = self.changed_rows.contains_key(&write.row);
+            return Ok(if awaits_sync { MutationOutcome::InBatch } else { MutationOutcome::Durable });
         }
 
-        // After the comparison: a read may need a full replica to confirm a record that it already has.
+        // Disk space is charged only now, so that a replica with a full disk can still confirm a record that it has.
         if write.version.is_value {
             self.spend(write.size())?;
         }
@@ -212,7 +225,9 @@ impl<'a> BatchBuilder<'a> {
 
         let is_conditional = write.version.stamp.rmw > 0;
         if is_conditional {
-            self.settle(write, before.is_none())?;
+            // The Paxos proposal for this write no longer needs its own copy of the value.
+            let is_new_key = before.is_none();
+            self.settle(write, is_new_key)?;
         }
         Ok(MutationOutcome::InBatch)
     }
@@ -225,6 +240,7 @@ impl<'a> BatchBuilder<'a> {
         Ok(())
     }
 
+    /// Stores a write that `target` has missed. If it does not fit, its whole partition is marked for repair instead.
     fn add_hint(
         &mut self,
         target: NodeId,
@@ -236,7 +252,8 @@ impl<'a> BatchBuilder<'a> {
             return Ok(MutationOutcome::Durable);
         }
 
-        if !self.allowance.takes_hints || !self.allowance.spend(hint.size()) {
+        let fits_on_disk = self.allowance.takes_hints && self.allowance.spend(hint.size());
+        if !fits_on_disk {
             return Ok(self.mark_dirty(target, partition));
         }
 
@@ -248,7 +265,8 @@ impl<'a> BatchBuilder<'a> {
         if let Some(replaced) = before {
             new_counts.subtract(replaced.size);
         }
-        if counts.would_exceed(limits, 0, now) || new_counts.would_exceed(limits, size, now) {
+        let is_already_over_limit = counts.would_exceed(limits, 0, now);
+        if is_already_over_limit || new_counts.would_exceed(limits, size, now) {
             return Ok(self.mark_dirty(target, partition));
         }
 
@@ -263,6 +281,7 @@ impl<'a> BatchBuilder<'a> {
         Ok(MutationOutcome::InBatch)
     }
 
+    /// Removes delivered hints. A row with another stamp stays, because it holds a newer write that is not delivered.
     fn remove_hints(&mut self, target: NodeId, delivered: &[(Bytes, Stamp)]) -> Result<MutationOutcome, WriteError> {
         for (row, stamp) in delivered {
             if let Some(stored) = self.stored(row)?.filter(|stored| stored.version.stamp == *stamp) {
@@ -273,22 +292,32 @@ impl<'a> BatchBuilder<'a> {
         Ok(MutationOutcome::InBatch)
     }
 
+    /// Records that `target` needs a repair of `partition`, because it has missed writes for which there are no hints.
     fn mark_dirty(&mut self, target: NodeId, partition: PartitionId) -> MutationOutcome {
-        // Mark numbers are never reused, even once all is clean, so a delayed `clear_dirty` cannot match a newer mark.
+        // Every mark gets a new number, by which `clear_dirty` notices a mark that was made during the repair.
         self.effects.marks += 1;
-        let marks = self.effects.marks;
+        let mark_number = self.effects.marks;
         let hints = self.target(target);
-        hints.marks = marks;
+        hints.marks = mark_number;
         if hints.dirty.insert(partition) {
+            // Only the presence of the row matters.
             self.batch.put(keyspace::dirty_row(target, partition), Bytes::from_static(&[1]));
         }
         MutationOutcome::InBatch
     }
 
-    fn clear_dirty(&mut self, target: NodeId, partition: PartitionId, marks: u64) -> MutationOutcome {
+    /// Clears a partition's dirty mark after a repair, unless the target got another mark since the caller read
+    /// `seen_mark`. The repair may have missed the write behind that mark.
+    fn clear_dirty(&mut self, target: NodeId, partition: PartitionId, seen_mark: u64) -> MutationOutcome {
         let hints = self.target(target);
-        if hints.marks == marks && hints.dirty.remove(&partition) {
+        if hints.marks != seen_mark {
+            return MutationOutcome::InBatch;
+        }
+
+        let was_dirty = hints.dirty.remove(&partition);
+        if was_dirty {
             if hints.dirty.is_empty() {
+                // `finish` removes the target's counter row only if all its fields are zero.
                 hints.marks = 0;
             }
             self.batch.remove(keyspace::dirty_row(target, partition));
@@ -323,17 +352,19 @@ impl<'a> BatchBuilder<'a> {
         Ok(MutationOutcome::InBatch)
     }
 
-    /// Replaces expired values with tombstones of the same stamp, so other replicas see no change. A value with
-    /// unsettled votes is kept, because reads settle the votes of an expired value but not those of a tombstone.
+    /// Replaces expired values with tombstones of the same stamp, so other replicas see no change.
     fn reclaim_expired(&mut self, rows: &[Bytes], expired_by: u64) -> Result<MutationOutcome, WriteError> {
         for row in rows {
             let Some(stored) = self.stored(row)?.filter(|stored| stored.version.ended_by(expired_by)) else { continue };
+            // A conditional write on this value may be half finished. A read completes it if it finds the expired
+            // value, but not if it finds a tombstone.
             if self.has_unsettled_votes(row, stored.version.stamp) && Safeguard::UnsettledValuesStay.is_on() {
                 continue;
             }
             if Safeguard::ExpiryKeepsStamp.is_on() {
                 self.replace_with_tombstone(row, stored);
             } else {
+                // Only tests get here. Without a tombstone, an older value from another replica could come back.
                 self.remove(row, stored);
             }
         }
@@ -396,9 +427,9 @@ impl<'a> BatchBuilder<'a> {
 
         let is_first_change = self.changed_rows.insert(row.clone(), after).is_none();
         if is_first_change {
-            // `finish` fills in `after`, because the row may change again in this batch.
-            let before = before.map_or(0, |stored| stored.fingerprint);
-            self.effects.changes.push(HeadChange { row: row.clone(), before, after: 0 });
+            // An absent row has the fingerprint 0. `finish` fills in `after`, because the row may change again.
+            let old_fingerprint = before.map_or(0, |stored| stored.fingerprint);
+            self.effects.changes.push(HeadChange { row: row.clone(), before: old_fingerprint, after: 0 });
         }
     }
 

@@ -17,7 +17,7 @@ use crate::peer::{CallError, PeerReply};
 use crate::runtime::clock;
 
 /// How often an idle bulk connection is pinged. Anti-entropy's requests come sooner, and make the ping unnecessary.
-const IDLE_TICK: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// A bulk connection closes after this long without a call. Ring changes open one to every node.
 const UNUSED_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pings of unmonitored peers wait for a multiple of this, so that several share a wake-up.
@@ -28,13 +28,14 @@ const BULK_SILENCE_FACTOR: u32 = 5;
 /// Maximum number of outstanding pings.
 const MAX_PINGS: usize = 16;
 
-/// Queues a ping, which reports this process's batch number and requests the peer's wall clock.
+/// Queues a ping, which requests the peer's wall clock. Its payload tells the peer how far this node's store has
+/// advanced, and is 0 if this process has no verified claim to its node id.
 pub(super) fn ping(queue: &mut SendQueueState<LaneState>, shared: &PoolShared, now: Instant) {
     queue.state.last_ping = Some(now);
     if queue.state.pings.len() < MAX_PINGS {
-        let number = shared.local.claim().map_or(0, NodeIdClaim::ping_payload);
-        queue.state.pings.push_back((now, number));
-        codec::put_ping(&mut queue.outgoing, number);
+        let payload = shared.local.claim().map_or(0, NodeIdClaim::ping_payload);
+        queue.state.pings.push_back((now, payload));
+        codec::put_ping(&mut queue.outgoing, payload);
     }
 }
 
@@ -57,7 +58,7 @@ pub(super) struct ClientHandler {
     closes_when_unused: bool,
     /// The pong payloads received in this poll.
     pongs: Vec<u64>,
-    silence: Duration,
+    silence_timeout: Duration,
     /// The replies received in this poll, which are delivered together.
     replies: Vec<(u64, PeerReply)>,
     /// The time since which a call, ping or write has been outstanding without interruption.
@@ -74,7 +75,7 @@ impl ClientHandler {
             pings_periodically: lane.pings_periodically(),
             closes_when_unused: is_bulk,
             pongs: Vec::new(),
-            silence: if is_bulk { BULK_SILENCE_FACTOR * silence } else { silence },
+            silence_timeout: if is_bulk { BULK_SILENCE_FACTOR * silence } else { silence },
             replies: Vec::new(),
             waiting_since: None,
         }
@@ -86,7 +87,7 @@ impl ClientHandler {
             send_queue.with(|queue| (queue.state.pending.take_expired(now), !queue.state.pending.is_empty()));
         add_to_counter(&self.peer.counters.timed_out, expired.len());
         for call in expired {
-            if call.timed {
+            if call.samples_latency {
                 self.peer.latency.lock().record(now - call.sent);
             }
             (call.sink)(Err(CallError::TimedOut));
@@ -118,16 +119,25 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         }
 
         add_to_counter(&self.peer.counters.replies, self.replies.len());
-        let take = |queue: &mut SendQueueState<LaneState>| {
-            let replies = self.replies.drain(..);
-            replies.filter_map(|(id, reply)| Some((queue.state.pending.take(id)?, reply))).collect::<Vec<_>>()
-        };
-        let done = send_queue.with(take);
+        let answered = send_queue.with(|queue| {
+            let mut answered = Vec::new();
+            for (id, reply) in self.replies.drain(..) {
+                // The reply to a call that has already timed out is dropped.
+                if let Some(call) = queue.state.pending.take(id) {
+                    answered.push((call, reply));
+                }
+            }
+            answered
+        });
 
         let mut latency = self.peer.latency.lock();
-        done.iter().filter(|(call, _)| call.timed).for_each(|(call, _)| latency.record(now - call.sent));
+        for (call, _) in &answered {
+            if call.samples_latency {
+                latency.record(now - call.sent);
+            }
+        }
         drop(latency);
-        for (call, reply) in done {
+        for (call, reply) in answered {
             (call.sink)(Ok(reply));
         }
     }
@@ -137,44 +147,47 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         false
     }
 
+    /// Expires calls, sends a due ping and closes an unused or silent connection. Returns the delay to the next tick.
     fn tick(
         &mut self,
         send_queue: &SendQueue<LaneState>,
-        progress: ConnectionActivity,
+        activity: ConnectionActivity,
     ) -> Result<Duration, CloseReason> {
-        let ConnectionActivity { now, received, blocked_since } = progress;
+        let ConnectionActivity { now, received, blocked_since } = activity;
         // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
-        let sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
-        let busy = self.end_expired(send_queue, now) || blocked_since.is_some();
+        let until_next_sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
+        let has_pending_calls = self.end_expired(send_queue, now);
+        let is_busy = has_pending_calls || blocked_since.is_some();
 
         if self.closes_when_unused && send_queue.with(|queue| make_dormant_if_unused(queue, now)) {
             return Err(CloseReason::Unused);
         }
 
         let (ping_at, awaits_pong) = send_queue.with(|queue| {
-            let ping_at = self.next_ping_at(queue.state.last_ping, progress);
+            let ping_at = self.next_ping_at(queue.state.last_ping, activity);
             if now >= ping_at {
                 ping(queue, &self.shared, now);
             }
             (ping_at, !queue.state.pings.is_empty())
         });
 
-        if !busy && !awaits_pong {
+        let is_waiting_for_peer = is_busy || awaits_pong;
+        if !is_waiting_for_peer {
             self.waiting_since = None;
             return Ok(ping_at - now);
         }
 
         let since = *self.waiting_since.get_or_insert(now);
-        let quiet = now - since.max(received);
-        if quiet >= self.silence {
-            return Err(CloseReason::Silent(quiet));
+        let silent_for = now - since.max(received);
+        if silent_for >= self.silence_timeout {
+            return Err(CloseReason::Silent(silent_for));
         }
 
         // A slow call is no sign of a dead peer, so a ping gives the peer a chance to respond before the timeout.
-        if quiet >= self.silence / 2 && !awaits_pong {
+        if silent_for >= self.silence_timeout / 2 && !awaits_pong {
             send_queue.with(|queue| ping(queue, &self.shared, now));
         }
-        Ok(sweep)
+        Ok(until_next_sweep)
     }
 
     fn busy_tick(&self) -> Option<Duration> {
@@ -186,13 +199,14 @@ impl ClientHandler {
     fn next_ping_at(&self, last_ping: Option<Instant>, activity: ConnectionActivity) -> Instant {
         if !self.pings_periodically {
             let last_activity = last_ping.unwrap_or(activity.received).max(activity.received);
-            return last_activity + IDLE_TICK;
+            return last_activity + KEEPALIVE_INTERVAL;
         }
 
         match last_ping {
             None => activity.now,
             Some(last) if self.peer.is_monitored.load(Ordering::Relaxed) => last + CLOCK_PING_INTERVAL,
             Some(last) => {
+                // Unmonitored peers are pinged less often. The time is rounded up, so that several share a wake-up.
                 let due = last + idle_ping_interval(self.shared.peer_count.load(Ordering::Relaxed));
                 due + self.shared.clock_reference.until_multiple_of(IDLE_PING_ALIGNMENT, due)
             }
@@ -203,10 +217,12 @@ impl ClientHandler {
     fn note_clock(&mut self, send_queue: &SendQueue<LaneState>) {
         let now = clock::monotonic_now();
         for pong_payload in self.pongs.drain(..) {
+            // Pongs arrive in the order of their pings.
             let Some((sent, ping_payload)) = send_queue.with(|queue| queue.state.pings.pop_front()) else { continue };
             // A pong that only echoes the ping carries no time.
             if pong_payload != ping_payload {
-                self.peer.wall_clock.lock().record(self.shared.clock_reference.reading(pong_payload, sent, now), now);
+                let reading = self.shared.clock_reference.reading(pong_payload, sent, now);
+                self.peer.wall_clock.lock().record(reading, now);
             }
         }
     }
