@@ -84,6 +84,7 @@ pub fn explain(id: &str) -> Result<Explanation, Vec<&'static str>> {
     find(id, &explanations())
 }
 
+/// Returns the check with this id, or else the most similar ids as suggestions.
 fn find(id: &str, all: &[Explanation]) -> Result<Explanation, Vec<&'static str>> {
     if let Some(known) = all.iter().find(|check| check.id.eq_ignore_ascii_case(id)) {
         return Ok(*known);
@@ -91,7 +92,8 @@ fn find(id: &str, all: &[Explanation]) -> Result<Explanation, Vec<&'static str>>
     let query = id.to_ascii_uppercase();
     let mut similar: Vec<(usize, &'static str)> =
         all.iter().map(|check| (strsim::levenshtein(&query, check.id), check.id)).collect();
-    similar.retain(|(distance, known)| *distance <= MAX_EDIT_DISTANCE || (query.len() > 1 && known.contains(&query)));
+    let is_part_of = |known: &str| query.len() > 1 && known.contains(&query);
+    similar.retain(|(distance, known)| *distance <= MAX_EDIT_DISTANCE || is_part_of(known));
     similar.sort_unstable();
     Err(similar.into_iter().map(|(_, id)| id).take(MAX_SUGGESTIONS).collect())
 }

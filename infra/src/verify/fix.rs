@@ -101,12 +101,10 @@ fn add_dependent_steps(drift: &Plan, chosen: &mut BTreeSet<StepId>) {
         let keys: BTreeSet<&ResourceKey> = chosen.iter().map(|index| &drift.steps[*index].key).collect();
         let follows_from_chosen = |index: &StepId| {
             let step = &drift.steps[*index];
-            keys.contains(&step.key)
-                || (is_not_deletion(index)
-                    && step
-                        .after
-                        .iter()
-                        .any(|prerequisite| chosen.contains(prerequisite) && is_not_deletion(prerequisite)))
+            let is_for_chosen_resource = keys.contains(&step.key);
+            let waits_for_chosen_step =
+                step.after.iter().any(|prerequisite| chosen.contains(prerequisite) && is_not_deletion(prerequisite));
+            is_for_chosen_resource || (is_not_deletion(index) && waits_for_chosen_step)
         };
         let dependents: Vec<StepId> = (0..drift.steps.len())
             .filter(|index| !chosen.contains(index))

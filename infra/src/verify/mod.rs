@@ -100,7 +100,8 @@ pub fn verify(
     };
 
     for check in checks::all().filter(is_selected) {
-        // If the cluster does not exist, only that is reported.
+        // A selected check that cannot apply is listed as skipped. If the cluster does not exist, that is every check
+        // but the one that reports its absence.
         let should_run = (!is_cluster_absent && checks::vpc_owner::is_check_applicable(check, network))
             || checks::is_always_run(check);
         let (outcome, found) = if should_run { run(check, &context) } else { (CheckOutcome::Skipped, Vec::new()) };
@@ -130,6 +131,7 @@ fn trace_witnesses(context: &CheckContext<'_>, findings: &mut [Finding]) {
         witness.arrives = delivery.as_ref().map(|delivery| witness.passes && delivery.is_ok());
         witness.stopped_by = match delivery {
             Some(Err(blocker)) => Some(blocker),
+            // The trace found no obstacle, but the check did, so the resource that the finding blames is named.
             Some(Ok(())) if !witness.passes => because.first().cloned(),
             _ => None,
         };
@@ -156,6 +158,8 @@ fn run(check: &Check, context: &CheckContext<'_>) -> (CheckOutcome, Vec<Finding>
         return (CheckOutcome::Unknown, unobserved);
     }
     let surroundings = &context.snapshot.surroundings;
+
+    // A query that failed was reported above. One that the snapshot never made only skips the check.
     let lacks_data = check.queries.iter().any(|query| !surroundings.was_taken(*query));
     if lacks_data {
         return (CheckOutcome::Skipped, Vec::new());

@@ -24,6 +24,8 @@ use crate::resource::{Direction, SHARED_TAG, Spec};
 const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
 /// The service name of CloudWatch, which nodes call only if the cluster has alerts.
 const CLOUDWATCH: &str = "monitoring";
+/// AWS's notation for all protocols in a rule.
+const ANY_PROTOCOL: &str = "-1";
 const HTTPS_PORT: u16 = 443;
 
 /// Traffic that is blocked, or that cannot be traced to its destination.
@@ -50,6 +52,7 @@ impl std::fmt::Display for TrafficObstacle {
 
 type PathResult = Result<(), Box<TrafficObstacle>>;
 
+/// Fails a path that the resource `by` certainly blocks. [`find_traffic_obstacles`] fills in the name of the flow.
 fn blocked(by: &str, what: String, packets: &PacketSet) -> PathResult {
     Err(Box::new(TrafficObstacle {
         flow: String::new(),
@@ -60,6 +63,7 @@ fn blocked(by: &str, what: String, packets: &PacketSet) -> PathResult {
     }))
 }
 
+/// Fails a path that cannot be followed beyond `by`. [`find_traffic_obstacles`] fills in the name of the flow.
 fn untraceable(by: &str, what: String, packets: &PacketSet) -> PathResult {
     Err(Box::new(TrafficObstacle {
         flow: String::new(),
@@ -311,6 +315,7 @@ impl OwnerVpc<'_> {
     }
 
     fn check_internal_path(&self, from: &str, to: &str, block: &PacketBlock) -> PathResult {
+        // Traffic within one subnet passes no ACL and no route.
         if from == to {
             return Ok(());
         }
@@ -329,7 +334,7 @@ impl OwnerVpc<'_> {
 
     fn check_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
         let is_service = |name: &str| name.ends_with(&format!(".{service}"));
-        let (table, resolved) = self.routes(subnet);
+        let (_, resolved) = self.routes(subnet);
 
         // An endpoint takes precedence over the default route, through its own routes or through private DNS.
         for found in self.0 {
@@ -338,6 +343,7 @@ impl OwnerVpc<'_> {
                     let endpoint_routes =
                         resolved.iter().filter(|route| route.target == NextHop::Other(found.id.clone()));
                     let blocks: Vec<IpNet> = endpoint_routes.map(|route| route.destination).collect();
+                    // A gateway endpoint serves only the subnets whose table has routes to it.
                     if !blocks.is_empty() {
                         return self.check_acl_round_trip(
                             subnet,
@@ -360,12 +366,20 @@ impl OwnerVpc<'_> {
             }
         }
 
-        // Without an endpoint, the nodes call a public address of the service.
+        self.check_public_service_path(subnet, nodes, service)
+    }
+
+    /// Follows the nodes' calls to a public address of a service for which no endpoint is visible.
+    fn check_public_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
+        let (table, resolved) = self.routes(subnet);
         let block = tcp_block(nodes, &[IpAddr::V4(SAMPLE_INTERNET_HOST).into()], HTTPS_PORT);
         let route = resolved.iter().find(|route| !route.packets.intersection(&to_packet_set(&block)).is_empty());
-        let is_remote = |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !id.starts_with("vpce-"));
-        let may_hide_endpoint =
-            self.0.iter().any(|found| found.tags.contains_key(SHARED_TAG)) || resolved.iter().any(is_remote);
+
+        // This account cannot see the endpoints of a VPC that is shared with it, nor those in a connected network.
+        let leads_to_other_network =
+            |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !id.starts_with("vpce-"));
+        let may_hide_endpoint = self.0.iter().any(|found| found.tags.contains_key(SHARED_TAG))
+            || resolved.iter().any(leads_to_other_network);
 
         match route.map(|route| &route.target) {
             None if may_hide_endpoint => untraceable(
@@ -402,6 +416,8 @@ impl OwnerVpc<'_> {
             );
         };
         self.check_acl_round_trip(&subnet, Direction::In, block)?;
+
+        // The gateway sends the packets on from its own subnet, and from any source port above 1023.
         let translated = PacketBlock { sources: self.subnet_cidrs(&subnet), ..block.clone() };
         from_high_ports(&translated)
             .iter()
@@ -425,9 +441,10 @@ impl OwnerVpc<'_> {
             _ => None,
         });
         let https = rules.filter(|rule| {
-            ["tcp", "-1"].contains(&rule.protocol.as_str())
+            ["tcp", ANY_PROTOCOL].contains(&rule.protocol.as_str())
                 && rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&i32::from(HTTPS_PORT)))
         });
+        // A rule whose source is not a CIDR block gives `None`.
         let blocks: Vec<Option<IpNet>> = https
             .map(|rule| match &rule.peer {
                 crate::resource::Peer::Cidr(cidr) => cidr.parse().ok(),

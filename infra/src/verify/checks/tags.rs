@@ -83,12 +83,13 @@ fn check_cluster_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
 /// Returns one finding for all resources whose `ManagedBy` differs from the rest, and one for all that lack it. kvctl
 /// never fixes the first, because only the user can choose between two engines.
 fn check_manager_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let owned = |owner| owner == DriftOwner::Check(check.id);
+    let is_for_this_check = |owner| owner == DriftOwner::Check(check.id);
     let mut untagged = Vec::new();
     let mut managed_by_others = Vec::new();
     let mut other_managers = BTreeSet::new();
     for kept in context.compared.kept.values() {
-        let Some(change) = owned_changes(context, kept, &owned).first().copied() else { continue };
+        // The only difference that this check reports is that of the `ManagedBy` tag.
+        let Some(change) = owned_changes(context, kept, &is_for_this_check).first().copied() else { continue };
         if kept.found.tags.contains_key(MANAGED_BY) {
             managed_by_others.push(kept);
             other_managers.insert(change.from.as_str());
@@ -121,7 +122,7 @@ fn check_manager_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
 /// traffic twice do not count.
 fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let keys = keys_by_id(context);
-    let owned = |duplicate: &&DuplicateResource<'_>| {
+    let is_for_this_check = |duplicate: &&DuplicateResource<'_>| {
         owners::duplicate_resource_owner(duplicate.found.kind()) == DriftOwner::Check(check.id)
     };
     let to_finding = |duplicate: &DuplicateResource<'_>| {
@@ -133,5 +134,6 @@ fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
         let subject = FindingSubject::named(found, &kept.name);
         Some(Finding { because: vec![found.id.clone()], ..check.finding(subject, &[format!("{key}/second")], &defect) })
     };
-    context.compared.seconds.iter().filter(owned).filter_map(to_finding).collect()
+    let duplicates = &context.compared.seconds;
+    duplicates.iter().filter(is_for_this_check).filter_map(to_finding).collect()
 }

@@ -119,8 +119,12 @@ impl Defect for GroupDefect<'_> {
             | Self::OpenTo { rules, .. }
             | Self::Dormant { rules, .. } => match rules.first {
                 [] => format!("revoke {}", join_with_commas(rules.ids)),
-                first => {
-                    format!("authorise {} first, then revoke {}", join_with_commas(first), join_with_commas(rules.ids))
+                replacements => {
+                    format!(
+                        "authorise {} first, then revoke {}",
+                        join_with_commas(replacements),
+                        join_with_commas(rules.ids)
+                    )
                 }
             },
             Self::Unreadable { .. } => "allow ec2:GetManagedPrefixListEntries, or revoke the rule".to_owned(),
@@ -157,6 +161,7 @@ fn describe(network: &Network, rule: &TrafficRule) -> String {
         ProtocolPorts::Tcp(ports) => format!("tcp/{ports}"),
         ProtocolPorts::Udp(ports) => format!("udp/{ports}"),
         ProtocolPorts::Icmp(PortRange::TOO_LARGE) => "path MTU discovery (icmp 3/4)".to_owned(),
+        // For ICMP, AWS puts the type in `from` and the code in `to`, and -1 means any.
         ProtocolPorts::Icmp(PortRange { from: -1, .. }) => "icmp".to_owned(),
         ProtocolPorts::Icmp(PortRange { from, to: -1 }) => format!("icmp {from}"),
         ProtocolPorts::Icmp(PortRange { from, to }) => format!("icmp {from}/{to}"),

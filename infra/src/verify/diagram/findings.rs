@@ -99,13 +99,15 @@ impl PacketPath {
                 .filter(|entry| matches!(entry.state, TrafficState::Allowed | TrafficState::Blocked));
             intended.any(|entry| has_port(entry, packet))
         };
+        // A blocked packet may be the reply to an intended request. The picture then shows that request.
         let is_reply = !witness.passes && !is_request(&packet) && is_request(&packet.reply());
         let request = if is_reply { packet.reply() } else { packet };
 
         let source = matrix.sources.iter().position(|source| source.packets.contains(&request))?;
-        let is_from_inside = matrix.sources[source].kind >= SourceKind::Vpc;
+        let is_from_inside = !matrix.sources[source].kind.is_outside_vpc();
         let leaves_vpc = !IpNet::V4(network.vpc()).contains(&request.destination);
-        // VPC endpoints share their subnets with the load balancer or the nodes.
+        // Blocked HTTPS from a node is a call to an AWS service. Its address cannot tell, because VPC endpoints share
+        // their subnets with the load balancer or the nodes.
         let calls_service =
             matrix.sources[source].kind == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS;
         let to = match receiver(request.destination, network, matrix) {
@@ -134,9 +136,12 @@ impl PacketPath {
 
 /// Returns the role that has an address, or that lives in its subnet.
 fn receiver(address: IpAddr, network: &Network, matrix: &TrafficMatrix) -> Option<Role> {
-    // The checks give members without an IPv6 address one that ends in their IPv4 address.
+    const DOCUMENTATION_PREFIX: [u16; 2] = [0x2001, 0xdb8];
+    const HOSTS_RESERVED_BY_AWS: usize = 3;
+
+    // For a member without IPv6, the checks embed its IPv4 address in the documentation prefix. This undoes that.
     let address = match address {
-        IpAddr::V6(address) if address.segments()[..2] == [0x2001, 0xdb8] => {
+        IpAddr::V6(address) if address.segments()[..2] == DOCUMENTATION_PREFIX => {
             let [.., a, b, c, d] = address.octets();
             IpAddr::from([a, b, c, d])
         }
@@ -148,8 +153,8 @@ fn receiver(address: IpAddr, network: &Network, matrix: &TrafficMatrix) -> Optio
         return Some(Role::LoadBalancer);
     }
 
-    // An address that AWS reserves stands for the members of a group that has none.
-    if network.vpc().hosts().take(3).any(|reserved| address == reserved) {
+    // The checks use reserved addresses as placeholders for empty groups, so no real receiver has one.
+    if network.vpc().hosts().take(HOSTS_RESERVED_BY_AWS).any(|reserved| address == reserved) {
         return None;
     }
     network.zones().iter().find_map(|zone| {
@@ -173,6 +178,7 @@ pub(super) fn add(
 ) {
     for NumberedFinding { finding, number, tone, is_placed, .. } in findings {
         if !is_placed && let Some(key) = resource_key(finding, inventory) {
+            // A part has room for one number, so it keeps that of its first finding.
             for part in parts_of(scene, inventory.network, key).into_iter().filter(|part| part.finding.is_none()) {
                 part.tone = *tone;
                 part.finding = Some(*number);

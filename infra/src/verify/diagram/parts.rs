@@ -118,6 +118,7 @@ impl<'a> Inventory<'a> {
             ..Zone::default()
         };
 
+        // Only an existing VPC has subnet ids in the specification. Its gateways are the owner's and are not drawn.
         if let Some((private, public)) = self.network.subnet_ids(zone) {
             drawn.private = self.existing_subnet(SubnetTier::Private, zone, private);
             if public != private {
@@ -134,6 +135,7 @@ impl<'a> Inventory<'a> {
             if self.network.gateway_zone(zone) == zone {
                 drawn.gateway = Some(self.resource("NAT gateway", Kind::NatGateway, zone.name.as_str()));
             }
+            // The wire leads to the gateway that the zone really routes to, or else to the one that it should use.
             drawn.gateway_zone = self.nat_zone(zone).or(self.network.single_gateway()).unwrap_or(index);
         }
         drawn
@@ -145,7 +147,8 @@ impl<'a> Inventory<'a> {
         for found in self.seen.snapshot.observed.of(Kind::Instance) {
             let is_here = matches!(&found.spec, Spec::Instance(instance) if zone.private.contains(&instance.address));
             let exists = self.lookup.by_id(Kind::Instance, &found.id).is_some();
-            if is_here && exists && self.lookup.key_of(Kind::Instance, &found.id).is_none() {
+            let is_specified = self.lookup.key_of(Kind::Instance, &found.id).is_some();
+            if is_here && exists && !is_specified {
                 nodes.push(self.part(found.role().unwrap_or(&found.id), &Vec::from_iter(self.detail(found))));
             }
         }
@@ -165,6 +168,7 @@ impl<'a> Inventory<'a> {
         }
     }
 
+    /// Returns one part for all interface endpoints. If any is absent, the part shows the state of that one.
     fn endpoints(&self) -> Part {
         let keys = self.seen.desired.iter().map(|resource| &resource.key);
         let (found, missing): (Vec<_>, Vec<_>) =

@@ -59,14 +59,15 @@ fn label(entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) -> Label {
         return Label { tone: if is_dropped { Tone::Idle } else { Tone::Normal }, ..label };
     }
 
-    // A finding has one packet, but a defect can block several flows. The others belong to some blocking finding.
+    // A finding has one sample packet, but its defect can block several flows. So every blocked entry is drawn as a
+    // failure if any failed finding could have blocked it.
     let is_blocked = entry.state == TrafficState::Blocked;
     let has_cause = is_blocked && findings.iter().any(|finding| finding.tone == Tone::Bad && finding.may_block());
     label.tone = if has_cause { Tone::Bad } else { Tone::Warning };
 
     let related = findings.iter_mut().filter(|finding| finding.path.as_ref().is_some_and(|path| path.is_about(entry)));
     let mut related: Vec<&mut NumberedFinding<'_>> = related.collect();
-    // Two findings about the same ports each get the label that has their own packet.
+    // Among findings about the same ports, one whose sample packet belongs to this entry sorts first.
     related.sort_by_key(|finding| !finding.path.as_ref().is_some_and(|path| entry.packets.contains(&path.request)));
     if let Some(finding) = related.first_mut() {
         finding.is_placed = true;
@@ -98,20 +99,29 @@ impl Wiring<'_> {
         let is_exactly = |ports| entry.traffic == Some(RuleTraffic::of_packets(ports, Vec::new()));
         let api = self.inventory.network.ports().api;
         let is_api = entry.traffic.as_ref().is_some_and(|traffic| traffic.ports == (api..=api));
+        // Outbound traffic and the load balancer's API traffic have wires of their own, so they are always shown.
         if entry.to == Role::Outbound || (source.kind == SourceKind::Balancer && is_api) {
             return true;
         }
 
         if !entry.state.is_violation() {
-            let is_idle_internet = source.kind == SourceKind::Internet && entry.state == TrafficState::Unrouted;
-            let is_own_client = source.kind == SourceKind::Nodes && entry.to == Role::LoadBalancer;
-            if is_exactly(ProtocolPorts::TOO_LARGE) || is_idle_internet || is_own_client {
+            let is_path_mtu_discovery = is_exactly(ProtocolPorts::TOO_LARGE);
+            let is_unrouted_internet = source.kind == SourceKind::Internet && entry.state == TrafficState::Unrouted;
+            let is_node_to_balancer = source.kind == SourceKind::Nodes && entry.to == Role::LoadBalancer;
+            let is_clutter = is_path_mtu_discovery || is_unrouted_internet || is_node_to_balancer;
+            if is_clutter {
                 return false;
             }
         }
 
-        // What a wider source already shows is not repeated.
-        !self.matrix.entries.iter().any(|other| {
+        !self.is_shown_by_wider_source(entry)
+    }
+
+    /// Whether a source that contains the entry's source has the same traffic to the same receiver.
+    fn is_shown_by_wider_source(&self, entry: &TrafficEntry) -> bool {
+        let source = &self.matrix.sources[entry.source];
+        self.matrix.entries.iter().any(|other| {
+            // Unintended traffic that arrives (`Open`) is worse than the same traffic stopped on its way (`Filtered`).
             let implies_state = other.state == entry.state
                 || (entry.state == TrafficState::Filtered && other.state == TrafficState::Open);
             let is_wider = other.source != entry.source && surrounds(&self.matrix.sources[other.source], source);
@@ -137,6 +147,7 @@ impl Wiring<'_> {
             if !entry.state.is_violation() || entry.packets.overlaps(&packets_to(vec![zone.private.into()])) {
                 self.add_label(Link::Forward(index), label.clone());
             } else if entry.state == TrafficState::Blocked {
+                // The traffic is blocked only in other zones, so this zone shows it as working.
                 self.add_label(Link::Forward(index), Label { text: label.text.clone(), ..Label::default() });
             }
         }
@@ -156,7 +167,8 @@ impl Wiring<'_> {
             } else if network.is_offline() {
                 self.add_label(Link::Egress(index), working.clone());
             } else if self.inventory.nat_zone(zone).is_some() {
-                // The ports stand once, on the uplink.
+                // An empty label draws the wire to the NAT gateway without text. The ports appear once, on the wire
+                // from there to the internet.
                 self.add_label(Link::Egress(index), Label::default());
                 self.add_label(Link::Uplink, working.clone());
             }
@@ -209,7 +221,9 @@ impl Wiring<'_> {
         }
         let labels = &mut self.scene.wires.entry(link).or_default().labels;
         // Findings about the same ports on one wire share the label of the first.
-        let is_same = |other: &Label| *other == Label { finding: other.finding, ..label.clone() };
+        let is_same = |other: &Label| {
+            other.text == label.text && other.tone == label.tone && other.is_dropped == label.is_dropped
+        };
         if let Some(known) = labels.iter_mut().find(|other| is_same(other)) {
             known.finding = known.finding.or(label.finding);
         } else {
@@ -239,7 +253,11 @@ impl Wiring<'_> {
         let networks = card("Private networks", &both(Origin::Networks));
         let vpc_clients = card("Clients in the VPC", &[Link::ToBalancer(Origin::Vpc)]);
         let vpc_hosts = card("Hosts in the VPC", &[Link::ToNodes(Origin::Vpc)]);
-        self.scene.internet = internet.or(self.scene.internet.take());
+
+        // A scene with an internet gateway already has a plain card for the internet, which stays if nobody sends.
+        if internet.is_some() {
+            self.scene.internet = internet;
+        }
         self.scene.networks = networks;
         self.scene.vpc_clients = vpc_clients;
         self.scene.vpc_hosts = vpc_hosts;
@@ -249,7 +267,9 @@ impl Wiring<'_> {
         let mut notes = Vec::new();
         for (link, senders) in &self.senders {
             let Some(first) = senders.values().next() else { continue };
-            if first.len() <= CERTAINLY_SHOWN && senders.values().all(|ports| ports == first) {
+            let all_labels_fit = first.len() <= CERTAINLY_SHOWN;
+            let senders_have_same_ports = senders.values().all(|ports| ports == first);
+            if all_labels_fit && senders_have_same_ports {
                 continue;
             }
             let receiver = if matches!(link, Link::ToBalancer(_)) { "the load balancer" } else { "the nodes" };

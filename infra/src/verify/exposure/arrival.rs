@@ -120,12 +120,15 @@ struct RoutedSenders {
 impl RoutedSenders {
     fn of(table: &str, routes: &BTreeMap<String, RouteTarget>) -> Self {
         let resolved = routes::resolve_routes(table, routes);
+        // A sender can be answered if a route leads to it, so the inbound packets are the outbound ones reversed.
         let senders = |is_via: fn(&NextHop) -> bool| {
-            PacketSet::union_of(resolved.iter().filter(|route| is_via(&route.target)).map(|route| &route.packets))
-                .replies()
+            let outbound = resolved.iter().filter(|route| is_via(&route.target)).map(|route| &route.packets);
+            PacketSet::union_of(outbound).replies()
         };
         let certain = senders(|target| matches!(target, NextHop::InternetGateway(_)));
-        // A route to a prefix list may hold any sender, unless it leads to a NAT gateway or a gateway endpoint.
+
+        // A destination that is no CIDR block is a prefix list, which may hold any sender. That does not matter for NAT
+        // gateways and VPC endpoints (`vpce-`), through which no connection comes in.
         let is_unresolved = |(destination, target): (&String, &RouteTarget)| match target {
             RouteTarget::NatGateway(_) => false,
             RouteTarget::Other(id) if id.starts_with("vpce-") => false,
@@ -186,6 +189,8 @@ impl<'a> ArrivalTracer<'a> {
             }
         }
 
+        // A member whose groups are unknown may use any group, so the tracer remembers what may reach such members.
+        // `follow` reports the packets that nothing stops before them as `Unknown`.
         let tracer = Self { index, tables, acls, reaching_unassigned: PacketSet::none() };
         let mut reaching = Vec::new();
         for member in distinct_members(index.inventory.members.iter().filter(|member| member.groups.is_none())) {
@@ -236,14 +241,15 @@ impl<'a> ArrivalTracer<'a> {
     /// The packets of `set` that each listener may forward to a member.
     fn follow_forwarded(&self, member: &'a GroupMember, set: &PacketSet) -> Vec<(PacketSet, Arrival<'a>)> {
         let at = member.place.as_str();
+        let has_known_groups = member.groups.is_some();
         let mut outcomes = Vec::new();
         for path in self.paths_to(member) {
             let listener = path.listener.place.as_str();
             let reach = self.follow_path(path, member);
-            if set.overlaps(&reach.certain) && member.groups.is_some() {
+            if set.overlaps(&reach.certain) && has_known_groups {
                 outcomes.push((set.intersection(&reach.certain), Arrival::Forwarded { at, listener }));
             } else if set.overlaps(&reach.possible) && at == listener {
-                // This member only stands for the listener's unknown targets.
+                // A member with the listener's own name is a placeholder for targets that the input lacks.
                 outcomes.push((set.intersection(&reach.possible), Arrival::Unknown));
             } else if set.overlaps(&reach.possible) {
                 outcomes.push((set.intersection(&reach.possible), Arrival::MayBeForwarded { at, listener }));
@@ -261,9 +267,12 @@ impl<'a> ArrivalTracer<'a> {
             let acl = self.acl_of(member);
             for family in IpFamily::BOTH {
                 let addressing = addressing_of(member, family);
-                if addressing == Addressing::Private
-                    || (addressing == Addressing::Unknown && public == PublicMembers::Known)
-                {
+                let counts_as_public = match addressing {
+                    Addressing::Public => true,
+                    Addressing::Unknown => public == PublicMembers::Possible,
+                    Addressing::Private => false,
+                };
+                if !counts_as_public {
                     continue;
                 }
 
@@ -275,6 +284,7 @@ impl<'a> ArrivalTracer<'a> {
                     unstopped = unstopped.intersection(admitted);
                 }
 
+                // Arrival is certain only if the address, the ACL and the routes are all known.
                 if addressing == Addressing::Public
                     && acl.is_some()
                     && let Some((_, senders)) = routes
@@ -295,16 +305,24 @@ impl<'a> ArrivalTracer<'a> {
         set: &PacketSet,
         family: IpFamily,
     ) -> (Option<Witness>, Arrival<'a>) {
-        let forwarded = members.iter().flat_map(|&member| {
-            self.follow_forwarded(member, set).into_iter().map(move |outcome| (Some(member), outcome))
-        });
-        let members = distinct_members(members.iter().copied());
-        let tried = forwarded.chain(members.map(|member| (Some(member), self.follow(member, set.clone(), family))));
+        let mut outcomes = Vec::new();
+        for &member in members {
+            for (packets, arrival) in self.follow_forwarded(member, set) {
+                outcomes.push((member, packets, arrival));
+            }
+        }
+        for member in distinct_members(members.iter().copied()) {
+            let (packets, arrival) = self.follow(member, set.clone(), family);
+            outcomes.push((member, packets, arrival));
+        }
 
         let has_all_members = self.index.inventory.has_all_members;
-        let without_members = if has_all_members { Arrival::Unused } else { Arrival::Unknown };
-        let best = tried.min_by_key(|(_, (_, arrival))| arrival.rank());
-        let (member, (mut packets, mut arrival)) = best.unwrap_or_else(|| (None, (set.clone(), without_members)));
+        let furthest = outcomes.into_iter().min_by_key(|(_, _, arrival)| arrival.rank());
+        let (member, mut packets, mut arrival) = match furthest {
+            Some((member, packets, arrival)) => (Some(member), packets, arrival),
+            None if has_all_members => (None, set.clone(), Arrival::Unused),
+            None => (None, set.clone(), Arrival::Unknown),
+        };
 
         // The packets count as stopped only if no unknown resource may use the group and receive them.
         let may_have_other_members = !has_all_members && !group.is_new;
@@ -367,6 +385,8 @@ impl<'a> ArrivalTracer<'a> {
         if addressing == Addressing::Unknown || member.groups.is_none() {
             return (set, Arrival::Unknown);
         }
+
+        // The packets certainly arrive only if the ACL is known and their route leads to an internet gateway.
         match routes.map(|(_, senders)| set.intersection(&senders.certain)) {
             Some(routed) if acl.is_some() && !routed.is_empty() => (routed, Arrival::Arrives { at }),
             _ => (set, Arrival::MayArrive { at }),

@@ -12,7 +12,7 @@ use super::exposed::{GroupExposure, blocking_unseen_groups, find_exposures};
 use super::index::InventoryIndex;
 use super::inventory::{Inventory, InventoryGroup, SENSITIVE};
 use super::opening;
-use super::rules::{ParsedRule, Redaction, RulePeer, parse_rules, subtract};
+use super::rules::{CIDR_PEER_NAME, ParsedRule, Redaction, RulePeer, parse_rules, subtract};
 use super::sets::{IpFamily, NON_PUBLIC, describe_sources, from_sources, to_rows, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::finding::{ChangedTraffic, GroupChange};
@@ -33,6 +33,7 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
     let before = InventoryIndex::of(prior);
     let after = InventoryIndex::of(inventory);
 
+    // Each group is paired with its old and its new version, either of which may not exist.
     let planned = inventory.groups.iter().map(|group| (group, before.counterpart(group), Some(group)));
     let deleted = prior.groups.iter().filter(|group| after.counterpart(group).is_none());
     let mut changes = Vec::new();
@@ -47,6 +48,7 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
         }
     }
 
+    // Unchanged rules open traffic too, if the plan newly exposes a member to them.
     let unseen = blocking_unseen_groups(&after);
     for exposure in find_exposures(&after, &before, &unseen) {
         let group = &exposure.group.label;
@@ -71,7 +73,7 @@ fn exposure_rows(exposure: &GroupExposure<'_>) -> Vec<ChangedTraffic> {
         let possible = to_set(member.rules.iter().map(|rule| &rule.form)).difference(&certain);
         for (set, is_certain) in [(certain, true), (possible, false)] {
             for row in to_rows(&set) {
-                let traffic = describe(&row, "", Direction::In, is_certain, &exposure.redaction);
+                let traffic = describe(&row, CIDR_PEER_NAME, Direction::In, is_certain, &exposure.redaction);
                 let summary = format!("{} to {}", traffic.summary, member.place);
                 rows.push(ChangedTraffic { summary, member: Some(member.place.to_owned()), ..traffic });
             }
@@ -81,6 +83,8 @@ fn exposure_rows(exposure: &GroupExposure<'_>) -> Vec<ChangedTraffic> {
     rows
 }
 
+/// Adds to `change` what a group opens and closes between its two versions. A value that is sensitive in either version
+/// is hidden in both lists.
 fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut GroupChange) {
     let mut redaction = Redaction::default();
     let [before, after] = versions.map(|(index, group)| {
@@ -102,8 +106,7 @@ fn describe_surplus<'a>(
     redaction: &Redaction,
     rows: &mut Vec<ChangedTraffic>,
 ) {
-    // An unknown rule on the other side may admit the same packets.
-    let doubtful = to_set(others.iter().filter(|rule| !rule.is_certain()).map(|rule| &rule.form));
+    let admitted_by_unknown_rules = to_set(others.iter().filter(|rule| !rule.is_certain()).map(|rule| &rule.form));
     let surplus = subtract(rules, others);
     let mut by_peer: BTreeMap<&str, Vec<&ParsedRule<'_>>> = BTreeMap::new();
     for rule in &surplus {
@@ -111,9 +114,10 @@ fn describe_surplus<'a>(
     }
 
     for (peer, rules) in by_peer {
-        let maybe_admitted = ports_that_may_admit(&rules[0].peer, others);
-        let certain = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));
-        let certain = certain.difference(&doubtful).difference(&maybe_admitted);
+        // A difference is certain only if its rule is certain and `others` cannot turn out to admit the same packets.
+        let maybe_admitted_by_others = admitted_by_unknown_rules.union(&ports_that_may_admit(&rules[0].peer, others));
+        let certainly_admitted = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));
+        let certain = certainly_admitted.difference(&maybe_admitted_by_others);
         let possible = packets_of(rules.into_iter()).difference(&certain);
         for (set, is_certain) in [(certain, true), (possible, false)] {
             rows.extend(to_rows(&set).iter().map(|row| describe(row, peer, direction, is_certain, redaction)));
@@ -122,14 +126,16 @@ fn describe_surplus<'a>(
     rows.dedup();
 }
 
-/// The ports on which `others` admit a large block, in which AWS may assign the address of `peer`.
+/// For a peer whose address the plan has yet to create, returns the ports on which `others` may already admit it,
+/// because AWS may assign that address within one of their large blocks.
 fn ports_that_may_admit(peer: &RulePeer, others: &[ParsedRule<'_>]) -> PacketSet {
     let RulePeer::Own { is_public, .. } = peer else { return PacketSet::none() };
-    let has_that_kind = |block: &IpNet| {
+    let is_in_same_address_space = |block: &IpNet| {
         if *is_public { opening::is_public(block) } else { from_sources(vec![*block]).overlaps(&NON_PUBLIC) }
     };
-    let may_hold =
-        |block: &IpNet| block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && has_that_kind(block);
+    let may_hold = |block: &IpNet| {
+        block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && is_in_same_address_space(block)
+    };
     let large = others.iter().filter(|rule| rule.has_known_addresses() && rule.form.remotes.iter().any(may_hold));
     to_set(&large.map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect::<Vec<_>>())
 }
@@ -152,7 +158,9 @@ fn describe(
 ) -> ChangedTraffic {
     let (peers, shown) = match peer {
         _ if redaction.hides_peers(row) => (vec![SENSITIVE.to_owned()], format!("some addresses {SENSITIVE}")),
-        "" => (row.remotes.iter().map(ToString::to_string).collect(), describe_sources(&row.remotes).join(", ")),
+        CIDR_PEER_NAME => {
+            (row.remotes.iter().map(ToString::to_string).collect(), describe_sources(&row.remotes).join(", "))
+        }
         name => (vec![name.to_owned()], name.to_owned()),
     };
     let preposition = if direction == Direction::In { "from" } else { "to" };

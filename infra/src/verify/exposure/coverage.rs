@@ -12,13 +12,11 @@ use super::checks::{DENIED, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::inventory::SENSITIVE;
 use super::masks::{mask_name, select_masked};
 use super::opening::PORT_CLASSES;
+use super::rules::CIDR_PEER_NAME;
 use super::sets::{IpFamily, all_traffic, from_sources, to_set, with_sources};
 use crate::network::Waiver;
 use crate::verify::finding::{Finding, FindingStatus, Severity, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
-
-/// The peer name that stands for known addresses.
-const ADDRESSES: &str = "";
 
 /// Packets that a waiver or a baseline entry accepts.
 pub(in crate::verify) struct Grant<'a> {
@@ -52,25 +50,29 @@ impl Grant<'_> {
     /// Removes the granted packets from a finding, and lowers its severity to that of the remaining packets.
     pub(in crate::verify) fn apply(&self, finding: &mut Finding) -> GrantEffect {
         let Some(traffic) = &mut finding.traffic else { return GrantEffect::default() };
-        let mut is_touched = false;
+        let mut has_removed_packets = false;
         let mut is_used = false;
         for part in &mut traffic.parts {
             if self.applies_to(&finding.id, part)
                 && let Some(granted) = self.packets_for(part, &traffic.sources)
             {
                 part.packets = part.packets.difference(&granted);
-                is_touched = true;
+                has_removed_packets = true;
+                // A grant for another check is still reported as unused if it covers only informational packets.
                 is_used |= self.check == finding.id || part.severity > Severity::Info;
             }
         }
 
-        let remaining_severity =
+        // An unknown finding fails the run at any severity. Once its severe packets are granted, the informational rest
+        // is ignored, so that it needs no waiver of its own.
+        let ignores_info = finding.status == FindingStatus::Unknown && finding.severity > Severity::Info;
+        let mut remaining_severity =
             traffic.parts.iter().filter(|part| !part.packets.is_empty()).map(|part| part.severity).max();
-        // An unknown of any severity fails the run, so its info ports need no waiver beside the severe ones.
-        let counts_info = finding.severity == Severity::Info || finding.status == FindingStatus::Fail;
-        let remaining_severity = remaining_severity.filter(|severity| *severity > Severity::Info || counts_info);
+        if ignores_info && remaining_severity == Some(Severity::Info) {
+            remaining_severity = None;
+        }
         finding.severity = remaining_severity.unwrap_or(finding.severity);
-        GrantEffect { is_used, accepts: is_touched && remaining_severity.is_none() }
+        GrantEffect { is_used, accepts: has_removed_packets && remaining_severity.is_none() }
     }
 
     /// A port that may be open to the internet may also be open to fewer addresses.
@@ -82,14 +84,19 @@ impl Grant<'_> {
     /// The packets that are granted to the part's peer, if the part has any of them.
     fn packets_for(&self, part: &TrafficPart, sources: &BTreeSet<IpNet>) -> Option<PacketSet> {
         match &self.peers {
-            GrantedPeers::Few if part.severity > Severity::Info => None,
-            GrantedPeers::Named(name) if *name != part.peer => None,
-            GrantedPeers::Masked(masks) if part.peer.is_empty() || !masks.contains(mask_name(&part.peer).as_str()) => {
-                // No mask names the peer, so only the addresses within a masked block are granted.
+            GrantedPeers::Any => Some(self.packets.clone()),
+            // A severity above info means that the part has more than a few sources.
+            GrantedPeers::Few => (part.severity == Severity::Info).then(|| self.packets.clone()),
+            GrantedPeers::Named(name) => (*name == part.peer).then(|| self.packets.clone()),
+            // A baseline stores masks in place of sensitive peers. Each stands for a name or for a CIDR block.
+            GrantedPeers::Masked(masks) => {
+                let is_named_peer = !part.peer.is_empty();
+                if is_named_peer && masks.contains(mask_name(&part.peer).as_str()) {
+                    return Some(self.packets.clone());
+                }
                 let granted = self.packets.intersection(&from_sources(select_masked(sources, masks)));
                 if granted.overlaps(&part.packets) { Some(granted) } else { None }
             }
-            _ => Some(self.packets.clone()),
         }
     }
 }
@@ -119,7 +126,8 @@ fn range_packets(check: &str, range: &RuleTraffic) -> PacketSet {
     if most_severe.is_some_and(|(known, _)| known.id == check) { packets } else { within_class(check, packets) }
 }
 
-/// Splits `GROUP/PORTS` or `GROUP/PORTS/ipv6`. A label may contain slashes, so there can be two readings.
+/// Splits `GROUP/PORTS` into the group and its traffic. The suffix `/ipv6` selects IPv6 sources, and `/own` marks an
+/// address that the plan creates. A group may contain slashes, so every split that parses is returned.
 fn split_ports(text: &str, default_sources: Vec<IpNet>) -> Vec<(&str, RuleTraffic)> {
     let (text, sources) = match (text.strip_suffix("/ipv6"), text.strip_suffix("/own")) {
         (Some(rest), _) => (rest, IpFamily::V6.addresses()),
@@ -128,43 +136,55 @@ fn split_ports(text: &str, default_sources: Vec<IpNet>) -> Vec<(&str, RuleTraffi
     };
 
     // The ports are the last segment, as in `all`, or the last two, as in `tcp/22`.
-    let starts = text.rmatch_indices('/').map(|(at, _)| at + 1).chain([0]).take(2);
-    let reading = |start: usize| {
+    let segment_starts_from_right = text.rmatch_indices('/').map(|(slash, _)| slash + 1).chain([0]);
+    let split_at = |start: usize| {
         let ports = match &text[start..] {
             SENSITIVE => all_traffic(Vec::new()),
             label => RuleTraffic::from_ports_label(label)?,
         };
-        Some((&text[..start.saturating_sub(1)], with_sources(&ports, sources.clone())))
+        let group = &text[..start.saturating_sub(1)];
+        Some((group, with_sources(&ports, sources.clone())))
     };
-    starts.filter_map(reading).collect()
+    segment_starts_from_right.take(2).filter_map(split_at).collect()
+}
+
+/// Whether a waiver's resource may be read as `GROUP/PORTS`.
+fn may_select_ports(check: &str, resource: &str) -> bool {
+    // In the fingerprint of a `denied` row, the ports only identify the row.
+    let is_denied_row = check == DENIED.id;
+    let is_redacted = resource.contains(SENSITIVE);
+    // Read as ports, a bare `all` would grant every packet of every group.
+    let is_bare_all = resource == "all";
+    !(is_denied_row || is_redacted || is_bare_all)
 }
 
 /// The grants of one waiver, each with the group that it names.
 pub(in crate::verify) struct WaiverGrants<'a>(Vec<(&'a str, Grant<'a>)>);
 
 impl<'a> WaiverGrants<'a> {
+    /// A waiver grants no packets if its sources do not parse, or if its check is not about packets.
     pub(in crate::verify) fn of(waiver: &'a Waiver) -> Self {
         let check = waiver.check.as_str();
         let Ok((resource, sources)) = Waiver::split_sources(check, waiver.resource.as_deref().unwrap_or_default())
         else {
             return Self(Vec::new());
         };
-        if class_ports(check).is_none() && ![LIMITED_SOURCES.id, DENIED.id, RULES_ARE_KNOWN.id].contains(&check) {
+        let is_about_packets =
+            class_ports(check).is_some() || [LIMITED_SOURCES.id, DENIED.id, RULES_ARE_KNOWN.id].contains(&check);
+        if !is_about_packets {
             return Self(Vec::new());
         }
 
         // The resource may be a whole fingerprint, a group, or a group with ports. Each reading gets a grant.
         let resource = resource.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or(resource);
         let mut grants = vec![(resource, within_class(check, PacketSet::all()))];
-        // The ports in a fingerprint of a `denied` row identify the row, and hidden ports identify nothing.
-        // A bare `all` is a fingerprint segment or a group's name, not every packet of every group.
-        if check != DENIED.id && !resource.contains(SENSITIVE) && resource != "all" {
+        if may_select_ports(check, resource) {
             let ranges = split_ports(resource, all_addresses()).into_iter();
             grants.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
         }
 
         let (peers, sources) = match sources {
-            Some(blocks) => (GrantedPeers::Named(ADDRESSES), from_sources(blocks)),
+            Some(blocks) => (GrantedPeers::Named(CIDR_PEER_NAME), from_sources(blocks)),
             None if check == LIMITED_SOURCES.id => (GrantedPeers::Few, PacketSet::all()),
             None => (GrantedPeers::Any, PacketSet::all()),
         };
@@ -187,7 +207,7 @@ impl<'a> WaiverGrants<'a> {
 pub(in crate::verify) struct BaselineGrants<'a>(BTreeMap<&'a str, Vec<(&'a str, Grant<'a>)>>);
 
 impl<'a> BaselineGrants<'a> {
-    /// An entry without records comes from release 0.3.0, and grants its ports to every source.
+    /// Builds the grants of a baseline. `records` lists the accepted ports and sources of each fingerprint.
     pub(in crate::verify) fn of(
         fingerprints: &'a BTreeSet<String>,
         records: &'a BTreeMap<String, BTreeSet<String>>,
@@ -195,14 +215,17 @@ impl<'a> BaselineGrants<'a> {
         let mut by_key: BTreeMap<&str, Vec<(&str, Grant<'_>)>> = BTreeMap::new();
         for fingerprint in fingerprints {
             let Some((check, item)) = fingerprint.split_once('/') else { continue };
-            let readings = if check == DENIED.id {
+            // The grants for a `denied` row are looked up by fingerprint, and all others by the group that it names.
+            let keyed_ranges = if check == DENIED.id {
                 vec![(fingerprint.as_str(), all_traffic(all_addresses()))]
             } else {
                 split_ports(item, IpFamily::V4.addresses())
             };
-            for (key, range) in readings {
+            for (key, range) in keyed_ranges {
                 let grants = match records.get(fingerprint) {
                     Some(records) => recorded_grants(check, records, &range.remotes),
+                    // Release 0.3.0 wrote no records. Its entries grant their ports to every source, unless they are
+                    // redacted.
                     None if item.contains(SENSITIVE) => Vec::new(),
                     None => vec![Grant { check, peers: GrantedPeers::Any, packets: range_packets(check, &range) }],
                 };
@@ -224,6 +247,7 @@ impl<'a> BaselineGrants<'a> {
 
 /// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing.
 fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: &[IpNet]) -> Vec<Grant<'a>> {
+    // The key `None` stands for any peer. Sensitive peers are recorded as masks, and are collected separately.
     let mut by_peer: BTreeMap<Option<&str>, Vec<RuleTraffic>> = BTreeMap::new();
     let mut masks_by_ports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (ports, peer) in records.iter().filter_map(|record| record.split_once(" from ")) {
@@ -235,7 +259,7 @@ fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: 
         // A record for a whole address family also covers named peers, but a smaller block covers only addresses.
         let (peer, remotes) = match peer.parse::<IpNet>() {
             Ok(block) if block.prefix_len() == 0 => (None, vec![block]),
-            Ok(block) => (Some(ADDRESSES), vec![block]),
+            Ok(block) => (Some(CIDR_PEER_NAME), vec![block]),
             Err(_) => (Some(peer), families.to_vec()),
         };
         let form = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));

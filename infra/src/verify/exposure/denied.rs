@@ -26,6 +26,15 @@ struct Violations<'a> {
     parts: Vec<TrafficPart>,
 }
 
+impl<'a> Violations<'a> {
+    fn add(&mut self, violation: RuleViolation<'a>) {
+        let RuleViolation { rule, forbidden: packets, .. } = violation;
+        let peer = rule.peer.name().to_owned();
+        self.parts.push(TrafficPart { check: DENIED.id, severity: DENIED.severity, peer, packets });
+        self.rules.push(rule);
+    }
+}
+
 /// The part of a rule that violates a row, or may.
 struct RuleViolation<'a> {
     /// The rule, clipped to the row's ports.
@@ -53,29 +62,9 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
     let group = review.group;
     let mut findings = Vec::new();
 
-    // A rule whose group is not known before the apply may belong to any group, except those of other stacks.
-    let may_be_here = |name| !review.index.inventory.tolerates_unseen_groups || !review.index.named(name).is_empty();
-    for row in rows.iter().filter(|row| group.matches_name(&row.to) || (group.is_unidentified && may_be_here(&row.to)))
-    {
+    for row in rows.iter().filter(|row| may_apply_to_group(review, row)) {
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
-        let mut certain = Violations::default();
-        let mut possible = Violations::default();
-
-        // Certain rules come first: beside them, only an unknown value adds something, which a baseline must not hide.
-        let mut judged: Vec<_> = review.examined.iter().filter_map(|rule| judge(review, rule, row, &ports)).collect();
-        judged.sort_by_key(|violation| !violation.is_certain);
-        for RuleViolation { rule, forbidden: packets, is_certain } in judged {
-            let list = if is_certain {
-                &mut certain
-            } else if certain.rules.is_empty() || rule.unknown.is_some() {
-                &mut possible
-            } else {
-                continue;
-            };
-            let peer = rule.peer.name().to_owned();
-            list.parts.push(TrafficPart { check: DENIED.id, severity: DENIED.severity, peer, packets });
-            list.rules.push(rule);
-        }
+        let (certain, possible) = certain_and_possible_violations(review, row, &ports);
 
         let item = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
         if !certain.rules.is_empty() {
@@ -100,7 +89,40 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
     findings
 }
 
-/// Returns `None` if the rule cannot violate the row.
+/// Whether the row's destination is the reviewed group, or may turn out to be.
+fn may_apply_to_group(review: &GroupReview<'_>, row: &DeniedRow) -> bool {
+    if review.group.matches_name(&row.to) {
+        return true;
+    }
+    // A group that is not identified before the apply may be any group, except one of another stack.
+    let is_for_other_stack = review.index.inventory.tolerates_unseen_groups && review.index.named(&row.to).is_empty();
+    review.group.is_unidentified && !is_for_other_stack
+}
+
+fn certain_and_possible_violations<'a>(
+    review: &GroupReview<'a>,
+    row: &DeniedRow,
+    ports: &RuleTraffic,
+) -> (Violations<'a>, Violations<'a>) {
+    let judged: Vec<_> = review.examined.iter().filter_map(|rule| judge(review, rule, row, ports)).collect();
+    let has_certain_violation = judged.iter().any(|violation| violation.is_certain);
+
+    let mut certain = Violations::default();
+    let mut possible = Violations::default();
+    for violation in judged {
+        // Once the row is certainly violated, a possible violation adds nothing. A rule with an unknown value is still
+        // reported, so that a baseline that accepts the certain violation does not hide it.
+        let is_redundant = has_certain_violation && violation.rule.unknown.is_none();
+        if violation.is_certain {
+            certain.add(violation);
+        } else if !is_redundant {
+            possible.add(violation);
+        }
+    }
+    (certain, possible)
+}
+
+/// Returns the packets of a rule that the row forbids on `ports`, or `None` if the rule cannot violate the row.
 fn judge<'a>(
     review: &GroupReview<'_>,
     rule: &ParsedRule<'a>,
@@ -111,7 +133,13 @@ fn judge<'a>(
         return None;
     }
 
-    // A source group is excepted by its name, whatever addresses its members have.
+    // A review of newly exposed members is only about senders on the internet, which are in no security group.
+    let is_only_about_internet = !review.exposed.is_empty();
+    if is_only_about_internet && matches!(row.from, DeniedSource::Group(_)) {
+        return None;
+    }
+
+    // An exception that names the rule's source group must cover the whole rule, so that group gets all addresses.
     let peer_id = if let RulePeer::Group { id, .. } = &rule.peer { Some(id) } else { None };
     let is_peer = |name: &str| peer_id.is_some_and(|id| review.index.is_named(id, name));
     let names = GroupNames {
@@ -124,10 +152,12 @@ fn judge<'a>(
     if let RulePeer::Own { name, is_public } = &rule.peer {
         admitted = admitted.intersection(&possible_senders(review.index, name, *is_public));
     }
-    // A member is exposed only to the internet.
-    if !review.exposed.is_empty() {
+    if is_only_about_internet {
         admitted = admitted.difference(&NON_PUBLIC);
     }
+
+    // If the row and the rule both have addresses, they are compared here. Otherwise only the exceptions are removed,
+    // and `allows_denied_source` compares the senders.
     let forbidden = |names: &GroupNames<'_>| match (&row.from, &rule.peer) {
         (DeniedSource::Addresses(_) | DeniedSource::Internet, RulePeer::Addresses | RulePeer::Own { .. }) => {
             admitted.intersection(&row.forbidden(names))
@@ -135,7 +165,7 @@ fn judge<'a>(
         _ => admitted.difference(&row.excepted(names)),
     };
     let packets = forbidden(&names);
-    if packets.is_empty() || (!review.exposed.is_empty() && matches!(row.from, DeniedSource::Group(_))) {
+    if packets.is_empty() {
         return None;
     }
 
@@ -152,7 +182,9 @@ fn judge<'a>(
         members: &|name| if has_unknown_peer || is_peer(name) { all_addresses() } else { Vec::new() },
     });
     if matches!(rule.peer, RulePeer::Own { .. }) {
-        unavoidable = unavoidable.difference(&on_same_ports(&admitted.difference(&unavoidable)));
+        // The address is not assigned yet, so a port is in doubt if the row permits any possible address on it.
+        let permitted = admitted.difference(&unavoidable);
+        unavoidable = unavoidable.difference(&on_same_ports(&permitted));
     }
     let is_certain = allows_source == SourceMatch::Yes
         && rule.unknown.is_none()
@@ -185,30 +217,49 @@ fn ports_of(parts: &[TrafficPart]) -> String {
     list_truncated(&to_rows(&to_set(&ports)).iter().map(RuleTraffic::to_string).collect::<Vec<_>>())
 }
 
+/// Whether the rule admits a sender that the row denies. The caller has already narrowed CIDR blocks, and addresses
+/// that the plan creates, to those that the row forbids.
 fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: &DeniedRow) -> SourceMatch {
-    let remotes = &rule.form.remotes;
-    let overlaps = |denied: &IpNet| remotes.iter().any(|block| block.contains(denied) || denied.contains(block));
     match (&row.from, &rule.peer) {
         // In older policies, `internet` could only be the name of a group.
         (DeniedSource::Internet, RulePeer::Group { id, .. }) => {
             SourceMatch::known(index.group(id).is_some_and(|peer| peer.name == "internet"))
         }
         (DeniedSource::Internet, _) => SourceMatch::Yes,
-        (DeniedSource::Addresses(denied), RulePeer::Addresses | RulePeer::UnreadList(_)) => {
-            SourceMatch::known(overlaps(denied))
-        }
-        (DeniedSource::Addresses(denied), _) if denied.prefix_len() == 0 && overlaps(denied) => SourceMatch::Yes,
-        (DeniedSource::Addresses(denied), RulePeer::Group { id, .. }) => has_member_in_cidrs(index, id, &[*denied]),
-        (DeniedSource::Addresses(_), RulePeer::Own { .. }) => SourceMatch::Yes,
-        (DeniedSource::Group(name), RulePeer::Group { id, .. }) => {
+        (DeniedSource::Addresses(denied), _) => allows_denied_block(index, rule, *denied),
+        (DeniedSource::Group(name), _) => allows_denied_group(index, rule, name),
+    }
+}
+
+fn allows_denied_block(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, denied: IpNet) -> SourceMatch {
+    let overlaps = rule.form.remotes.iter().any(|block| block.contains(&denied) || denied.contains(block));
+    let denies_whole_family = denied.prefix_len() == 0 && overlaps;
+    match &rule.peer {
+        RulePeer::Addresses | RulePeer::UnreadList(_) => SourceMatch::known(overlaps),
+        RulePeer::Group { .. } if denies_whole_family => SourceMatch::Yes,
+        RulePeer::Group { id, .. } => has_member_in_cidrs(index, id, &[denied]),
+        // The plan creates this address, and `judge` has already found that AWS may assign it within the block.
+        RulePeer::Own { .. } => SourceMatch::Yes,
+    }
+}
+
+fn allows_denied_group(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, name: &str) -> SourceMatch {
+    let remotes = &rule.form.remotes;
+    match &rule.peer {
+        RulePeer::Group { id, .. } => {
             let is_identified = id.starts_with("sg-") || index.group(id).is_some();
             if is_identified { SourceMatch::known(index.is_named(id, name)) } else { SourceMatch::Unknown }
         }
-        (DeniedSource::Group(_), RulePeer::Own { .. }) => SourceMatch::Unknown,
-        (DeniedSource::Group(_), _) if remotes.iter().any(|block| block.prefix_len() == 0) => SourceMatch::Yes,
-        (DeniedSource::Group(name), _) => {
+        // An address that the plan has yet to create may belong to a member of the group.
+        RulePeer::Own { .. } => SourceMatch::Unknown,
+        RulePeer::Addresses | RulePeer::UnreadList(_) => {
+            let admits_everyone = remotes.iter().any(|block| block.prefix_len() == 0);
+            if admits_everyone {
+                return SourceMatch::Yes;
+            }
             let per_group = index.named(name).iter().map(|group| has_member_in_cidrs(index, &group.id, remotes));
-            per_group.max().unwrap_or(SourceMatch::No)
+            let strongest_match = per_group.max();
+            strongest_match.unwrap_or(SourceMatch::No)
         }
     }
 }
@@ -226,6 +277,7 @@ fn has_member_in_cidrs(index: &InventoryIndex<'_>, group: &str, blocks: &[IpNet]
     });
 
     let without_members = if inventory.has_all_members { SourceMatch::No } else { SourceMatch::Unknown };
+    // `Yes` outranks `Unknown`, which outranks `No`.
     per_member.max().unwrap_or(without_members)
 }
 
@@ -237,11 +289,12 @@ fn witness(parts: &[TrafficPart], row: &DeniedRow) -> Option<Witness> {
     PacketSet::union_of(from_addresses).witness().map(Witness::passing)
 }
 
-/// The words of the rows that name no group of the inventory. Such a row could never fail.
+/// The group names in the rows that match no group of the inventory. Such a row could never fail.
 pub(super) fn unmatched_names<'r>(index: &InventoryIndex<'_>, rows: &'r [DeniedRow]) -> Vec<&'r String> {
     let mut names = BTreeSet::new();
     for row in rows {
         names.insert(&row.to);
+        // A source may also be a group outside the inventory that a Terraform data source looks up.
         if let DeniedSource::Group(from) = &row.from
             && !index.inventory.looked_up_names.values().any(|name| name == from)
         {

@@ -43,7 +43,8 @@ pub(super) fn unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str,
         let is_public = member.has_public_ipv4 == Some(true)
             || member.has_public_ipv6 == Some(true)
             || index.forwarded.contains_key(member.place.as_str());
-        if is_public && member.groups.as_ref().is_none_or(|ids| ids.iter().any(|id| index.is_unseen(id))) {
+        let may_use_unseen_group = member.groups.as_ref().is_none_or(|ids| ids.iter().any(|id| index.is_unseen(id)));
+        if is_public && may_use_unseen_group {
             let label = member.place.clone();
             let unknown = vec![format!("the rules of the groups of {label} that are not in the plan")];
             let group = InventoryGroup { id: label.clone(), label, unknown, ..InventoryGroup::default() };
@@ -87,7 +88,8 @@ struct MemberComparison<'a> {
     exposures: BTreeMap<&'a str, GroupExposure<'a>>,
 }
 
-/// Compares each member with its version before the plan. `unseen` are the results of [`unseen_groups`] that count.
+/// Compares each member with its version before the plan. `unseen` holds, by member, the placeholders for groups
+/// outside the input.
 pub(super) fn find_exposures<'a>(
     index: &'a InventoryIndex<'a>,
     prior: &'a InventoryIndex<'a>,
@@ -105,6 +107,7 @@ pub(super) fn find_exposures<'a>(
 }
 
 impl<'a> MemberComparison<'a> {
+    /// Whether the plan changes the member's interfaces, their subnets, or what any listener forwards to them.
     fn is_changed(&self, place: &str) -> bool {
         let before = self.prior.interfaces(place);
         let after = self.index.interfaces(place);
@@ -125,7 +128,8 @@ impl<'a> MemberComparison<'a> {
             return;
         }
 
-        let reached = reached_before(before, &self.prior_tracer.reach(before, PublicMembers::Possible), after, &reach);
+        let old_reach = self.prior_tracer.reach(before, PublicMembers::Possible);
+        let reached = reached_before(before, &old_reach, after, &reach);
         let old_groups: Vec<&InventoryGroup> = group_ids(before).iter().filter_map(|id| prior.group(id)).collect();
         let old_rules: Vec<ParsedRule<'a>> =
             old_groups.iter().flat_map(|old| parse_rules(prior, old, Direction::In)).collect();
@@ -133,19 +137,20 @@ impl<'a> MemberComparison<'a> {
 
         for MemberGroup { group, was_attached, reach } in self.groups_of(place, &reach) {
             let rules = parse_rules(index, group, Direction::In);
-            // Packets are settled if they got through before, or if they are reported for the group itself.
-            let mut settled = if was_attached { reached.clone() } else { reached.intersection(&admitted_before) };
+            // Packets that got through before are not new, and those that the group newly admits have their own
+            // finding.
+            let mut ignored = if was_attached { reached.clone() } else { reached.intersection(&admitted_before) };
             let stands_for_unseen_groups = group.label == place;
             if !stands_for_unseen_groups {
-                settled = settled.union(&newly_admitted(prior, group, &rules));
+                ignored = ignored.union(&newly_admitted(prior, group, &rules));
             }
 
             let mut parts = Vec::new();
             for rule in rules.iter().filter(|rule| rule.has_addresses()) {
-                // A relayed rule admits only the packets of its own listener.
+                // A relayed rule stands for the clients of one load balancer listener, so only that path counts.
                 let is_relayed = index.relayed.get(group.id.as_str()).is_some_and(|relayed| relayed.contains(rule));
                 let reach = if is_relayed { &self.tracer.forwarded_reach(after, Some(rule.place)) } else { &reach };
-                parts.extend(exposed_parts(place, rule, reach, &settled));
+                parts.extend(exposed_parts(place, rule, reach, &ignored));
             }
             if parts.is_empty() {
                 continue;
@@ -154,12 +159,15 @@ impl<'a> MemberComparison<'a> {
             let new_exposure = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
             let exposure = self.exposures.entry(&group.label).or_insert_with(new_exposure);
             exposure.redaction.add(group, &exposure.rules);
-            // A difference of sets reveals the rules that were subtracted.
-            old_groups.iter().for_each(|old| exposure.redaction.add(old, &old_rules));
+            // The old rules were subtracted, so their sensitive values could show, as in "0.0.0.0/0 except X".
+            for old in &old_groups {
+                exposure.redaction.add(old, &old_rules);
+            }
             exposure.members.push(ExposedMember { place, interfaces: after.to_vec(), rules: parts });
         }
     }
 
+    /// Returns the groups whose rules may apply to the member at `place` after the plan.
     fn groups_of(&self, place: &str, reach: &Reach) -> Vec<MemberGroup<'a>> {
         let after = self.index.interfaces(place);
         let ids = group_ids(after);
@@ -173,8 +181,9 @@ impl<'a> MemberComparison<'a> {
         let known = ids.iter().filter_map(|id| self.index.group(id));
         let mut groups: Vec<MemberGroup<'a>> = known.map(|group| member_group(group, reach)).collect();
         if let Some(group) = self.unseen.get(place) {
-            let was_attached =
-                has_known_groups && ids.iter().all(|id| !self.index.is_unseen(id) || old_ids.contains(id));
+            // This placeholder stands for all of the member's groups that are outside the input.
+            let gains_unseen_group = ids.iter().any(|id| self.index.is_unseen(id) && !old_ids.contains(id));
+            let was_attached = has_known_groups && !gains_unseen_group;
             groups.push(MemberGroup { group, was_attached, reach: reach.clone() });
         } else if !has_known_groups {
             // Any group of the plan may be among the unknown ones. A load balancer's unknown targets are mostly in
@@ -197,18 +206,23 @@ fn group_ids<'a>(interfaces: &[&'a GroupMember]) -> Vec<&'a String> {
     ids
 }
 
-/// The packets that count as having reached a member. An unknown path that the plan leaves alone exposes nothing.
-fn reached_before(before: &[&GroupMember], old: &Reach, after: &[&GroupMember], new: &Reach) -> PacketSet {
-    let keeps_path = |old: &GroupMember, new: &GroupMember| {
-        let becomes_public = (old.has_public_ipv4.is_none() && new.has_public_ipv4 == Some(true))
-            || (old.has_public_ipv6.is_none() && new.has_public_ipv6 == Some(true));
-        (old.subnet == new.subnet || new.subnet.is_none()) && !becomes_public
-    };
-    if before.iter().any(|old| after.iter().any(|new| keeps_path(old, new))) {
-        old.certain.union(&old.possible.difference(&new.certain))
-    } else {
-        old.certain.clone()
+/// The packets that count as having reached a member before the plan, and so are not newly exposed.
+fn reached_before(before: &[&GroupMember], old_reach: &Reach, after: &[&GroupMember], new_reach: &Reach) -> PacketSet {
+    let is_path_unchanged = before.iter().any(|old| after.iter().any(|new| keeps_path(old, new)));
+    if !is_path_unchanged {
+        return old_reach.certain.clone();
     }
+    // On an unchanged path, packets that may have arrived before are new only if they now certainly arrive.
+    let still_uncertain = old_reach.possible.difference(&new_reach.certain);
+    old_reach.certain.union(&still_uncertain)
+}
+
+/// Whether an interface may keep its subnet, and no address of it goes from unknown (`None`) to public.
+fn keeps_path(old: &GroupMember, new: &GroupMember) -> bool {
+    let becomes_public = (old.has_public_ipv4.is_none() && new.has_public_ipv4 == Some(true))
+        || (old.has_public_ipv6.is_none() && new.has_public_ipv6 == Some(true));
+    let may_keep_subnet = old.subnet == new.subnet || new.subnet.is_none();
+    may_keep_subnet && !becomes_public
 }
 
 fn newly_admitted(prior: &InventoryIndex<'_>, group: &InventoryGroup, rules: &[ParsedRule<'_>]) -> PacketSet {
@@ -216,11 +230,11 @@ fn newly_admitted(prior: &InventoryIndex<'_>, group: &InventoryGroup, rules: &[P
     to_set(subtract(rules, &before).iter().filter(|rule| rule.has_addresses()).map(|rule| &rule.form))
 }
 
-/// The parts of a rule whose public packets reach the member and are not `settled`.
-fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, settled: &PacketSet) -> Vec<ParsedRule<'a>> {
-    let admitted = to_set([&rule.form]);
-    let private = admitted.intersection(&NON_PUBLIC);
-    let exposed = admitted.difference(&private).difference(settled).intersection(&reach.possible);
+/// The parts of a rule whose public packets reach the member and are not `ignored`. Parts that only may reach it are
+/// marked as unknown.
+fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, ignored: &PacketSet) -> Vec<ParsedRule<'a>> {
+    let public = to_set([&rule.form]).difference(&NON_PUBLIC);
+    let exposed = public.difference(ignored).intersection(&reach.possible);
     let certain = exposed.intersection(&reach.certain);
 
     let mut doubtful = rule.clone();
@@ -229,15 +243,23 @@ fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, settled:
         doubtful.has_unknown_path = true;
     }
 
-    let mut parts = Vec::new();
-    for (packets, rule) in [(exposed.difference(&certain), &doubtful), (certain, rule)] {
-        // The private blocks are put back on the exposed ports, where they would only be holes in the sources.
-        let ports: Vec<_> = to_rows(&packets).iter().map(|row| with_sources(row, families_of(row))).collect();
-        let shown = packets.union(&private.intersection(&to_set(&ports)));
-        let rows = if shown == admitted { vec![rule.form.clone()] } else { to_rows(&shown) };
-        parts.extend(rows.into_iter().map(|form| ParsedRule { form, ..rule.clone() }));
-    }
+    let mut parts = narrow_rule(&doubtful, &exposed.difference(&certain));
+    parts.extend(narrow_rule(rule, &certain));
     parts
+}
+
+/// Narrows a rule to some of its public packets. It keeps its private sources on the same ports, so that `0.0.0.0/0` is
+/// not shown as a long list of the blocks around the private ranges.
+fn narrow_rule<'a>(rule: &ParsedRule<'a>, public: &PacketSet) -> Vec<ParsedRule<'a>> {
+    let admitted = to_set([&rule.form]);
+    let same_ports: Vec<_> = to_rows(public).iter().map(|row| with_sources(row, families_of(row))).collect();
+    let private = admitted.intersection(&NON_PUBLIC).intersection(&to_set(&same_ports));
+
+    let kept = public.union(&private);
+    if kept == admitted {
+        return vec![rule.clone()];
+    }
+    to_rows(&kept).into_iter().map(|form| ParsedRule { form, ..rule.clone() }).collect()
 }
 
 fn families_of(row: &RuleTraffic) -> Vec<IpNet> {

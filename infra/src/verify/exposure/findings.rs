@@ -38,15 +38,13 @@ impl<'a> GroupReview<'a> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let openings = find_openings(self.rules.iter().filter(|rule| rule.has_known_addresses()));
 
-        // The path does not matter for packets that are only listed even if they arrive.
+        // If a rule's packets would be only informational even if they arrived, an unknown path changes nothing. Such a
+        // rule is treated as known.
         let mut examined = self.examined.clone();
         for rule in examined.iter_mut().filter(|rule| rule.has_unknown_path) {
             let packets = to_set([&rule.form]);
-            if openings
-                .iter()
-                .flat_map(|opening| opening.parts_within(&packets))
-                .all(|part| part.severity == Severity::Info)
-            {
+            let mut parts = openings.iter().flat_map(|opening| opening.parts_within(&packets));
+            if parts.all(|part| part.severity == Severity::Info) {
                 rule.unknown = None;
             }
         }
@@ -61,14 +59,15 @@ impl<'a> GroupReview<'a> {
         let members: BTreeSet<&str> = self.exposed.iter().map(|member| member.place.as_str()).collect();
 
         let locations = &self.index.inventory.locations;
-        // The rule with the largest block is the one to change.
+        // The finding points at an exposed member, or else at the rule with the largest block, or else at the group.
         let widest = rules.iter().min_by_key(|rule| rule.form.remotes.iter().map(IpNet::prefix_len).min());
         let mut candidates =
             members.iter().copied().chain(widest.map(|rule| rule.place)).chain([self.group.label.as_str()]);
         let location = candidates.find_map(|place| locations.get(place));
 
         let mut labels = vec![self.group.label.clone(), self.group.id.clone()];
-        // Waivers and baselines that were written without the source name the group after its rule.
+        // A run without the Terraform source may know the group only as "the group of RULE". Waivers and baselines from
+        // such a run must still match.
         labels.extend(places.iter().map(|place| unidentified_label(place)));
         let records = rules.iter().flat_map(|rule| self.baseline_records(rule)).collect();
         let sources = rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect();
@@ -107,28 +106,17 @@ impl<'a> GroupReview<'a> {
         peers.into_iter().map(|peer| format!("{} from {peer}", rule.form.ports_label())).collect()
     }
 
+    /// Reports the part of an opening that the examined rules cause, if there is any.
     fn opening_finding(&self, opening: &Opening<'_>, examined: &[ParsedRule<'a>]) -> Option<Finding> {
         let Opening { range, family, .. } = opening;
-        let candidates = examined.iter().filter(|rule| {
-            rule.form.overlaps_ports(range) && rule.has_known_addresses() && opening.places.contains(rule.place)
-        });
-        let narrowed = candidates.map(|rule| {
-            let mut form = clip(&rule.form, range);
-            form.remotes.retain(|block| IpFamily::of(block.addr()) == *family);
-            ParsedRule { form, ..rule.clone() }
-        });
-        let rules: Vec<ParsedRule<'_>> =
-            narrowed.filter(|rule| !opening.parts_within(&to_set([&rule.form])).is_empty()).collect();
+        let rules = rules_within(opening, examined);
 
         let admitted = to_set(rules.iter().map(|rule| &rule.form));
         let parts = self.raise_databases(opening.parts_within(&admitted), PublicMembers::Known);
         let worst = parts.iter().max_by_key(|part| part.severity)?;
         let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *family);
 
-        // All rules get the same source here, so that their ports merge into ranges.
-        let ports: Vec<RuleTraffic> =
-            rules.iter().map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect();
-        let ports = if ports.len() == 1 { ports } else { to_rows(&to_set(&ports)) };
+        let ports = merged_ports(&rules);
         let defect = ExposureDefect::Open {
             sources: &self.public_sources(&rules, range),
             is_internet: opening.check.id != LIMITED_SOURCES.id,
@@ -152,12 +140,15 @@ impl<'a> GroupReview<'a> {
         }
         let all = Vec::from_iter(rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect::<BTreeSet<_>>());
         let public: Vec<IpNet> = all.iter().copied().filter(is_public).collect();
-        // Leaving out the private blocks would punch more holes into "0.0.0.0/0 except X".
+
+        // The private blocks are included only if that shortens the list, as when all blocks together can be written as
+        // "0.0.0.0/0 except X".
         let described = describe_sources(&all);
         if described.len() < public.len() { described } else { describe_sources(&public) }
     }
 
-    /// Lists the public addresses that the plan creates, like any other specific address.
+    /// Reports the rules whose source is a public address that the plan itself creates, such as an Elastic IP. Each
+    /// port range gets one informational finding.
     fn own_address_findings(&self) -> Vec<Finding> {
         let mut by_ports: BTreeMap<String, Vec<ParsedRule<'a>>> = BTreeMap::new();
         for rule in &self.examined {
@@ -165,12 +156,15 @@ impl<'a> GroupReview<'a> {
                 by_ports.entry(rule.form.ports_label()).or_default().push(rule.clone());
             }
         }
-        let finding = |(label, rules): (String, Vec<ParsedRule<'a>>)| {
+
+        let mut findings = Vec::new();
+        for (label, rules) in by_ports {
+            let Some(first) = rules.first() else { continue };
             let names: BTreeSet<String> = rules.iter().map(|rule| rule.peer.name().to_owned()).collect();
             let defect = ExposureDefect::Open {
                 sources: &Vec::from_iter(names),
                 is_internet: false,
-                ports: &self.redaction.ports(rules.first()?.form.to_string()),
+                ports: &self.redaction.ports(first.form.to_string()),
                 services: &[],
                 group: &self.group.label,
                 arrival: "the plan creates the source",
@@ -178,9 +172,9 @@ impl<'a> GroupReview<'a> {
             };
             let item = format!("{}/{}/own", self.group.label, self.redaction.ports(label));
             let finding = LIMITED_SOURCES.finding(self.group.subject(), &[item], &defect);
-            Some(self.with_evidence(finding, &rules, rules.iter().map(own_address_part).collect()))
-        };
-        by_ports.into_iter().filter_map(finding).collect()
+            findings.push(self.with_evidence(finding, &rules, rules.iter().map(own_address_part).collect()));
+        }
+        findings
     }
 
     /// Reports each unknown value that could open something, with the severity of its worst case.
@@ -189,13 +183,14 @@ impl<'a> GroupReview<'a> {
             return Vec::new();
         }
 
-        let has_addresses = |rule: &&ParsedRule<'_>| rule.has_addresses();
-        let worst_openings = find_openings(self.rules.iter().filter(has_addresses));
-        // For an exposed member it is the path that may be unknown, so known rules settle nothing.
-        let settles = |rule: &&ParsedRule<'_>| rule.unknown.is_none() && self.exposed.is_empty();
-        let known = AdmittedTraffic::of(&self.rules.iter().filter(settles).cloned().collect::<Vec<_>>());
-
-        // An unknown value matters only for the packets that the known rules do not admit already.
+        // An unknown value matters only for packets that the known rules do not admit already. For a newly exposed
+        // member the path may be what is unknown, and then those packets matter too.
+        let known_rules: Vec<ParsedRule<'a>> = if self.exposed.is_empty() {
+            self.rules.iter().filter(|rule| rule.unknown.is_none()).cloned().collect()
+        } else {
+            Vec::new()
+        };
+        let known = AdmittedTraffic::of(&known_rules);
         let mut by_cause: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
         for rule in examined {
             if let Some(what) = &rule.unknown {
@@ -203,27 +198,54 @@ impl<'a> GroupReview<'a> {
             }
         }
 
-        let finding = |(what, rules): (&str, Vec<ParsedRule<'a>>)| {
-            let packets: PacketSet = to_set(rules.iter().filter(has_addresses).map(|rule| &rule.form));
-            let overlapping = worst_openings
-                .iter()
-                .filter(|opening| rules.iter().any(|rule| rule.form.overlaps_ports(&opening.range)));
-            let own_addresses = rules.iter().filter(|rule| matches!(rule.peer, RulePeer::Own { is_public: true, .. }));
-            let parts: Vec<TrafficPart> = overlapping
-                .flat_map(|opening| opening.parts_within(&packets))
-                .chain(own_addresses.map(own_address_part))
-                .collect();
-            let parts = self.raise_databases(parts, PublicMembers::Possible);
+        let worst_openings = find_openings(self.rules.iter().filter(|rule| rule.has_addresses()));
+        let mut findings = Vec::new();
+        for (what, rules) in by_cause {
+            let parts = self.raise_databases(worst_case_parts(&rules, &worst_openings), PublicMembers::Possible);
             if parts.is_empty() {
-                return None;
+                continue;
             }
 
             let item = format!("{}/{what}", self.group.label);
             let finding = RULES_ARE_KNOWN.finding(self.group.subject(), &[item], &ExposureDefect::Unknown { what });
-            Some(self.with_evidence(finding, &rules, parts))
-        };
-        by_cause.into_iter().filter_map(finding).collect()
+            findings.push(self.with_evidence(finding, &rules, parts));
+        }
+        findings
     }
+}
+
+/// Returns the rules that contribute to an opening, narrowed to its ports and its address family.
+fn rules_within<'a>(opening: &Opening<'_>, rules: &[ParsedRule<'a>]) -> Vec<ParsedRule<'a>> {
+    let candidates = rules.iter().filter(|rule| {
+        rule.form.overlaps_ports(&opening.range) && rule.has_known_addresses() && opening.places.contains(rule.place)
+    });
+    let narrowed = candidates.map(|rule| {
+        let mut form = clip(&rule.form, &opening.range);
+        form.remotes.retain(|block| IpFamily::of(block.addr()) == opening.family);
+        ParsedRule { form, ..rule.clone() }
+    });
+    narrowed.filter(|rule| !opening.parts_within(&to_set([&rule.form])).is_empty()).collect()
+}
+
+/// Returns the rules' ports as ranges. All rules get the same source here, because only then do their ports merge.
+fn merged_ports(rules: &[ParsedRule<'_>]) -> Vec<RuleTraffic> {
+    let ports: Vec<RuleTraffic> = rules.iter().map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect();
+    if ports.len() == 1 { ports } else { to_rows(&to_set(&ports)) }
+}
+
+/// Returns what the rules would open if their unknown values took the worst case, given the openings of that case.
+fn worst_case_parts(rules: &[ParsedRule<'_>], worst_openings: &[Opening<'_>]) -> Vec<TrafficPart> {
+    let packets: PacketSet = to_set(rules.iter().filter(|rule| rule.has_addresses()).map(|rule| &rule.form));
+    let mut parts = Vec::new();
+    for opening in worst_openings {
+        if rules.iter().any(|rule| rule.form.overlaps_ports(&opening.range)) {
+            parts.extend(opening.parts_within(&packets));
+        }
+    }
+
+    let from_planned_addresses = rules.iter().filter(|rule| matches!(rule.peer, RulePeer::Own { is_public: true, .. }));
+    parts.extend(from_planned_addresses.map(own_address_part));
+    parts
 }
 
 fn own_address_part(rule: &ParsedRule<'_>) -> TrafficPart {

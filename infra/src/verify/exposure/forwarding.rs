@@ -68,12 +68,17 @@ pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Ve
     for listener in &forwarding.listeners {
         let Some(place) = forwarding.places.get(&listener.balancer) else { continue };
         let balancer = index.interfaces(place);
-        let Some(member) = balancer.first().filter(|member| member.has_public_ipv4 != Some(false)) else { continue };
+        let Some(member) = balancer.first() else { continue };
+        let is_internal = member.has_public_ipv4 == Some(false);
+        if is_internal {
+            continue;
+        }
 
         let admitted = admitted_by_balancer(index, member);
         for Target { place, settings } in targets_of(forwarding, listener) {
-            let place = place.filter(|place| !index.interfaces(place).is_empty()).unwrap_or(&listener.place);
-            paths.entry(place).or_default().push(ForwardedPath {
+            // The path to a target that the input lacks is filed under the listener itself.
+            let known_target = place.filter(|place| !index.interfaces(place).is_empty());
+            paths.entry(known_target.unwrap_or(&listener.place)).or_default().push(ForwardedPath {
                 listener,
                 balancer: balancer.to_vec(),
                 preserves_client_address: settings.preserves_client_address,
@@ -85,7 +90,8 @@ pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Ve
     paths
 }
 
-/// A target group that the input lacks is taken to use the listener's port. One without targets gets them elsewhere.
+/// Returns a listener's targets, with `place: None` for those that the input lacks. A target group that the input lacks
+/// is assumed to use the listener's port.
 fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target<'a>> {
     let assumed = TargetGroup { port: listener.port, preserves_client_address: true };
     let Some(ids) = &listener.target_groups else { return vec![Target { place: None, settings: assumed }] };
@@ -99,6 +105,7 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
             let port = registration.own_port.or(settings.port);
             targets.push(Target { place: place.map(String::as_str), settings: TargetGroup { port, ..settings } });
         }
+        // A target group without registrations is assumed to get its targets from outside the input.
         if targets.len() == count_before {
             targets.push(Target { place: None, settings });
         }
@@ -106,7 +113,7 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
     targets
 }
 
-/// A network load balancer without groups admits everything.
+/// The packets that a network load balancer's own security groups admit. Without groups, it admits everything.
 fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> Reach {
     let everyone =
         from_sources(if balancer.has_public_ipv6 == Some(true) { all_addresses() } else { IpFamily::V4.addresses() });
@@ -118,7 +125,7 @@ fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> R
     let mut certain = Vec::new();
     let mut possible = Vec::new();
     for id in ids {
-        // The target's findings would reveal a sensitive value, so it counts as unknown.
+        // Sensitive ports and peers are treated as unknown, because the target's findings would reveal them.
         let group = index.group(id).filter(|group| !group.has_sensitive_ports);
         if group.is_none() || index.is_unseen(id) {
             possible.push(everyone.clone());
@@ -141,7 +148,7 @@ fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> R
     }
 }
 
-/// The relayed rules of each group, by its id. Their place is the listener.
+/// Returns, by group id, rules for the clients that each group admits indirectly by admitting their load balancer.
 pub(super) fn relayed_rules<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<ParsedRule<'a>>> {
     let mut relayed: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
     for (place, paths) in &index.forwarded {
@@ -160,14 +167,17 @@ pub(super) fn relayed_rules<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str,
     relayed
 }
 
+/// Returns a rule from the load balancer's clients to the target's port, if the target's `rules` may admit the load
+/// balancer on an administration or database port.
 fn relayed_rule<'a>(
     index: &InventoryIndex<'_>,
     path: &ForwardedPath<'a>,
     rules: &[ParsedRule<'_>],
 ) -> Option<ParsedRule<'a>> {
-    let form = path.traffic(Some(path.target_port?), path.clients(&path.admitted.certain));
+    let target_port = path.target_port?;
+    let form = path.traffic(Some(target_port), path.clients(&path.admitted.certain));
     let packets = to_set([&form]);
-    // A rule that admits the clients themselves is already the finding.
+    // A rule that admits the clients directly has its own finding, so nothing needs to be relayed.
     let admitted = to_set(rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
     if !packets.overlaps(&SERVICE_PORTS) || packets.is_subset_of(&admitted) {
         return None;
@@ -175,7 +185,8 @@ fn relayed_rule<'a>(
 
     let place = path.listener.place.as_str();
     let on_port = rules.iter().filter(|rule| rule.unknown.is_none() && rule.form.overlaps_ports(&form));
-    let unknown = match on_port.map(|rule| admits_balancer(index, path, rule)).max()? {
+    let strongest_admission = on_port.map(|rule| admits_balancer(index, path, rule)).max()?;
+    let unknown = match strongest_admission {
         Admission::Refused => return None,
         Admission::Possible => Some(format!("whether the targets of {place} admit its load balancer")),
         Admission::Certain => None,
@@ -198,21 +209,24 @@ enum Admission {
     Certain,
 }
 
+/// Whether a target's rule admits the load balancer in at least one of its subnets.
 fn admits_balancer(index: &InventoryIndex<'_>, path: &ForwardedPath<'_>, rule: &ParsedRule<'_>) -> Admission {
     let of_interface = |member: &&GroupMember| {
         let subnet = member.subnet.as_ref().and_then(|id| index.inventory.subnets.get(id)?.block);
         let sources = &rule.form.remotes;
-        let is_network = |block: &IpNet| !is_public(block) && block.prefix_len() < block.max_prefix_len();
+        let is_private_range = |block: &IpNet| !is_public(block) && block.prefix_len() < block.max_prefix_len();
         match (&rule.peer, subnet) {
             // A reference to the load balancer's group also matches packets that keep the client's address.
             (RulePeer::Group { id, .. }, _) if member.groups.iter().flatten().any(|own| own == id) => {
                 Admission::Certain
             }
+            // The other rules match by address, and the target never sees the load balancer's address here.
             _ if path.preserves_client_address => Admission::Refused,
             (RulePeer::Addresses, Some(subnet)) if sources.iter().any(|block| block.contains(&subnet)) => {
                 Admission::Certain
             }
-            (RulePeer::Addresses, None) if sources.iter().any(is_network) => Admission::Possible,
+            // If the subnet is unknown, or the plan has yet to create the rule's block, the block may hold the subnet.
+            (RulePeer::Addresses, None) if sources.iter().any(is_private_range) => Admission::Possible,
             (RulePeer::Own { name, is_public: false }, _) if name.ends_with(".cidr_block") => Admission::Possible,
             _ => Admission::Refused,
         }

@@ -33,6 +33,7 @@ impl<'a> InventoryIndex<'a> {
             relayed: BTreeMap::new(),
         };
         for group in &inventory.groups {
+            // A policy may name a group by any of these words, and `*` names every group.
             for word in
                 ["*", &group.id, &group.name, &group.label].into_iter().chain(group.aliases.iter().map(String::as_str))
             {
@@ -43,7 +44,8 @@ impl<'a> InventoryIndex<'a> {
             for id in member.groups.iter().flatten() {
                 index.members.entry(id).or_default().push(member);
             }
-            if member.groups.is_some() || member.has_public_ipv4.is_some() {
+            let is_anything_known = member.groups.is_some() || member.has_public_ipv4.is_some();
+            if is_anything_known {
                 index.places.entry(&member.place).or_default().push(member);
             }
         }

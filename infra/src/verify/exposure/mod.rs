@@ -160,6 +160,7 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
 
     // This is decided before unmatched names are added, so that they do not make the other checks undetermined.
     let is_complete = findings.iter().all(|finding| finding.status != FindingStatus::Unknown);
+    // A review of changes that open nothing applies no `denied` row, so the names in the rows do not matter to it.
     if has_examined_rules || !only_changes {
         findings.extend(unmatched_name_findings(&index, &prior, rows, scope));
     }
@@ -178,7 +179,8 @@ fn unmatched_name_findings(
     rows: &[DeniedRow],
     scope: ReviewScope,
 ) -> Vec<Finding> {
-    // A row for a group that the plan deletes has done its job, unless a new group may be taking its place.
+    // A row may name a group that the plan deletes. If the plan also creates a group, that may be the same one under a
+    // new name, which the row would miss, so the name is then reported.
     let is_new = |group: &InventoryGroup| prior.counterpart(group).is_none();
     let excuses_deleted = scope == ReviewScope::Changes && !index.inventory.groups.iter().any(is_new);
 

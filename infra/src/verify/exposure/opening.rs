@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use packets::{ICMP, ICMP_V6, PacketSet, TCP, UDP, all_addresses};
 
 use super::checks::{ADMINISTRATION, DATABASE, LIMITED_SOURCES, OTHER_PORT, WEB};
-use super::rules::ParsedRule;
+use super::rules::{CIDR_PEER_NAME, ParsedRule};
 use super::sets::{
     ALL_PORTS, ALL_PROTOCOLS, IpFamily, NON_PUBLIC, all_traffic, port_pieces, push_merged, to_set, with_sources,
 };
@@ -147,9 +147,12 @@ fn public_packets<'r, 'a: 'r>(rules: impl Iterator<Item = &'r PublicRule<'a>>) -
 /// The openings on ports that are not `open` to the internet. Their severity grows with the number of sources.
 fn limited_openings<'a>(rules: &[PublicRule<'a>], open: &[RuleTraffic], family: IpFamily) -> Vec<Opening<'a>> {
     let mut by_ports: BTreeMap<String, Vec<&PublicRule<'a>>> = BTreeMap::new();
-    for rule in rules.iter().filter(|(_, form)| !open.iter().any(|range| covers(range, form))) {
+    for rule in rules {
         let (_, form) = rule;
-        by_ports.entry(form.ports_label()).or_default().push(rule);
+        let is_open_to_internet = open.iter().any(|range| covers(range, form));
+        if !is_open_to_internet {
+            by_ports.entry(form.ports_label()).or_default().push(rule);
+        }
     }
     if by_ports.is_empty() {
         return Vec::new();
@@ -168,7 +171,10 @@ fn limited_openings<'a>(rules: &[PublicRule<'a>], open: &[RuleTraffic], family: 
     by_ports.into_values().filter_map(opening).collect()
 }
 
-/// Partitions all packets by how severe it is that the rules open their port to as many sources as they do.
+/// Partitions all packets by severity, which depends on their port and on how many sources the rules admit to it.
+///
+/// An administration or database port is high if it has more sources than a provider's block, and medium if it has more
+/// than one site's. Any other port but a web port is medium beyond a provider's block. The rest is info.
 fn packets_by_severity(rules: &[PublicRule<'_>], family: IpFamily) -> [(Severity, PacketSet); 3] {
     let [_administration, _database, (_, other_ports), _web] = &*PORT_CLASSES;
     let wider_than_provider = to_set(&open_ranges(rules, family, PROVIDER_BLOCK));
@@ -217,7 +223,7 @@ impl Opening<'_> {
         let parts = self.packets.iter().map(|(severity, packets)| TrafficPart {
             check: self.check.id,
             severity: *severity,
-            peer: String::new(),
+            peer: CIDR_PEER_NAME.to_owned(),
             packets: packets.intersection(set),
         });
         parts.filter(|part| !part.packets.is_empty()).collect()
@@ -225,7 +231,8 @@ impl Opening<'_> {
 
     /// Names the services among `ports` that this opening is about.
     pub(super) fn services(&self, ports: &[RuleTraffic]) -> Vec<&'static str> {
-        // These two classes have no list of services. The class is named if the ports go beyond it.
+        // Other ports and web ports have no service names. If `ports` also holds ports of another class, the name of
+        // the class tells the reader which of them the finding is about.
         let [_administration, _database, other, web] = &*PORT_CLASSES;
         for ((check, class), name) in [(other, "other ports"), (web, "web or ICMP")] {
             if check.id == self.check.id {
@@ -233,13 +240,13 @@ impl Opening<'_> {
             }
         }
 
-        let mut known = Vec::new();
-        if self.check.id != DATABASE.id {
-            known.extend_from_slice(&ADMINISTRATION_PORTS);
-        }
-        if self.check.id != ADMINISTRATION.id {
-            known.extend_from_slice(&DATABASE_PORTS);
-        }
+        let known = if self.check.id == ADMINISTRATION.id {
+            ADMINISTRATION_PORTS.to_vec()
+        } else if self.check.id == DATABASE.id {
+            DATABASE_PORTS.to_vec()
+        } else {
+            [ADMINISTRATION_PORTS.as_slice(), DATABASE_PORTS.as_slice()].concat()
+        };
 
         let is_open = |port| ports.iter().any(|range| range.protocols.contains(&TCP) && range.ports.contains(&port));
         let mut names: Vec<&str> = known.iter().filter(|(port, _)| is_open(*port)).map(|(_, name)| *name).collect();

@@ -14,6 +14,9 @@ use super::sets::{IpFamily, all_traffic, to_rows, to_set, with_sources};
 use crate::resource::{Direction, Peer, SecurityGroupRule};
 use crate::verify::layers::groups::RuleTraffic;
 
+/// The name of [`RulePeer::Addresses`], which all rules with plain CIDR blocks share.
+pub(super) const CIDR_PEER_NAME: &str = "";
+
 /// The peer that a rule admits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RulePeer {
@@ -36,7 +39,7 @@ impl RulePeer {
     /// The name by which the peer is compared; empty for known addresses.
     pub(super) fn name(&self) -> &str {
         match self {
-            Self::Addresses => "",
+            Self::Addresses => CIDR_PEER_NAME,
             Self::Group { label: name, .. } | Self::Own { name, .. } | Self::UnreadList(name) => name,
         }
     }
@@ -57,6 +60,14 @@ pub(super) struct ParsedRule<'a> {
 }
 
 impl ParsedRule<'_> {
+    fn differs_only_in_addresses(&self, other: &Self) -> bool {
+        self.place == other.place
+            && self.peer == other.peer
+            && self.unknown == other.unknown
+            && self.form.protocols == other.form.protocols
+            && self.form.ports == other.form.ports
+    }
+
     /// Whether ports and addresses are known.
     pub(super) fn has_known_addresses(&self) -> bool {
         self.unknown.is_none() && self.peer == RulePeer::Addresses
@@ -77,7 +88,7 @@ impl ParsedRule<'_> {
     }
 }
 
-/// Parses the rules of one direction. The addresses of one block or resource become one rule.
+/// Parses the rules of one direction. The addresses of one Terraform block or resource become one rule.
 pub(super) fn parse_rules<'a>(
     index: &InventoryIndex<'a>,
     group: &'a InventoryGroup,
@@ -90,10 +101,7 @@ pub(super) fn parse_rules<'a>(
     for (place, rule, unknown) in known.chain(possible).filter(|(_, rule, _)| rule.direction == direction) {
         let next = parse_rule(index, place, rule, unknown, group.sensitive_peers.contains(place));
         match rules.last_mut() {
-            Some(last)
-                if (last.place, &last.peer, &last.unknown) == (next.place, &next.peer, &next.unknown)
-                    && (&last.form.protocols, &last.form.ports) == (&next.form.protocols, &next.form.ports) =>
-            {
+            Some(last) if last.differs_only_in_addresses(&next) => {
                 last.form.remotes.extend(next.form.remotes);
             }
             _ => rules.push(next),
@@ -119,6 +127,8 @@ pub(super) fn parse_rules<'a>(
     rules
 }
 
+/// Parses one rule. A value that cannot be resolved is replaced by its worst case and described in `unknown`, which the
+/// caller sets if it already knows of such a value.
 fn parse_rule<'a>(
     index: &InventoryIndex<'_>,
     place: &'a str,
@@ -134,6 +144,7 @@ fn parse_rule<'a>(
     let (peer, remotes) = match &rule.peer {
         Peer::Cidr(text) => match (text.parse::<IpNet>(), index.inventory.own_addresses.get(text)) {
             (Ok(block), _) => (RulePeer::Addresses, vec![block.trunc()]),
+            // The text is a Terraform reference to an address that the plan creates.
             (_, Some(own)) => {
                 let family = if own.is_v4 { IpFamily::V4 } else { IpFamily::V6 };
                 (RulePeer::Own { name: text.clone(), is_public: own.is_public }, family.addresses())
@@ -145,6 +156,7 @@ fn parse_rule<'a>(
         },
         Peer::PrefixList(id) => match index.inventory.prefix_lists.get(id) {
             Some(blocks) => (RulePeer::Addresses, blocks.clone()),
+            // An `UnreadList` counts as certainly admitted, which would be wrong for a rule with other unknown values.
             None if unknown.is_some() => (RulePeer::Addresses, all_addresses()),
             None => {
                 let shown = if has_sensitive_peer { SENSITIVE } else { id };
@@ -156,7 +168,8 @@ fn parse_rule<'a>(
             let id = other.to_string();
             has_sensitive_peer |= index.group(&id).is_some_and(|group| group.has_sensitive_id);
             let known = index.group(&id).filter(|group| !group.has_sensitive_id);
-            (RulePeer::Group { label: known.map_or(&id, |group| &group.label).clone(), id }, IpFamily::V4.addresses())
+            let label = known.map_or(&id, |group| &group.label).clone();
+            (RulePeer::Group { label, id }, IpFamily::V4.addresses())
         }
     };
 
@@ -186,13 +199,8 @@ impl AdmittedTraffic {
         let by_peer: BTreeMap<String, PacketSet> =
             forms.into_iter().map(|(name, forms)| (name.to_owned(), to_set(forms))).collect();
 
-        // Known addresses have the empty name. A port is open to everyone unless it is closed to one of them.
-        let Some(addresses) = by_peer.get("") else { return Self { by_peer, to_everyone: PacketSet::none() } };
-        let closed_to_some = PacketSet::all().difference(addresses).boxes().map(|closed| {
-            let remotes = IpFamily::of(*closed.sources.start()).addresses();
-            RuleTraffic { protocols: closed.protocols, ports: closed.destination_ports, remotes }
-        });
-        Self { to_everyone: addresses.difference(&to_set(&closed_to_some.collect::<Vec<_>>())), by_peer }
+        let to_everyone = by_peer.get(CIDR_PEER_NAME).map_or_else(PacketSet::none, open_to_whole_family);
+        Self { by_peer, to_everyone }
     }
 
     /// The parts of a rule that this traffic does not include.
@@ -209,9 +217,25 @@ impl AdmittedTraffic {
     }
 }
 
+/// Keeps the packets to those ports on which `admitted` includes every source of their address family.
+fn open_to_whole_family(admitted: &PacketSet) -> PacketSet {
+    let refused = PacketSet::all().difference(admitted);
+    let mut restricted_ports = Vec::new();
+    for range in refused.boxes() {
+        let whole_family = IpFamily::of(*range.sources.start()).addresses();
+        restricted_ports.push(RuleTraffic {
+            protocols: range.protocols,
+            ports: range.destination_ports,
+            remotes: whole_family,
+        });
+    }
+    admitted.difference(&to_set(&restricted_ports))
+}
+
 /// The parts of `rules` that `others` do not admit.
 pub(super) fn subtract<'a>(rules: &[ParsedRule<'a>], others: &[ParsedRule<'a>]) -> Vec<ParsedRule<'a>> {
     let changed: Vec<&ParsedRule<'a>> = rules.iter().filter(|rule| !others.contains(rule)).collect();
+    // With either side empty there is nothing to subtract, so no packet sets need to be built.
     if changed.is_empty() || others.is_empty() {
         return changed.into_iter().cloned().collect();
     }

@@ -89,7 +89,9 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
         return Vec::new();
     }
 
-    let restricted_sources = sources_of(&PacketSet::all().difference(set));
+    // A source is restricted if the set lacks any packet from it. The other sources share one row for all traffic.
+    let absent_packets = PacketSet::all().difference(set);
+    let restricted_sources = sources_of(&absent_packets);
     let unrestricted = set.difference(&from_sources(restricted_sources));
     let mut rows = Vec::new();
     if !unrestricted.is_empty() {
@@ -104,7 +106,7 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
         for ports in port_pieces(blocks.iter().map(|block| &block.destination_ports)) {
             let covering = blocks.iter().filter(|block| block.destination_ports.contains(ports.start()));
             let sources = from_sources(covering.flat_map(|block| block.sources.iter().copied()).collect());
-            // Repeating the unrestricted sources can fill holes, as 10.0.0.0/8 does in 0.0.0.0/0.
+            // The unrestricted sources have these ports too. They are repeated if that merges the blocks into fewer.
             let exact = sources_of(&sources);
             let filled = sources_of(&sources.union(&unrestricted));
             let remotes = if filled.len() < exact.len() { filled } else { exact };
@@ -131,19 +133,26 @@ pub(super) fn push_merged(rows: &mut Vec<RuleTraffic>, row: RuleTraffic) {
 
 /// Describes blocks, as `0.0.0.0/0 except 10.0.0.0/8` where that is shorter than the list.
 pub(super) fn describe_sources(blocks: &[IpNet]) -> Vec<String> {
-    let texts = |blocks: &[IpNet]| blocks.iter().map(IpNet::to_string).collect::<Vec<_>>();
-    let describe = |blocks: Vec<IpNet>| {
-        let mut supernets = std::iter::successors(blocks.first().copied(), IpNet::supernet);
-        if blocks.len() > 2
-            && let Some(outer) = supernets.find(|outer| blocks.iter().all(|block| outer.contains(block)))
-        {
-            let holes = sources_of(&from_sources(vec![outer]).difference(&from_sources(blocks.clone())));
-            if !holes.is_empty() && holes.len() + 1 < blocks.len() {
-                return vec![format!("{outer} except {}", texts(&holes).join(" and "))];
-            }
-        }
-        texts(&blocks)
-    };
     let (v4, v6): (Vec<IpNet>, Vec<IpNet>) = blocks.iter().partition(|block| block.addr().is_ipv4());
-    [describe(v4), describe(v6)].concat()
+    [describe_one_family(&v4), describe_one_family(&v6)].concat()
+}
+
+/// Lists blocks of one address family, or writes them as `OUTER except HOLES` if that names fewer blocks.
+fn describe_one_family(blocks: &[IpNet]) -> Vec<String> {
+    let texts = |blocks: &[IpNet]| blocks.iter().map(IpNet::to_string).collect::<Vec<_>>();
+    // The form with `except` names at least two blocks itself.
+    if blocks.len() <= 2 {
+        return texts(blocks);
+    }
+    let mut supernets = std::iter::successors(blocks.first().copied(), IpNet::supernet);
+    let Some(outer) = supernets.find(|outer| blocks.iter().all(|block| outer.contains(block))) else {
+        return texts(blocks);
+    };
+
+    let holes = sources_of(&from_sources(vec![outer]).difference(&from_sources(blocks.to_vec())));
+    let is_shorter = holes.len() + 1 < blocks.len();
+    if is_shorter && !holes.is_empty() {
+        return vec![format!("{outer} except {}", texts(&holes).join(" and "))];
+    }
+    texts(blocks)
 }

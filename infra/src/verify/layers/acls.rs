@@ -173,8 +173,10 @@ impl<'a> EntryMatcher<'a> {
     /// Returns the matched packets, or `None` for an unparsable entry, which matches nothing.
     fn packets(&self, direction: Direction) -> Option<PacketSet> {
         let protocols = parse_protocols(self.protocol)?;
+        let is_any_protocol = protocols.start() != protocols.end();
+        // AWS writes "any port" as -1. For ICMP, packet sets keep the type and code in the destination port.
         let destination_ports = match (*protocols.start(), self.ports) {
-            _ if protocols.start() != protocols.end() => 0..=u16::MAX,
+            _ if is_any_protocol => 0..=u16::MAX,
             (TCP | UDP, Some(ports)) if ports.from >= 0 => to_port_number(ports.from)..=to_port_number(ports.to),
             (ICMP | ICMP_V6, Some(ports)) => icmp_range(ports),
             _ => 0..=u16::MAX,

@@ -158,6 +158,7 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize) -> Vec<Inten
     };
     // The extra rules come after the built-in ones.
     let is_extra = number >= network.rules().len() - network.extra_rules().len();
+    // A block that extends beyond the VPC is meant for outside peers, and includes those inside only incidentally.
     let incidental = is_extra && matches!(rule.other, RulePeer::Cidr(cidr) if !network.vpc().contains(&cidr));
 
     let mut flows = Vec::new();

@@ -86,6 +86,7 @@ impl AttachedGroups<'_> {
     /// Returns one member address per family. That is enough, because rules treat all members alike.
     pub(crate) fn local_addresses(&self) -> Vec<IpNet> {
         let v4 = self.samples.iter().find(|address| address.is_ipv4());
+        // Members without an IPv6 address get a made-up one, so that IPv6 rules can still be evaluated.
         let v6 = self.samples.iter().find(|address| address.is_ipv6()).copied().or_else(|| match v4 {
             Some(IpAddr::V4(address)) => Some(documentation_ipv6(*address)),
             _ => None,
@@ -160,6 +161,7 @@ impl<'a> ResolvedGroups<'a> {
             rules: Vec::new(),
         };
 
+        // Each group gets a distinct address that AWS reserves, which stands for a future member of only that group.
         if scope == MemberScope::WithFuture {
             for (index, group) in ClusterGroup::ALL.into_iter().enumerate() {
                 let Some(id) = groups.id(group) else { continue };
@@ -254,42 +256,54 @@ impl<'a> ResolvedGroups<'a> {
         let ids: Vec<(ClusterGroup, &'a str)> =
             set.iter().filter_map(|group| Some((*group, self.id(*group)?))).collect();
 
-        // The samples are the members of all these groups, or else those of the last one, or else a placeholder.
-        let mut members_per_group: Vec<Vec<IpNet>> = ids.iter().map(|(_, id)| self.members_of(id)).collect();
-        let is_in_every_group = |address: &IpNet| members_per_group.iter().all(|members| members.contains(address));
-        let mut samples: Vec<IpNet> =
-            members_per_group.first().into_iter().flatten().copied().filter(is_in_every_group).collect();
-        if samples.is_empty() {
-            samples =
-                members_per_group.pop().unwrap_or_else(|| vec![IpAddr::V4(reserved_address(self.network, 0)).into()]);
-        }
+        let mut samples = self.sample_members(&ids);
         samples.sort_unstable();
         AttachedGroups { groups: set.iter().copied().collect(), ids, samples: samples.iter().map(first_host).collect() }
     }
 
-    /// Returns the addresses of a group's members. An unassignable address represents future members.
+    /// Returns the members that all these groups share. Rules need some address to be evaluated against, so the
+    /// fallbacks are the members of the last group, and then a placeholder.
+    fn sample_members(&self, ids: &[(ClusterGroup, &str)]) -> Vec<IpNet> {
+        let members_per_group: Vec<Vec<IpNet>> = ids.iter().map(|(_, id)| self.members_of(id)).collect();
+        let (Some(first), Some(last)) = (members_per_group.first(), members_per_group.last()) else {
+            return vec![IpAddr::V4(reserved_address(self.network, 0)).into()];
+        };
+        let is_in_every_group = |address: &IpNet| members_per_group.iter().all(|members| members.contains(address));
+        let shared: Vec<IpNet> = first.iter().copied().filter(is_in_every_group).collect();
+        if shared.is_empty() { last.clone() } else { shared }
+    }
+
+    /// Returns the addresses of a group's members, with a placeholder for future members where one is needed.
     pub(crate) fn members_of(&self, id: &str) -> Vec<IpNet> {
         let mut members = self.members.get(id).cloned().unwrap_or_default();
-        if let Some((_, stand_in)) = self.declared_foreign_groups().find(|(declared, _)| declared.to_string() == id) {
-            members.push(IpAddr::V4(stand_in).into());
-            return members;
-        }
-        let own = ClusterGroup::ALL.iter().position(|group| self.id(*group) == Some(id));
-        match (own, self.foreign(id)) {
-            (Some(index), _) if members.is_empty() => {
-                members.push(IpAddr::V4(reserved_address(self.network, index)).into());
-            }
-            (None, Some(group)) if group.is_in_cluster_vpc => {
-                members.push(IpAddr::V4(self.network.vpc().broadcast()).into());
-            }
-            (None, Some(_)) => members.push(IpAddr::V4(OTHER_VPC_PLACEHOLDER).into()),
-            // Foreign groups were not queried, so this one may exist.
-            (None, None) if self.snapshot.surroundings.groups.is_none() => {
-                members.push(IpAddr::V4(OTHER_VPC_PLACEHOLDER).into());
-            }
-            _ => {}
+        if let Some(placeholder) = self.future_member_of(id, &members) {
+            members.push(IpAddr::V4(placeholder).into());
         }
         members
+    }
+
+    /// Returns an address that no host can have, which stands for the members that a group may get.
+    fn future_member_of(&self, id: &str, members: &[IpNet]) -> Option<Ipv4Addr> {
+        if let Some((_, placeholder)) = self.declared_foreign_groups().find(|(declared, _)| declared.to_string() == id)
+        {
+            return Some(placeholder);
+        }
+        // One of the cluster's own groups needs a placeholder only while it is empty.
+        if let Some(index) = ClusterGroup::ALL.iter().position(|group| self.id(*group) == Some(id)) {
+            return members.is_empty().then(|| reserved_address(self.network, index));
+        }
+        match self.foreign(id) {
+            Some(group) if group.is_in_cluster_vpc => Some(self.same_vpc_placeholder()),
+            Some(_) => Some(OTHER_VPC_PLACEHOLDER),
+            // Foreign groups were not queried, so this one may exist.
+            None if self.snapshot.surroundings.groups.is_none() => Some(OTHER_VPC_PLACEHOLDER),
+            None => None,
+        }
+    }
+
+    /// Returns an unassignable address that represents any member of a foreign group in the cluster's VPC.
+    fn same_vpc_placeholder(&self) -> Ipv4Addr {
+        self.network.vpc().broadcast()
     }
 
     /// Returns the foreign groups that extra rules name. Each gets its own placeholder address, so that rules for
@@ -309,11 +323,12 @@ impl<'a> ResolvedGroups<'a> {
             .map(|index| reserved_address(self.network, index))
             .chain(self.declared_foreign_groups().map(|(_, address)| address));
         per_group
-            .chain([self.network.vpc().broadcast(), OTHER_VPC_PLACEHOLDER])
+            .chain([self.same_vpc_placeholder(), OTHER_VPC_PLACEHOLDER])
             .map(|address| IpAddr::V4(address).into())
             .collect()
     }
 
+    /// Looks up a group that the specification lacks: first among the cluster's resources, then among those around it.
     fn foreign(&self, id: &str) -> Option<UndesiredGroup<'a>> {
         let observed = self.snapshot.observed.of(Kind::SecurityGroup).find(|group| group.id == id);
         if let Some(found) = observed {
@@ -343,6 +358,7 @@ impl<'a> ResolvedGroups<'a> {
         }
         match self.foreign(id) {
             Some(group) => RulePeerKind::Foreign(group.name),
+            // Without a listing of the foreign groups, nothing shows that this one is gone.
             None if self.snapshot.surroundings.groups.is_none() => RulePeerKind::Foreign(id),
             None => RulePeerKind::Gone,
         }

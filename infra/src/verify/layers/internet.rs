@@ -3,6 +3,8 @@
 //! Public addresses are counted. More than any one organisation has are the internet: more than a /8 of IPv4, or a /16
 //! of IPv6.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
 use ipnet::IpNet;
 
 use crate::network::PRIVATE_CIDRS;
@@ -24,20 +26,22 @@ pub(crate) fn is_internet(blocks: &[IpNet], except: &[IpNet]) -> bool {
 
 /// Whether the blocks, without private addresses and those of `except`, hold more than one block of this size.
 pub(crate) fn exceeds_block(blocks: &[IpNet], except: &[IpNet], size: PrefixLengths) -> bool {
-    let limit_v4 = 1_u128 << (32 - size.v4);
-    let limit_v6 = 1_u128 << (128 - size.v6);
-    // Most rules name a few small blocks, and aggregation is slow.
+    let limit_v4 = 1_u128 << (Ipv4Addr::BITS - u32::from(size.v4));
+    let limit_v6 = 1_u128 << (Ipv6Addr::BITS - u32::from(size.v6));
+    // Exact counting is slow, and most rules name a few small blocks whose sum is within even the lower, IPv4 limit.
     if blocks.iter().map(cidr_size).fold(0, u128::saturating_add) <= limit_v4 {
         return false;
     }
     let except = [except, &PRIVATE_CIDRS].concat();
-    let beyond = |is_v4| count_addresses(blocks.iter().chain(&except), is_v4) - count_addresses(&except, is_v4);
-    beyond(true) > limit_v4 || beyond(false) > limit_v6
+    let count_remaining = |is_in_family: fn(&IpAddr) -> bool| {
+        count_addresses(blocks.iter().chain(&except), is_in_family) - count_addresses(&except, is_in_family)
+    };
+    count_remaining(IpAddr::is_ipv4) > limit_v4 || count_remaining(IpAddr::is_ipv6) > limit_v6
 }
 
 /// How many addresses of one family the blocks hold together; at most `u128::MAX`.
-fn count_addresses<'a>(blocks: impl IntoIterator<Item = &'a IpNet>, is_v4: bool) -> u128 {
-    let family: Vec<IpNet> = blocks.into_iter().filter(|block| block.addr().is_ipv4() == is_v4).copied().collect();
+fn count_addresses<'a>(blocks: impl IntoIterator<Item = &'a IpNet>, is_in_family: fn(&IpAddr) -> bool) -> u128 {
+    let family: Vec<IpNet> = blocks.into_iter().filter(|block| is_in_family(&block.addr())).copied().collect();
     IpNet::aggregate(&family).iter().map(cidr_size).fold(0, u128::saturating_add)
 }
 

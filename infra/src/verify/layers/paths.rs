@@ -115,6 +115,7 @@ pub fn reachability_matrix(
     snapshot: &Snapshot,
     desired: &[DesiredResource],
 ) -> Vec<ReachabilityRow> {
+    // The routes and ACLs of an existing VPC belong to its owner, and `verify::owner` follows those instead.
     if network.vpc_id().is_some() {
         return Vec::new();
     }
@@ -153,14 +154,15 @@ impl PathEvaluator<'_> {
         let flows = flows::intended_flows(self.network);
         let mut stops: BTreeMap<usize, FlowBlockage> = BTreeMap::new();
         for blockage in self.gate_blockages(&flows) {
-            let _first = stops.entry(blockage.flow).or_insert(blockage.stop);
+            // A flow that several gates block reports the first of them.
+            stops.entry(blockage.flow).or_insert(blockage.stop);
         }
 
-        // The rule's own security group is named in preference to a gate on the way.
+        // If the security group that should hold the flow's rule blocks it, that group is reported rather than a gate.
         let group_stops = self.security_group_blockages();
         for (number, flow) in flows.iter().enumerate() {
             if let Some(stop) = flow.rule.and_then(|rule| group_stops.get(&rule)) {
-                let _later = stops.insert(number, stop.clone());
+                stops.insert(number, stop.clone());
             }
         }
         merge_into_rows(&flows, &mut stops)
@@ -185,11 +187,13 @@ impl PathEvaluator<'_> {
         for (gate, blocks) in &required {
             let Some(allowed) = self.evaluate_gate(gate) else { continue };
             let all: Vec<PacketBlock> = blocks.iter().map(|(_, block)| block.clone()).collect();
-            if PacketSet::of(&all).difference(&allowed.passes).is_empty() {
+            let passes_every_flow = PacketSet::of(&all).difference(&allowed.passes).is_empty();
+            if passes_every_flow {
                 continue;
             }
             for (number, block) in blocks {
                 let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&allowed.passes);
+                // There is a sample packet only if the gate blocks some of this flow.
                 let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
                 let by_design = !allowed.desired.contains(&packet);
                 let stop = FlowBlockage { layer: allowed.layer, id: allowed.id.clone(), packet, by_design };
@@ -205,19 +209,20 @@ impl PathEvaluator<'_> {
         let mut stops = BTreeMap::new();
         for unit in self.groups.units(self.desired) {
             let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
+            // Groups on the same interfaces block a packet together, so the first is named for all of them.
+            let Some(&first_id) = ids.first() else { continue };
             let locals = unit.local_addresses();
             for direction in [Direction::In, Direction::Out] {
                 let admitted = self.groups.admitted(&ids, direction, &locals);
                 for row in self.groups.intended_rules(&unit.groups, direction) {
                     let blocked = row.form.packets(direction, &locals).difference(&admitted);
-                    let number = self.network.rules().iter().position(|rule| std::ptr::eq(rule, row.rule));
-                    if let (Some(packet), Some(number), Some(id)) =
-                        (familiar_witness(self.network, &blocked), number, ids.first())
-                    {
-                        let layer = NetworkLayer::SecurityGroup;
-                        let id = (*id).to_owned();
-                        let _other = stops.insert(number, FlowBlockage { layer, id, packet, by_design: false });
-                    }
+                    let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
+                    let Some(rule_index) = self.network.rules().iter().position(|rule| std::ptr::eq(rule, row.rule))
+                    else {
+                        continue;
+                    };
+                    let layer = NetworkLayer::SecurityGroup;
+                    stops.insert(rule_index, FlowBlockage { layer, id: first_id.to_owned(), packet, by_design: false });
                 }
             }
         }
@@ -229,13 +234,16 @@ impl PathEvaluator<'_> {
         let request = flow.request.clone();
         let reply = reply_block(&flow.request);
         let mut gates = Vec::new();
+        // Traffic within one subnet passes no ACL and no route.
         if flow.from.place == flow.to.place {
             return gates;
         }
 
-        // An inbound extra rule for a block beyond the VPC promises nothing about the senders inside the VPC.
+        // A user's inbound rule for a block such as 0.0.0.0/0 happens to include the cluster's own subnets. It does not
+        // require that they can send.
+        let is_incidental_sender = flow.incidental && flow.only_direction == Some(Direction::In);
         if let FlowLocation::Subnet(side, zone) = flow.from.place
-            && !(flow.incidental && flow.only_direction == Some(Direction::In))
+            && !is_incidental_sender
         {
             gates.push((
                 PathGate::SecurityGroup(group_or_default(flow.from.group, side), Direction::Out),
@@ -311,15 +319,16 @@ impl PathEvaluator<'_> {
             PathGate::InternetRoute(side, zone) => {
                 let routing = self.routing(*side, *zone)?;
                 let passes = routed_packets(&routing, |route| {
-                    let gateway = match route.target {
+                    let leaves_vpc = match route.target {
                         NextHop::InternetGateway(_) => true,
                         NextHop::NatGateway(_) => *side == SubnetTier::Private,
+                        // Any other target counts only if the specification declares this route to a connected network.
                         NextHop::Other(ref target) => self.network.joined_routes().iter().any(|joined| {
                             IpNet::V4(joined.destination) == route.destination && joined.target == *target
                         }),
                         NextHop::Local | NextHop::Blackhole => false,
                     };
-                    gateway && can_target_forward(&self.lookup, route)
+                    leaves_vpc && can_target_forward(&self.lookup, route)
                 });
                 Some(GateTraffic { layer: NetworkLayer::Route, id: routing.table, passes, desired: PacketSet::all() })
             }
@@ -372,6 +381,7 @@ impl PathEvaluator<'_> {
             let extra = admitted.difference(&PacketSet::union_of(&intended));
 
             let side = if *group == ClusterGroup::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
+            // The routes and ACLs are evaluated only if the groups admit something unintended.
             let delivered =
                 if extra.is_empty() { extra } else { extra.intersection(&self.deliverable_packets(side, &locals)) };
 
@@ -399,13 +409,15 @@ impl PathEvaluator<'_> {
         let to_itself: Vec<PacketBlock> =
             receivers.iter().map(|host| PacketBlock::between(vec![*host], vec![*host])).collect();
 
-        // The routes and ACLs of an existing VPC are followed only for intended traffic.
+        // The routes and ACLs of an existing VPC are not evaluated here, so they are assumed to deliver everything.
         let entering = if self.network.vpc_id().is_some() { PacketSet::all() } else { self.entering_packets(side) };
         entering.difference(&PacketSet::of(&to_itself))
     }
 
     /// Returns the packets that the ACLs let into the subnets of `side`, and whose replies have a route.
     fn entering_packets(&self, side: SubnetTier) -> PacketSet {
+        // A connection comes in through the target that its replies go to. A NAT gateway lets none in, and an internet
+        // gateway cannot reach an internal load balancer.
         let is_internal = side == SubnetTier::Public && internal_load_balancer(self.snapshot).is_some();
         let leads_in = |target: &NextHop| match target {
             NextHop::InternetGateway(_) => !is_internal,
@@ -430,7 +442,8 @@ impl PathEvaluator<'_> {
     }
 }
 
-/// Returns the load balancer's id if it is internal. It then has no public address for an internet gateway to deliver to.
+/// Returns the load balancer's id if it is internal. It then has no public address for an internet gateway to deliver
+/// to.
 pub(super) fn internal_load_balancer(snapshot: &Snapshot) -> Option<&str> {
     snapshot.observed.of(Kind::LoadBalancer).find_map(|found| match &found.spec {
         Spec::LoadBalancer(balancer) if !balancer.internet_facing => Some(found.id.as_str()),
@@ -474,6 +487,7 @@ fn merge_into_rows(flows: &[IntendedFlow], stops: &mut BTreeMap<usize, FlowBlock
             continue;
         }
         let reason = flow.reason.clone();
+        // Only the extra rules in cluster.yaml are limited to one direction.
         let extra = flow.only_direction.is_some();
         rows.push(ReachabilityRow { reason, from, to, must_pass: true, extra, stop, passes: None });
     }

@@ -74,6 +74,8 @@ pub(crate) fn resolve_subnet_routes(snapshot: &Snapshot, local: IpNet, subnet: &
         return resolve_table_routes(snapshot, local, &table);
     }
 
+    // The table is not the cluster's, so its routes come from the snapshot's surroundings. They are listed there under
+    // the subnet or the table, and those of the VPC's main table separately.
     let routes = neighbours.and_then(|neighbours| {
         let foreign_routes = neighbours.tables.get(subnet).or_else(|| neighbours.tables.get(&table));
         let uses_main = associated.is_none() || Some(table.as_str()) == main;
@@ -102,7 +104,7 @@ pub(crate) fn resolve_routes(table: &str, routes: &BTreeMap<String, RouteTarget>
     let resolved = routes
         .iter()
         .filter_map(|(destination, target)| parse_route(format!("{table}/{destination}"), destination, target));
-    sort_by_longest_prefix(resolved.collect())
+    assign_packets_by_longest_prefix(resolved.collect())
 }
 
 fn parse_route(id: String, destination: &str, target: &RouteTarget) -> Option<ResolvedRoute> {
@@ -126,10 +128,11 @@ fn with_local_route(mut resolved: Vec<ResolvedRoute>, local: IpNet) -> Vec<Resol
             packets: PacketSet::none(),
         });
     }
-    sort_by_longest_prefix(resolved)
+    assign_packets_by_longest_prefix(resolved)
 }
 
-fn sort_by_longest_prefix(mut resolved: Vec<ResolvedRoute>) -> Vec<ResolvedRoute> {
+/// Sorts the routes by longest prefix, and gives each the packets that no earlier one takes.
+fn assign_packets_by_longest_prefix(mut resolved: Vec<ResolvedRoute>) -> Vec<ResolvedRoute> {
     resolved.sort_by_key(|route| (Reverse(route.destination.prefix_len()), route.destination));
     let mut taken = PacketSet::none();
     for route in &mut resolved {

@@ -97,6 +97,7 @@ pub(crate) fn sample_subnet_address(network: &Network, side: SubnetTier, zone: &
     {
         return node.address;
     }
+    // Node `n` has the offset `FIRST_NODE_ADDRESS + n`, and nodes are counted from 1.
     Ipv4Addr::from(u32::from(side.block(zone).network()).saturating_add(FIRST_NODE_ADDRESS + 1))
 }
 
@@ -117,14 +118,16 @@ pub(crate) fn familiar_witness(network: &Network, packets: &PacketSet) -> Option
 
 /// Returns all packets that can reach the ACL of `side` in this direction.
 pub(crate) fn crossing_packets(network: &Network, side: SubnetTier, direction: Direction) -> PacketSet {
+    let all_ipv4 = ipnet::Ipv4Net::default();
+    let all_ipv6 = IpNet::V6(ipnet::Ipv6Net::default());
     let blocks: Vec<PacketBlock> = network
         .zones()
         .iter()
         .map(|zone| {
             let own = IpAddr::V4(sample_subnet_address(network, side, zone));
-            let mut remotes = subtract_cidrs(ipnet::Ipv4Net::default(), &[side.block(zone)]);
-            remotes.push(IpNet::V6(ipnet::Ipv6Net::default()));
-            let locals = vec![host_cidr(own), IpNet::V6(ipnet::Ipv6Net::default())];
+            let mut remotes = subtract_cidrs(all_ipv4, &[side.block(zone)]);
+            remotes.push(all_ipv6);
+            let locals = vec![host_cidr(own), all_ipv6];
             match direction {
                 Direction::In => PacketBlock::between(remotes, locals),
                 Direction::Out => PacketBlock::between(locals, remotes),

@@ -126,9 +126,12 @@ impl RouteEvaluator<'_, '_> {
         if self.side == SubnetTier::Private {
             return RouteClass::Internet;
         }
-        let own = self.lookup.by_role(Kind::InternetGateway, "main");
-        match own {
-            _ if is_v6(resolved) => RouteClass::Unintended(id.to_owned()),
+        // The cluster's network does not use IPv6.
+        if is_v6(resolved) {
+            return RouteClass::Unintended(id.to_owned());
+        }
+        // A route to another gateway is at fault only if the cluster's own gateway could be used instead.
+        match self.lookup.by_role(Kind::InternetGateway, "main") {
             Some(own) if own.id == id => RouteClass::Intended,
             Some(own) if is_attached(own) => RouteClass::Unintended(id.to_owned()),
             _ => RouteClass::GatewayMissing,
@@ -136,14 +139,15 @@ impl RouteEvaluator<'_, '_> {
     }
 
     fn classify_blackhole(&self, resolved: &ResolvedRoute) -> RouteClass {
-        match self.side {
-            _ if is_v6(resolved) => RouteClass::Intended,
-            SubnetTier::Private if self.own_gateway().is_none() => RouteClass::GatewayMissing,
-            SubnetTier::Public if !self.lookup.by_role(Kind::InternetGateway, "main").is_some_and(is_attached) => {
-                RouteClass::GatewayMissing
-            }
-            _ => RouteClass::Blackhole,
+        // The cluster's network does not use IPv6, so dropping it does no harm.
+        if is_v6(resolved) {
+            return RouteClass::Intended;
         }
+        let has_gateway = match self.side {
+            SubnetTier::Private => self.own_gateway().is_some(),
+            SubnetTier::Public => self.lookup.by_role(Kind::InternetGateway, "main").is_some_and(is_attached),
+        };
+        if has_gateway { RouteClass::Blackhole } else { RouteClass::GatewayMissing }
     }
 
     /// The NAT gateway that the zone is meant to use.
@@ -169,8 +173,11 @@ impl RouteEvaluator<'_, '_> {
     fn classify_unknown_gateway(&self, id: &str) -> RouteClass {
         let interfaces = self.context.snapshot.surroundings.interfaces.iter().flatten();
         let mut gateways = interfaces.filter(|gateway| gateway.kind == "nat_gateway");
+        // The caller's lookup omits resources that are being deleted, so an observed gateway must be one of those.
         let is_being_deleted = self.context.snapshot.observed.of(Kind::NatGateway).any(|gateway| gateway.id == id);
-        if !is_being_deleted && gateways.any(|gateway| gateway.description.contains(id)) {
+        // A foreign gateway is visible only through its network interface, whose description holds its id.
+        let is_foreign = !is_being_deleted && gateways.any(|gateway| gateway.description.contains(id));
+        if is_foreign {
             RouteClass::Unintended(id.to_owned())
         } else if self.own_gateway().is_none() {
             RouteClass::GatewayMissing
@@ -202,11 +209,9 @@ impl RouteEvaluator<'_, '_> {
             destination_ports: 443..=443,
             ..PacketBlock::between(sources.clone(), destinations)
         };
-        let preferred =
-            PacketSet::of(&[https_to(vec![host_cidr(IpAddr::V4(SAMPLE_INTERNET_HOST))])]).intersection(candidates);
-        preferred
-            .witness()
-            .or_else(|| PacketSet::of(&[https_to(packets::all_addresses())]).intersection(candidates).witness())
+        let witness_to =
+            |destinations: Vec<IpNet>| PacketSet::of(&[https_to(destinations)]).intersection(candidates).witness();
+        witness_to(vec![host_cidr(IpAddr::V4(SAMPLE_INTERNET_HOST))]).or_else(|| witness_to(packets::all_addresses()))
     }
 }
 
@@ -241,6 +246,8 @@ pub(crate) fn can_target_forward(lookup: &ResourceIndex<'_>, resolved: &Resolved
     match &resolved.target {
         NextHop::Local | NextHop::Other(_) => true,
         NextHop::Blackhole => false,
+        // The lookup has only the cluster's gateways. Another internet gateway is assumed to work, but an unknown NAT
+        // gateway may have been deleted.
         NextHop::InternetGateway(id) => lookup.by_id(Kind::InternetGateway, id).is_none_or(is_attached),
         NextHop::NatGateway(id) => lookup.by_id(Kind::NatGateway, id).is_some_and(ready),
     }

@@ -58,8 +58,10 @@ impl<'a> PacketTracer<'a> {
     }
 
     fn trace_egress(&self, from: FlowLocation, to: FlowLocation, packet: &Packet) -> TraceResult {
+        // A sender outside the cluster's subnets passes none of its outbound filters.
         let Some((side, zone)) = self.subnet(from) else { return Ok(()) };
         self.apply_security_groups(packet.source, Direction::Out, packet)?;
+        // Traffic within one subnet passes no ACL and no route.
         if from == to {
             return Ok(());
         }
@@ -72,7 +74,8 @@ impl<'a> PacketTracer<'a> {
             let forwarded = Packet { source, ..*packet };
             self.apply_acl(SubnetTier::Public, zone, Direction::In, packet)?;
             self.apply_acl(SubnetTier::Public, zone, Direction::Out, &forwarded)?;
-            let _route = self.route(SubnetTier::Public, zone, &forwarded)?;
+            // Only the existence of a working route matters here, not its target.
+            self.route(SubnetTier::Public, zone, &forwarded)?;
         }
         Ok(())
     }
@@ -117,14 +120,19 @@ impl<'a> PacketTracer<'a> {
     /// Applies the security groups of an address. Skipped if one is foreign, because its rules may not all be known.
     fn apply_security_groups(&self, address: IpAddr, direction: Direction, packet: &Packet) -> TraceResult {
         let ids = self.groups.attached_to(address);
-        let known = ids.iter().all(|id| self.lookup.key_of(Kind::SecurityGroup, id).is_some());
-        let passes = || self.groups.admitted(&ids, direction, &[IpNet::from(address)]).contains(packet);
-        match ids.first() {
-            Some(first) if known && !passes() => Err((*first).to_owned()),
-            _ => Ok(()),
+        let Some(&first_id) = ids.first() else { return Ok(()) };
+        let has_foreign_group = ids.iter().any(|id| self.lookup.key_of(Kind::SecurityGroup, id).is_none());
+        if has_foreign_group {
+            return Ok(());
         }
+
+        // The groups drop a packet together, so the first is named for all of them.
+        let admitted = self.groups.admitted(&ids, direction, &[IpNet::from(address)]);
+        if admitted.contains(packet) { Ok(()) } else { Err(first_id.to_owned()) }
     }
 
+    /// Fails with the id of the entry that denies the packet, or of the ACL if no entry matches. An ACL that was not
+    /// observed is not known to drop anything, so the packet passes.
     fn apply_acl(&self, side: SubnetTier, zone: &AwsZone, direction: Direction, packet: &Packet) -> TraceResult {
         let snapshot = self.context.snapshot;
         let subnet = self.lookup.by_role(Kind::Subnet, &side.subnet_role(zone));
@@ -137,7 +145,8 @@ impl<'a> PacketTracer<'a> {
         }
     }
 
-    /// Returns the route that matches the packet, or `None` if the subnet is unknown.
+    /// Returns the route that matches the packet, or `None` if the subnet is unknown. Fails with the id of what drops
+    /// the packet: the table if no route matches, or the route if its target cannot forward.
     fn route(&self, side: SubnetTier, zone: &AwsZone, packet: &Packet) -> Result<Option<ResolvedRoute>, String> {
         let Some(subnet) = self.lookup.by_role(Kind::Subnet, &side.subnet_role(zone)) else { return Ok(None) };
         let routing = resolve_subnet_routes(self.context.snapshot, IpNet::V4(self.context.network.vpc()), &subnet.id);

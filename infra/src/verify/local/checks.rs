@@ -202,7 +202,9 @@ fn check_foreign_listeners(
         let is_on_node_address = desired.iter().any(|(_, address)| socket.is_at(*address));
         let is_on_node_port = desired.iter().any(|(service, address)| socket.receives(*address, service.is_udp()));
         let is_kvnode = socket.process.as_ref().is_some_and(|(_, program)| program == DAEMON_PROCESS_NAME);
-        if !is_on_node_address || is_on_node_port || is_kvnode {
+        // A socket on one of a node's own ports is left to `check_socket_owners`.
+        let is_foreign_listener = is_on_node_address && !is_on_node_port && !is_kvnode;
+        if !is_foreign_listener {
             return None;
         }
         let place = format!("{} {}", socket.protocol(), socket.address);
@@ -213,6 +215,7 @@ fn check_foreign_listeners(
     sockets.iter().filter_map(find).collect()
 }
 
+/// Reports sockets that listen on all addresses at a port that belongs to a node.
 fn check_wildcard_listeners(
     explanation: &Explanation,
     machine: &LocalMachineSnapshot,
@@ -235,13 +238,15 @@ fn check_wildcard_listeners(
 
 /// Returns a packet from this machine that the socket would receive.
 fn witness(socket: &BoundSocket, destination: String) -> Witness {
+    const SAMPLE_CLIENT_PORT: u16 = 40_000;
+
     // An IPv6 wildcard socket also receives IPv4.
     let is_ipv6 = destination.contains(':') && as_ipv4(socket.address.ip()).is_none();
     let source = if is_ipv6 { "::1" } else { "127.0.0.1" };
     Witness {
         protocol: socket.protocol().to_owned(),
         source: source.to_owned(),
-        source_port: 40_000,
+        source_port: SAMPLE_CLIENT_PORT,
         destination,
         destination_port: socket.address.port(),
         passes: true,

@@ -53,6 +53,7 @@ pub(super) fn receivers<'a>(seen: ObservedNetwork<'_>, plan: &Plan, groups: &Res
         let addresses = unit.addresses_in_each_subnet(seen.network);
         let intended = groups.intended_rules(&unit.groups, Direction::In);
         let blocks: Vec<PacketBlock> = intended.iter().map(|one| one.form.block(Direction::In, &addresses)).collect();
+        // A load balancer that does not exist admits nothing, whatever its security group allows.
         let is_missing = is_balancer && lookup.by_role(Kind::LoadBalancer, "main").is_none();
         receivers.push(Receiver {
             role: if is_balancer { Role::LoadBalancer } else { Role::Nodes },
@@ -89,7 +90,8 @@ pub(super) fn entries(
         let tier = if receiver.role == Role::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
         let path = PathEffect { blocked: &blocked, deliverable: paths.deliverable_packets(tier, &receiver.addresses) };
         for (index, source) in sources.iter().enumerate() {
-            if source.kind != SourceKind::Balancer || receiver.role != Role::LoadBalancer {
+            let is_balancer_to_itself = source.kind == SourceKind::Balancer && receiver.role == Role::LoadBalancer;
+            if !is_balancer_to_itself {
                 entries.extend(intended_entries(index, source, receiver, &path));
                 entries.extend(unintended_entries(index, source, receiver, &path));
             }
@@ -102,7 +104,8 @@ pub(super) fn entries(
     merge_equal_ports(entries)
 }
 
-/// Returns the intended requests that the owner of an existing VPC blocks, by their sample packets.
+/// Returns the intended requests that the owner of an existing VPC blocks. Each obstacle has only one sample packet,
+/// which is widened to all traffic between the same subnets on the same port.
 fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
     if seen.network.vpc_id().is_none() || !seen.snapshot.surroundings.was_taken(SnapshotQuery::Neighbours) {
         return PacketSet::none();
@@ -118,7 +121,7 @@ fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
         if !obstacle.is_blocked {
             continue;
         }
-        // Only the security group of an endpoint blocks without a sample.
+        // An obstacle without a sample is the security group of a VPC endpoint, which blocks the nodes' HTTPS.
         let Some(packet) = obstacle.packet else {
             blocks.push(https_block());
             continue;
@@ -144,6 +147,7 @@ fn https_block() -> PacketBlock {
     PacketBlock { protocols: TCP..=TCP, destination_ports: HTTPS..=HTTPS, ..anything }
 }
 
+/// Builds an entry for the source with this index. `TrafficMatrix::of` fills in `from` once the names are redacted.
 fn entry(source: usize, to: Role, traffic: &RuleTraffic, state: TrafficState, packets: PacketSet) -> TrafficEntry {
     let traffic = RuleTraffic { remotes: Vec::new(), ..traffic.clone() };
     TrafficEntry {
@@ -171,7 +175,7 @@ fn intended_entries(
         }
 
         let failing = packets.difference(&receiver.admitted).union(&packets.intersection(path.blocked));
-        let is_outside = source.kind <= SourceKind::Network;
+        let is_outside = source.kind.is_outside_vpc();
         entries.push(if !failing.is_empty() {
             entry(index, receiver.role, form, TrafficState::Blocked, failing)
         } else if is_outside && !packets.overlaps(&path.deliverable) {
@@ -192,6 +196,7 @@ fn unintended_entries(
     let mut entries = Vec::new();
     for rule in &receiver.rules {
         let Ok(form) = &rule.form else {
+            // An unreadable rule has a row of its own, which is named after its peer and has no addresses.
             if source.addresses.is_empty() && source.name == peer_name(rule) {
                 entries.push(unknown_entry(index, receiver.role, rule));
             }
@@ -220,11 +225,11 @@ fn unknown_entry(source: usize, to: Role, rule: &GroupRule<'_>) -> TrafficEntry 
 }
 
 /// Returns the connections that the nodes must be able to open.
-fn outbound_entries(nodes: usize, network: &Network, blocked: &PacketSet) -> Vec<TrafficEntry> {
+fn outbound_entries(nodes_row: usize, network: &Network, blocked: &PacketSet) -> Vec<TrafficEntry> {
     let mut entries = Vec::new();
     for flow in intended_flows(network) {
         let is_from_nodes = matches!(flow.from.group, Some(ClusterGroup::Nodes | ClusterGroup::Monitoring));
-        // Without a rule, a flow is one to AWS's services, the time or names. An existing VPC owes only the first.
+        // The flows without a rule are HTTPS to AWS services, NTP and DNS. An existing VPC has to carry only HTTPS.
         let is_needed = match flow.rule {
             Some(_) => flow.to.place == FlowLocation::Outside,
             None => network.vpc_id().is_none() || flow.request.destination_ports == (HTTPS..=HTTPS),
@@ -238,9 +243,9 @@ fn outbound_entries(nodes: usize, network: &Network, blocked: &PacketSet) -> Vec
         let packets = PacketSet::of(&[flow.request]);
         let failing = packets.intersection(blocked);
         entries.push(if failing.is_empty() {
-            entry(nodes, Role::Outbound, &traffic, TrafficState::Allowed, packets)
+            entry(nodes_row, Role::Outbound, &traffic, TrafficState::Allowed, packets)
         } else {
-            entry(nodes, Role::Outbound, &traffic, TrafficState::Blocked, failing)
+            entry(nodes_row, Role::Outbound, &traffic, TrafficState::Blocked, failing)
         });
     }
     entries
@@ -252,11 +257,13 @@ fn merge_equal_ports(mut entries: Vec<TrafficEntry>) -> Vec<TrafficEntry> {
         let range = entry.traffic.as_ref().map(|traffic| {
             let protocol = *traffic.protocols.start();
             // ICMP has a lower number than TCP and UDP, but is listed after them.
-            (protocol < TCP, protocol, *traffic.ports.start(), *traffic.ports.end())
+            let is_listed_last = protocol < TCP;
+            (is_listed_last, protocol, *traffic.ports.start(), *traffic.ports.end())
         });
         (entry.source, entry.to, range)
     };
     entries.sort_by_key(|entry| (key(entry), std::cmp::Reverse(entry.state)));
+    // The entry that stays also takes over the packets of its equally urgent duplicates.
     entries.dedup_by(|later, first| {
         let is_same = key(later) == key(first);
         if is_same && later.state == first.state {

@@ -139,10 +139,12 @@ impl Serialize for TrafficMatrix {
 pub(super) fn ports_label(traffic: &RuleTraffic) -> String {
     let label = traffic.ports_label();
     let Some((protocol @ ("icmp" | "icmpv6"), ports)) = label.split_once('/') else { return label };
-    let [kind, code] = traffic.ports.start().to_be_bytes();
-    match traffic.ports.len() {
-        _ if ports == "all" => label.clone(),
-        1 => format!("{protocol}/{kind}/{code}"),
-        _ => format!("{protocol}/{kind}"),
+    if ports == "all" {
+        return label;
     }
+
+    // An ICMP "port" holds the message type in its high byte and the code in its low byte.
+    let [kind, code] = traffic.ports.start().to_be_bytes();
+    let has_single_code = traffic.ports.len() == 1;
+    if has_single_code { format!("{protocol}/{kind}/{code}") } else { format!("{protocol}/{kind}") }
 }

@@ -42,6 +42,12 @@ pub(crate) enum SourceKind {
     Nodes,
 }
 
+impl SourceKind {
+    pub(crate) const fn is_outside_vpc(self) -> bool {
+        matches!(self, Self::Internet | Self::Network)
+    }
+}
+
 impl Source {
     fn new(name: &str, kind: SourceKind, addresses: Vec<IpNet>) -> Self {
         Self { name: name.to_owned(), kind, packets: packets_from(&addresses), addresses }
@@ -59,7 +65,8 @@ pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[
     let mut add = |mut source: Source, taken: &mut PacketSet| {
         source.packets = source.packets.difference(taken);
         *taken = taken.union(&source.packets);
-        if !source.packets.is_empty() || source.kind >= SourceKind::Balancer {
+        let is_always_listed = matches!(source.kind, SourceKind::Balancer | SourceKind::Nodes);
+        if is_always_listed || !source.packets.is_empty() {
             sources.push(source);
         }
     };
@@ -68,6 +75,7 @@ pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[
     for source in group_sources(network, groups, receivers) {
         add(source, &mut taken);
     }
+    // No host has a placeholder address, so those belong to none of the blocks.
     taken = taken.union(&packets_from(&groups.placeholder_addresses()));
     let mut blocks = Vec::from_iter(named_blocks(network, receivers));
     blocks.sort_by_key(|block| (Reverse(block.prefix_len()), *block));
@@ -117,8 +125,10 @@ fn group_sources(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Re
     sources
 }
 
+/// Returns the CIDR blocks that get a row: those of the specification, and some that unintended rules admit.
 fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet> {
-    let mut blocks = BTreeSet::from([IpNet::default()]);
+    let all_ipv4 = IpNet::default();
+    let mut blocks = BTreeSet::from([all_ipv4]);
     // An existing VPC is not trusted as a whole, so no rule is about its block.
     if network.vpc_id().is_none() {
         blocks.insert(network.vpc().into());
@@ -140,7 +150,8 @@ fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet
             }
         }
     }
-    // IPv6 has no row of its own to fall back on.
+
+    // A block without a row counts towards the row around it. For IPv6 that is `::/0`, which is added only if needed.
     if unintended.iter().any(|block| block.addr().is_ipv6()) {
         blocks.insert(IpNet::V6(ipnet::Ipv6Net::default()));
     }
@@ -163,9 +174,10 @@ fn block_source(network: &Network, block: IpNet) -> Source {
     } else {
         SourceKind::Internet
     };
+    let is_all_ipv4 = block == IpNet::default();
     let name = match kind {
-        SourceKind::Internet if block == IpNet::default() => "the internet",
-        SourceKind::Network if block == IpNet::default() => "any address",
+        SourceKind::Internet if is_all_ipv4 => "the internet",
+        SourceKind::Network if is_all_ipv4 => "any address",
         SourceKind::Vpc if block == vpc => "the VPC",
         _ => &block.to_string(),
     };

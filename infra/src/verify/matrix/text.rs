@@ -12,6 +12,9 @@ const MAX_SOURCE_WIDTH: usize = 20;
 /// Fits `!(tcp/10000-20000)`. Three such columns and the sources fill [`MAX_WIDTH`].
 const MIN_CELL_WIDTH: usize = 18;
 
+/// The width of the legend's first column, which shows the marks.
+const LEGEND_MARK_WIDTH: usize = 7;
+
 const OWNER_NOTE: &str = "The VPC owner's routes and ACLs are followed only for the cluster's own traffic.";
 
 /// Each state that has a mark, with its meaning.
@@ -77,7 +80,7 @@ impl TrafficMatrix {
 
         let mut footnotes = Vec::new();
         for (word, meaning) in self.legend() {
-            footnotes.push(format!("{}{GAP}{meaning}", cell_line(&[&word], 7, paint)));
+            footnotes.push(format!("{}{GAP}{meaning}", cell_line(&[&word], LEGEND_MARK_WIDTH, paint)));
         }
         if !self.is_own_vpc {
             footnotes.push(OWNER_NOTE.to_owned());
@@ -121,6 +124,7 @@ impl TrafficMatrix {
         let is_evaluated = match role {
             Role::LoadBalancer => self.sources[source].kind != SourceKind::Balancer,
             Role::Nodes => true,
+            // This column lists only what the nodes need, so an empty cell does not mean that nothing can leave.
             Role::Outbound => false,
         };
         if words.is_empty() && is_evaluated {
@@ -155,11 +159,9 @@ fn name_pieces(name: &str) -> Vec<Word> {
 
 /// Returns the width of each column: that of its longest cell, less what the widest columns must give up.
 fn column_widths(rows: &[Vec<Vec<Word>>]) -> Vec<usize> {
-    let natural = |column: usize| {
-        let widths = rows.iter().map(|row| row[column].iter().map(|word| word.width() + 1).sum::<usize>());
-        widths.max().unwrap_or(0).saturating_sub(1)
-    };
-    let mut widths: Vec<usize> = (0..rows[0].len()).map(natural).collect();
+    let widest_cell = |column: usize| rows.iter().map(|row| joined_width(&row[column])).max().unwrap_or(0);
+    let mut widths: Vec<usize> = (0..rows[0].len()).map(widest_cell).collect();
+    // The first column names the sources. It has a limit of its own, and only the others shrink to fit the table.
     widths[0] = widths[0].min(MAX_SOURCE_WIDTH);
 
     while widths.iter().sum::<usize>() + GAP.len() * (widths.len() - 1) > MAX_WIDTH {
@@ -169,23 +171,33 @@ fn column_widths(rows: &[Vec<Vec<Word>>]) -> Vec<usize> {
     widths
 }
 
+/// Returns the width of words with a space between each two.
+fn joined_width<'a>(words: impl IntoIterator<Item = &'a Word>) -> usize {
+    words.into_iter().map(|word| word.width() + 1).sum::<usize>().saturating_sub(1)
+}
+
+/// Renders one row of the table, which takes as many lines as its highest cell after wrapping.
 fn row_lines(row: &[Vec<Word>], widths: &[usize], paint: &dyn Fn(ReportHighlight, &str) -> String) -> Vec<String> {
     let cells: Vec<Vec<Vec<&Word>>> = row.iter().zip(widths).map(|(words, width)| wrap(words, *width)).collect();
-    let line = |index: usize| {
-        let parts = cells
-            .iter()
-            .zip(widths)
-            .map(|(lines, width)| cell_line(lines.get(index).map_or(&[], Vec::as_slice), *width, paint));
-        parts.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
-    };
-    (0..cells.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
+    let height = cells.iter().map(Vec::len).max().unwrap_or(0);
+
+    let mut lines = Vec::new();
+    for line_index in 0..height {
+        let mut columns = Vec::new();
+        for (cell, width) in cells.iter().zip(widths) {
+            let words = cell.get(line_index).map(Vec::as_slice).unwrap_or_default();
+            columns.push(cell_line(words, *width, paint));
+        }
+        lines.push(columns.join(GAP).trim_end().to_owned());
+    }
+    lines
 }
 
 fn wrap(words: &[Word], width: usize) -> Vec<Vec<&Word>> {
     let mut lines: Vec<Vec<&Word>> = Vec::new();
     for word in words {
         match lines.last_mut() {
-            Some(line) if line.iter().map(|one| one.width() + 1).sum::<usize>() + word.width() <= width => {
+            Some(line) if joined_width(line.iter().copied().chain([word])) <= width => {
                 line.push(word);
             }
             _ => lines.push(vec![word]),
@@ -196,7 +208,7 @@ fn wrap(words: &[Word], width: usize) -> Vec<Vec<&Word>> {
 
 /// Joins words and pads them to the width, which colours do not count towards.
 fn cell_line(words: &[&Word], width: usize, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
-    let used = words.iter().map(|word| word.width() + 1).sum::<usize>().saturating_sub(1);
+    let used = joined_width(words.iter().copied());
     let painted: Vec<String> = words
         .iter()
         .map(|word| word.highlight.map_or_else(|| word.text.clone(), |highlight| paint(highlight, &word.text)))

@@ -21,6 +21,7 @@ pub fn render_junit(document: &VerifyDocument) -> String {
     let mut text = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     text.push_str(&format!("<testsuites name=\"{name}\" {numbers}>\n  <testsuite name=\"{name}\" {numbers}"));
     if !document.taken.is_empty() {
+        // The JUnit schema allows no time zone in a timestamp.
         text.push_str(&format!(" timestamp=\"{}\"", escape_xml(document.taken.trim_end_matches('Z'))));
     }
     text.push_str(">\n");

@@ -83,7 +83,8 @@ fn find_dormant_extra_rules(
     let locals = unit.local_addresses();
     let mut findings = Vec::new();
     for (group, id) in &unit.ids {
-        // Each group has a future member of its own, which separates groups whose current members are the same.
+        // Two groups with the same members would look alike as peers. `with_future_members` tells them apart by giving
+        // each an imaginary member that has only that group.
         let rows = with_future_members.intended_rules(&[*group], direction);
         let intended = PacketSet::of(&rows.iter().map(|row| row.form.block(direction, &locals)).collect::<Vec<_>>());
 
@@ -97,6 +98,7 @@ fn find_dormant_extra_rules(
             let group = *group;
             let peer = &peer_label(rule);
             let because = vec![rule.id.to_owned()];
+            // Missing rules whose traffic depends on this one must be authorised before it is revoked.
             let desired =
                 extra::masked_missing_rules(analysis, unit, &[group], direction, &form.packets(direction, &locals));
             let rules = RulesToRevoke { ids: &because, first: &desired };

@@ -96,7 +96,8 @@ pub(super) fn check_extra_attachments(check: &Check, context: &CheckContext<'_>)
     )
 }
 
-/// Returns one finding per interface for which `groups` is not empty.
+/// Returns one finding per interface with wrong groups. `groups` selects either the missing or the unwanted ones, and
+/// `defect` describes them, given the names of the instance and of those groups.
 fn attachment_findings(
     check: &Check,
     context: &CheckContext<'_>,

@@ -80,6 +80,8 @@ fn collect_missing_rules<'a>(
             continue;
         }
 
+        // Two cases have checks of their own: the sender blocks what the receiver is meant to accept, or gossip is
+        // blocked while replication works.
         let expected_by_peers = packets.intersection(&admitted_by_peers(analysis, unit));
         let (class, packets) = if direction == Direction::Out && !expected_by_peers.is_empty() {
             (MissingRuleClass::OneWay, expected_by_peers)
@@ -100,11 +102,13 @@ pub(super) fn blocked_rules<'a>(
 ) -> Vec<(IntendedRule<'a>, PacketSet)> {
     let locals = unit.local_addresses();
     let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
-    if analysis.groups.rules_of(&ids, direction).iter().any(|rule| rule.form.is_err()) {
+    let has_unreadable_rule = analysis.groups.rules_of(&ids, direction).iter().any(|rule| rule.form.is_err());
+    if has_unreadable_rule {
         return Vec::new();
     }
     let admitted = analysis.groups.admitted(&ids, direction, &locals);
     let rows = analysis.groups.intended_rules(&unit.groups, direction).into_iter();
+    // A group that does not exist has one finding, rather than one for each of its rules.
     let rows = rows.filter(|row| analysis.groups.id(row.rule.group).is_some());
     let blocked = rows.map(|row| {
         let packets = row.form.packets(direction, &locals).difference(&admitted);
@@ -154,8 +158,8 @@ fn is_replication(analysis: &GroupAnalysis<'_>, row: &IntendedRule<'_>) -> bool 
 
 fn finding(check: &Check, analysis: &GroupAnalysis<'_>, missing: &MissingRule<'_>) -> Finding {
     let row = missing.row.rule;
-    let rows = std::iter::once(&missing.row).chain(&missing.same);
-    let desired: Vec<ResourceKey> = rows.filter_map(|row| analysis.key(row.rule)).collect();
+    let equivalent_rows = std::iter::once(&missing.row).chain(&missing.same);
+    let desired: Vec<ResourceKey> = equivalent_rows.filter_map(|row| analysis.key(row.rule)).collect();
     let fallback_item = || format!("{}/{}/{}", row.group, missing.direction, missing.row.form.ports_label());
     let item = desired.first().map_or_else(fallback_item, |key| key.role.clone());
     let defect = GroupDefect::Blocked { network: analysis.context.network, row, missing: &desired };

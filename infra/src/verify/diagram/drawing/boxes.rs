@@ -2,11 +2,15 @@
 //!
 //! A part with a finding gets a coloured outline and the finding's number. A missing part is dashed.
 
-use super::canvas::{Canvas, Font, Point, Rect, TextBox, point};
+use super::canvas::{Canvas, Font, MIDDLE_TO_BASELINE, Point, Rect, TextBox, point};
 use super::layout::{LINE, Layout, PADDING, text_height, text_width};
 use super::scene::{Part, Scene, Tone};
 
 const ICON_SIZE: i32 = 28;
+/// The width of an icon and of the gap after it.
+const ICON_COLUMN_WIDTH: i32 = 36;
+/// Leaves a title in the default colour.
+const NO_CLASS: &str = "";
 /// A narrower card has no room for an icon.
 const MIN_WIDTH_FOR_ICON: i32 = 140;
 /// A wider card has its content in the centre.
@@ -36,29 +40,40 @@ const NODE: Icon = Icon {
 };
 
 pub(super) fn draw_areas(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
+    const VPC_TITLE_TOP: i32 = 14;
+    const GAP_BEFORE_WIRE: i32 = 6;
+    const ZONE_CORNER_RADIUS: i32 = 10;
+    const ZONE_TITLE_BASELINE: i32 = 19;
+    const SUBNET_TITLE_GAP: i32 = 8;
+    const GAP_BELOW_GROUPS_TITLE: i32 = 9;
+    const GROUPS_TITLE_WIDTH: i32 = 300;
+
     draw_frame(canvas, "vpc", layout.vpc, &scene.vpc);
-    draw_icon(canvas, CLOUD, point(layout.content.x, layout.vpc.y + 14));
-    let title = point(layout.content.x + 36, layout.vpc.y + 14);
-    draw_text(canvas, &scene.vpc, title, layout.networks_x - title.x - 6, "");
+    draw_icon(canvas, CLOUD, point(layout.content.x, layout.vpc.y + VPC_TITLE_TOP));
+    let title = point(layout.content.x + ICON_COLUMN_WIDTH, layout.vpc.y + VPC_TITLE_TOP);
+    draw_text(canvas, &scene.vpc, title, layout.networks_x - title.x - GAP_BEFORE_WIRE, NO_CLASS);
 
     for (zone, place) in scene.zones.iter().zip(&layout.zones) {
-        canvas.rect("zone", place.frame, 10);
+        canvas.rect("zone", place.frame, ZONE_CORNER_RADIUS);
         let width = place.private.width - 2 * PADDING;
         let x = place.private.x + PADDING;
-        canvas.text(TextBox { at: point(x, place.frame.y + 19), width, font: Font::Title, class: "quiet" }, &zone.name);
+        canvas.text(
+            TextBox { at: point(x, place.frame.y + ZONE_TITLE_BASELINE), width, font: Font::Title, class: "quiet" },
+            &zone.name,
+        );
 
         if let Some(public) = &zone.public {
             draw_frame(canvas, "public", place.public, public);
-            draw_text(canvas, public, point(x, place.public.y + 8), width, "public");
+            draw_text(canvas, public, point(x, place.public.y + SUBNET_TITLE_GAP), width, "public");
         }
         // The wires to the nodes come from above, so this title is at the bottom.
         draw_frame(canvas, "private", place.private, &zone.private);
-        draw_text(canvas, &zone.private, point(x, layout.groups.bottom() + 8), width, "private");
+        draw_text(canvas, &zone.private, point(x, layout.groups.bottom() + SUBNET_TITLE_GAP), width, "private");
     }
 
     draw_frame(canvas, "groups", layout.groups, &scene.groups);
-    let at = point(layout.groups.x + PADDING, layout.groups.bottom() - 9);
-    canvas.text(TextBox { at, width: 300, font: Font::Body, class: "quiet" }, &scene.groups.title);
+    let at = point(layout.groups.x + PADDING, layout.groups.bottom() - GAP_BELOW_GROUPS_TITLE);
+    canvas.text(TextBox { at, width: GROUPS_TITLE_WIDTH, font: Font::Body, class: "quiet" }, &scene.groups.title);
 }
 
 pub(super) fn draw_cards(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
@@ -93,33 +108,54 @@ fn shown_nodes(nodes: &[Part], room: usize) -> Vec<Part> {
 }
 
 fn draw_card(canvas: &mut Canvas, part: &Part, rect: Rect, icon: Icon) {
+    const MARGIN: i32 = 8;
+    const RIGHT_MARGIN: i32 = 3;
+    const ICON_GAP: i32 = 7;
+
     draw_frame(canvas, "card", rect, part);
-    let middle = rect.center().y;
-
-    // A low card has its title and its details on one line.
     if rect.height < text_height(part) {
-        let at = point(rect.x + 9, middle + 4);
-        canvas.text(TextBox { at, width: 38, font: Font::Title, class: "" }, &part.title);
-        let place = TextBox { at: point(at.x + 40, at.y), width: rect.width - 54, font: Font::Code, class: "quiet" };
-        canvas.text(place, &part.details.join(" "));
-        return;
+        return draw_text_on_one_line(canvas, part, rect);
     }
 
-    let top = middle - text_height(part) / 2;
-    if rect.width < MIN_WIDTH_FOR_ICON {
-        return draw_text(canvas, part, point(rect.x + 8, top), rect.width - 11, "");
+    let middle = rect.center().y;
+    let mut text_x = rect.x + MARGIN;
+    if rect.width >= MIN_WIDTH_FOR_ICON {
+        // A card as wide as the load balancer's, which spans all zones, has its content in the centre.
+        let left_margin = if rect.width > MAX_LEFT_ALIGNED_WIDTH {
+            let spare_width = rect.width - text_width(part) - ICON_COLUMN_WIDTH;
+            (spare_width / 2).max(MARGIN)
+        } else {
+            let margin_above_icon = (rect.height - ICON_SIZE) / 2;
+            margin_above_icon.min(MARGIN)
+        };
+        draw_icon(canvas, icon, point(rect.x + left_margin, middle - ICON_SIZE / 2));
+        text_x = rect.x + left_margin + ICON_SIZE + ICON_GAP;
     }
-    // The load balancer spans all zones, and its text looks lost at the edge.
-    let margin = if rect.width > MAX_LEFT_ALIGNED_WIDTH {
-        ((rect.width - text_width(part) - 36) / 2).max(8)
-    } else {
-        (rect.height - ICON_SIZE).min(16) / 2
-    };
-    draw_icon(canvas, icon, point(rect.x + margin, middle - ICON_SIZE / 2));
-    draw_text(canvas, part, point(rect.x + margin + 35, top), rect.width - margin - 38, "");
+
+    let text_top = middle - text_height(part) / 2;
+    draw_text(canvas, part, point(text_x, text_top), rect.right() - RIGHT_MARGIN - text_x, NO_CLASS);
+}
+
+/// Draws the title and the details side by side, for a card that is too low to stack them.
+fn draw_text_on_one_line(canvas: &mut Canvas, part: &Part, card: Rect) {
+    const LEFT_MARGIN: i32 = 9;
+    const TITLE_WIDTH: i32 = 38;
+    const TITLE_GAP: i32 = 2;
+    const RIGHT_MARGIN: i32 = 5;
+
+    let title_start = point(card.x + LEFT_MARGIN, card.center().y + MIDDLE_TO_BASELINE);
+    canvas.text(TextBox { at: title_start, width: TITLE_WIDTH, font: Font::Title, class: NO_CLASS }, &part.title);
+
+    let details_start = point(title_start.x + TITLE_WIDTH + TITLE_GAP, title_start.y);
+    let width = card.right() - RIGHT_MARGIN - details_start.x;
+    canvas.text(TextBox { at: details_start, width, font: Font::Code, class: "quiet" }, &part.details.join(" "));
 }
 
 fn draw_frame(canvas: &mut Canvas, class: &str, rect: Rect, part: &Part) {
+    const CORNER_RADIUS: i32 = 8;
+    const BADGE_INSET_X: i32 = 4;
+    const BADGE_INSET_Y: i32 = 2;
+
     let mut class = class.to_owned();
     if part.is_missing {
         class.push_str(" missing");
@@ -127,24 +163,25 @@ fn draw_frame(canvas: &mut Canvas, class: &str, rect: Rect, part: &Part) {
     if part.tone > Tone::Normal {
         class.push_str(&format!(" marked {}", part.tone.class()));
     }
-    canvas.rect(&class, rect, 8);
+    canvas.rect(&class, rect, CORNER_RADIUS);
 
     if let Some(number) = part.finding {
-        canvas.badge(part.tone.class(), point(rect.right() - 4, rect.y + 2), number);
+        canvas.badge(part.tone.class(), point(rect.right() - BADGE_INSET_X, rect.y + BADGE_INSET_Y), number);
     }
 }
 
 fn draw_icon(canvas: &mut Canvas, icon: Icon, corner: Point) {
-    canvas.rect(
-        &format!("icon {}", icon.class),
-        Rect { x: corner.x, y: corner.y, width: ICON_SIZE, height: ICON_SIZE },
-        7,
-    );
+    const CORNER_RADIUS: i32 = 7;
+
+    let square = Rect { x: corner.x, y: corner.y, width: ICON_SIZE, height: ICON_SIZE };
+    canvas.rect(&format!("icon {}", icon.class), square, CORNER_RADIUS);
     canvas.path("symbol", corner, icon.steps);
 }
 
 fn draw_text(canvas: &mut Canvas, part: &Part, corner: Point, width: i32, title_class: &str) {
-    let mut at = point(corner.x, corner.y + 11);
+    const TOP_TO_BASELINE: i32 = 11;
+
+    let mut at = point(corner.x, corner.y + TOP_TO_BASELINE);
     canvas.text(TextBox { at, width, font: Font::Title, class: title_class }, &part.title);
     for line in &part.details {
         at.y += LINE;

@@ -2,6 +2,11 @@
 //!
 //! The reader's fonts are not known, so widths are estimated for DejaVu Sans, the widest of the usual ones.
 
+/// The radius of the circle around a finding's number.
+pub(super) const BADGE_RADIUS: i32 = 9;
+/// The distance from the vertical middle of a line of text down to its baseline.
+pub(super) const MIDDLE_TO_BASELINE: i32 = 4;
+
 /// A position in pixels, from the top left.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Point {
@@ -60,15 +65,17 @@ impl Font {
 
     /// Estimates the width of a text in pixels.
     pub(super) fn width(self, text: &str) -> i32 {
-        // The font size in tenths of a pixel, plus a tenth for bold.
-        let size = match self {
+        // The sizes of the bold fonts include 10% extra, because bold letters are wider.
+        let size_in_tenths_of_pixel = match self {
             Self::Heading => 220,
             Self::Title => 132,
             Self::Body => 120,
             Self::Code => 110,
         };
         let percent_of_size = |letter: char| match letter {
+            // These ranges hold the wide characters, such as East Asian scripts and emoji.
             '\u{1100}'..='\u{1fff}' | '\u{2300}'.. => 125,
+            // The code font is monospaced.
             _ if self == Self::Code => 61,
             ' ' | 'i' | 'j' | 'l' | '.' | ',' | ':' | ';' | '\'' | '/' | '·' => 33,
             'f' | 'r' | 't' | '-' | '(' | ')' => 42,
@@ -76,7 +83,9 @@ impl Font {
             'A'..='Z' if !matches!(letter, 'M' | 'W') => 76,
             _ => 100,
         };
-        text.chars().map(percent_of_size).fold(0, i32::saturating_add).saturating_mul(size) / 1000
+        let total_percent = text.chars().map(percent_of_size).fold(0, i32::saturating_add);
+        let tenths_of_pixel = total_percent.saturating_mul(size_in_tenths_of_pixel) / 100;
+        tenths_of_pixel / 10
     }
 
     /// Returns the longest start of a text that fits the width.
@@ -129,9 +138,10 @@ impl Canvas {
 
     /// Adds the number of a finding in a circle.
     pub(super) fn badge(&mut self, class: &str, center: Point, number: usize) {
-        self.rect(&format!("badge {class}"), Rect::around(center, 18, 18), 9);
-        let at = point(center.x, center.y + 4);
-        self.text(TextBox { at, width: 18, font: Font::Code, class: "number centered" }, &number.to_string());
+        let diameter = 2 * BADGE_RADIUS;
+        self.rect(&format!("badge {class}"), Rect::around(center, diameter, diameter), BADGE_RADIUS);
+        let at = point(center.x, center.y + MIDDLE_TO_BASELINE);
+        self.text(TextBox { at, width: diameter, font: Font::Code, class: "number centered" }, &number.to_string());
     }
 
     pub(super) fn finish(self, title: &str, width: i32, height: i32) -> String {

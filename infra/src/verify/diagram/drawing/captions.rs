@@ -2,7 +2,7 @@
 //!
 //! The legend explains only the kinds of line that the picture has.
 
-use super::canvas::{Canvas, Font, Point, Rect, TextBox, point};
+use super::canvas::{BADGE_RADIUS, Canvas, Font, MIDDLE_TO_BASELINE, Point, Rect, TextBox, point};
 use super::scene::{ListedFinding, Scene, Tone};
 use super::wires::{Stroke, draw_arrow};
 
@@ -11,41 +11,63 @@ const LINE_HEIGHT: i32 = 17;
 const MAX_LINES: usize = 3;
 
 pub(super) fn draw_header(canvas: &mut Canvas, scene: &Scene, vpc: Rect) {
+    const VERDICT_PADDING: i32 = 14;
+    const VERDICT_TOP: i32 = 20;
+    const VERDICT_HEIGHT: i32 = 28;
+    const VERDICT_GAP: i32 = 16;
+    const TITLE_BASELINE: i32 = 38;
+    const SUBTITLE_BASELINE: i32 = 58;
+
     let mut width = vpc.width;
     if let Some(verdict) = &scene.verdict {
         let class = if verdict.tone == Tone::Normal { "good" } else { verdict.tone.class() };
-        let label_width = Font::Title.width(&verdict.text) + 28;
-        let rect = Rect { x: vpc.right() - label_width, y: 20, width: label_width, height: 28 };
-        canvas.rect(&format!("label {class}"), rect, 14);
+        let label_width = Font::Title.width(&verdict.text) + 2 * VERDICT_PADDING;
+        let rect = Rect { x: vpc.right() - label_width, y: VERDICT_TOP, width: label_width, height: VERDICT_HEIGHT };
+        canvas.rect(&format!("label {class}"), rect, VERDICT_HEIGHT / 2);
         let class = format!("{class} centered");
-        canvas.text(TextBox { at: point(rect.center().x, 38), width, font: Font::Title, class: &class }, &verdict.text);
-        width -= label_width + 16;
+        canvas.text(
+            TextBox { at: point(rect.center().x, TITLE_BASELINE), width, font: Font::Title, class: &class },
+            &verdict.text,
+        );
+        width -= label_width + VERDICT_GAP;
     }
 
-    canvas.text(TextBox { at: point(vpc.x, 38), width, font: Font::Heading, class: "" }, &scene.title);
-    canvas.text(TextBox { at: point(vpc.x, 58), width, font: Font::Body, class: "quiet" }, &scene.subtitle);
+    canvas.text(TextBox { at: point(vpc.x, TITLE_BASELINE), width, font: Font::Heading, class: "" }, &scene.title);
+    canvas.text(
+        TextBox { at: point(vpc.x, SUBTITLE_BASELINE), width, font: Font::Body, class: "quiet" },
+        &scene.subtitle,
+    );
 }
 
 /// Draws everything below the VPC, and returns the height of the document.
 pub(super) fn draw_footer(canvas: &mut Canvas, scene: &Scene, vpc: Rect) -> i32 {
-    let mut y = vpc.bottom() + 26;
+    const ROW_HEIGHT: i32 = 26;
+    const GAP_BELOW_LEGEND: i32 = 6;
+    const GAP_ABOVE_NOTES: i32 = 8;
+    const BOTTOM_MARGIN: i32 = 16;
+
+    let mut y = vpc.bottom() + ROW_HEIGHT;
     draw_legend(canvas, scene, point(vpc.x, y));
 
-    y += 6;
+    y += GAP_BELOW_LEGEND;
     for finding in &scene.findings {
-        y = draw_finding(canvas, finding, point(vpc.x, y + 26), vpc.width);
+        y = draw_finding(canvas, finding, point(vpc.x, y + ROW_HEIGHT), vpc.width);
     }
     if !scene.notes.is_empty() {
-        y += 8;
+        y += GAP_ABOVE_NOTES;
     }
     for note in &scene.notes {
         let place = TextBox { at: point(vpc.x, y + LINE_HEIGHT), width: vpc.width, font: Font::Body, class: "quiet" };
         y = draw_paragraph(canvas, place, note);
     }
-    y + 16
+    y + BOTTOM_MARGIN
 }
 
 fn draw_legend(canvas: &mut Canvas, scene: &Scene, start: Point) {
+    const ARROW_LENGTH: i32 = 34;
+    const TEXT_INDENT: i32 = 41;
+    const ENTRY_GAP: i32 = 17;
+
     let labels = || scene.wires.values().flat_map(|wire| &wire.labels);
     let has = |tone| labels().any(|label| label.tone == tone);
     let solid = |class| Stroke { class, offset: 0, is_dropped: false };
@@ -68,24 +90,28 @@ fn draw_legend(canvas: &mut Canvas, scene: &Scene, start: Point) {
         entries.push(("dropped on the way", Stroke { is_dropped: true, ..solid(tone.class()) }));
     }
 
+    let arrow_y = start.y - MIDDLE_TO_BASELINE;
     let mut x = start.x;
     for (text, stroke) in entries {
-        draw_arrow(canvas, &[point(x, start.y - 4), point(x + 34, start.y - 4)], stroke);
+        draw_arrow(canvas, &[point(x, arrow_y), point(x + ARROW_LENGTH, arrow_y)], stroke);
         let width = Font::Body.width(text);
-        canvas.text(TextBox { at: point(x + 41, start.y), width, font: Font::Body, class: "quiet" }, text);
-        x += width + 58;
+        canvas.text(TextBox { at: point(x + TEXT_INDENT, start.y), width, font: Font::Body, class: "quiet" }, text);
+        x += TEXT_INDENT + width + ENTRY_GAP;
     }
 }
 
 /// Draws a finding whose first baseline starts at `start`, and returns its last baseline.
 fn draw_finding(canvas: &mut Canvas, finding: &ListedFinding, start: Point, width: i32) -> i32 {
     const HEADING_WIDTH: i32 = 230;
+    const HEADING_INDENT: i32 = 26;
+    const HEADING_GAP: i32 = 4;
+
     let class = finding.tone.class();
-    canvas.badge(class, point(start.x + 9, start.y - 4), finding.number);
-    let at = point(start.x + 26, start.y);
+    canvas.badge(class, point(start.x + BADGE_RADIUS, start.y - MIDDLE_TO_BASELINE), finding.number);
+    let at = point(start.x + HEADING_INDENT, start.y);
     canvas.text(TextBox { at, width: HEADING_WIDTH, font: Font::Title, class }, &finding.heading);
 
-    let at = point(at.x + HEADING_WIDTH + 4, start.y);
+    let at = point(at.x + HEADING_WIDTH + HEADING_GAP, start.y);
     let place = TextBox { at, width: start.x + width - at.x, font: Font::Body, class: "" };
     let y = draw_paragraph(canvas, place, &finding.summary);
     if finding.witness.is_empty() {

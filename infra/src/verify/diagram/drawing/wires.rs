@@ -5,13 +5,15 @@
 
 use std::cmp::Reverse;
 
-use super::canvas::{Canvas, Font, Point, Rect, TextBox, count, point};
+use super::canvas::{BADGE_RADIUS, Canvas, Font, MIDDLE_TO_BASELINE, Point, Rect, TextBox, count, point};
 use super::layout::{LABEL_STEP, LANE, Layout, MAX_STACKED};
 use super::scene::{Label, Link, Origin, Scene, Tone, Wire};
 
 const CORNER_RADIUS: i32 = 9;
 const LABEL_HEIGHT: i32 = 19;
 const LABEL_GAP: i32 = 4;
+/// The space between a sender's card and the labels below it.
+const GAP_ABOVE_LABELS: i32 = 9;
 /// The room that a finding's number takes in a label.
 const BADGE_WIDTH: i32 = 15;
 const MAX_LABEL_WIDTH: i32 = 132;
@@ -43,19 +45,27 @@ impl Course {
 }
 
 fn course(link: Link, wire: &Wire, scene: &Scene, layout: &Layout) -> Course {
+    const NUDGE_TOWARDS_GATEWAY: i32 = 3;
+    const ROOM_FOR_ARROWHEAD: i32 = 6;
+
     let downwards = |x, from: Rect, to: Rect| {
-        Course::of(vec![point(x, from.bottom()), point(x, to.y)], LabelPlace::Below(point(x, from.bottom() + 9)))
+        Course::of(
+            vec![point(x, from.bottom()), point(x, to.y)],
+            LabelPlace::Below(point(x, from.bottom() + GAP_ABOVE_LABELS)),
+        )
     };
     match link {
         Link::ToBalancer(Origin::Internet) => downwards(layout.internet.center().x, layout.internet, layout.balancer),
         Link::ToBalancer(Origin::Networks) => downwards(layout.networks_x, layout.networks, layout.balancer),
         Link::ToBalancer(Origin::Vpc) => downwards(layout.vpc_clients_x, layout.vpc_clients, layout.balancer),
         Link::ToNodes(Origin::Vpc) => from_vpc_hosts(layout),
-        Link::ToNodes(origin) => down_the_side(origin, scene, layout),
+        Link::ToNodes(Origin::Internet) => from_internet(scene, layout),
+        Link::ToNodes(Origin::Networks) => from_private_networks(layout),
         Link::Forward(index) => {
             let zone = &layout.zones[index];
             let has_gateways = scene.zones.iter().any(|zone| zone.gateway.is_some());
-            let x = if has_gateways { (zone.public.x + zone.gateway.x) / 2 + 3 } else { zone.frame.center().x };
+            let left_of_gateway = (zone.public.x + zone.gateway.x) / 2 + NUDGE_TOWARDS_GATEWAY;
+            let x = if has_gateways { left_of_gateway } else { zone.frame.center().x };
             let labels = LabelPlace::Below(point(x, layout.middle_labels_y));
             Course { labels, ..downwards(x, layout.balancer, layout.groups) }
         }
@@ -65,7 +75,7 @@ fn course(link: Link, wire: &Wire, scene: &Scene, layout: &Layout) -> Course {
         Link::Services => {
             let x = services_x(layout);
             let end = point(layout.services.x, layout.services.center().y);
-            let labels = LabelPlace::Along { left: x, right: end.x - 6, y: end.y };
+            let labels = LabelPlace::Along { left: x, right: end.x - ROOM_FOR_ARROWHEAD, y: end.y };
             Course::of(vec![point(x, layout.groups.bottom()), point(x, end.y), end], labels)
         }
     }
@@ -75,45 +85,67 @@ fn services_x(layout: &Layout) -> i32 {
     layout.free_x_before(layout.services.x - 100)
 }
 
+/// The course from the hosts in the VPC to the right, and then up to the nodes where it crosses no title.
 fn from_vpc_hosts(layout: &Layout) -> Course {
+    const GAP_TO_SERVICES_WIRE: i32 = 26;
+    const ROOM_FOR_LABELS: i32 = 330;
+
     let start = point(layout.vpc_hosts.right(), layout.vpc_hosts.center().y);
-    let limit = services_x(layout) - 26;
-    let wanted = layout.free_x((start.x + 330).min(limit));
+    let limit = services_x(layout) - GAP_TO_SERVICES_WIRE;
+    let wanted = layout.free_x((start.x + ROOM_FOR_LABELS).min(limit));
     let x = if wanted <= limit { wanted } else { layout.free_x_before(limit) };
     let labels = LabelPlace::Along { left: start.x, right: x, y: start.y };
     Course::of(vec![start, point(x, start.y), point(x, layout.groups.bottom())], labels)
 }
 
-/// The course from a sender above the VPC to the nodes, past the load balancer.
-fn down_the_side(origin: Origin, scene: &Scene, layout: &Layout) -> Course {
-    if origin == Origin::Internet {
-        let start = point(layout.internet.center().x - GATEWAY_SPREAD, layout.internet.bottom());
-        let corner = point(layout.content.x - 24, layout.crossing_y);
-        let end = point(layout.groups.x, layout.groups.y + 24);
-        let is_crossed = scene.wires.contains_key(&Link::ToBalancer(Origin::Networks));
-        let right = if is_crossed { layout.networks_x } else { start.x };
-        let labels = LabelPlace::Along { left: corner.x, right, y: corner.y };
-        return Course::of(vec![start, point(start.x, corner.y), corner, point(corner.x, end.y), end], labels);
-    }
+/// The course from the internet down the left of the zones to the nodes, past the load balancer.
+fn from_internet(scene: &Scene, layout: &Layout) -> Course {
+    const DISTANCE_FROM_ZONES: i32 = 24;
+    const END_BELOW_GROUPS_TOP: i32 = 24;
 
-    let start = point(layout.networks.x + 66, layout.networks.bottom());
-    let corner = point(layout.content.x - 28 - LANE, layout.vpc.y - 16);
-    let end = point(layout.groups.x, layout.groups.y + 54);
-    let labels = LabelPlace::Below(point(start.x, start.y + 9));
+    let start = point(layout.internet.center().x - GATEWAY_SPREAD, layout.internet.bottom());
+    let corner = point(layout.content.x - DISTANCE_FROM_ZONES, layout.crossing_y);
+    let end = point(layout.groups.x, layout.groups.y + END_BELOW_GROUPS_TOP);
+
+    // The labels stay to the left of the wire from the private networks, which crosses this one.
+    let is_crossed = scene.wires.contains_key(&Link::ToBalancer(Origin::Networks));
+    let right = if is_crossed { layout.networks_x } else { start.x };
+    let labels = LabelPlace::Along { left: corner.x, right, y: corner.y };
+    Course::of(vec![start, point(start.x, corner.y), corner, point(corner.x, end.y), end], labels)
+}
+
+/// The course from the private networks down the left of the zones to the nodes, outside the internet's wire.
+fn from_private_networks(layout: &Layout) -> Course {
+    const DISTANCE_FROM_ZONES: i32 = 28 + LANE;
+    const START_INSET: i32 = 66;
+    const DISTANCE_ABOVE_VPC: i32 = 16;
+    const END_BELOW_GROUPS_TOP: i32 = 54;
+
+    let start = point(layout.networks.x + START_INSET, layout.networks.bottom());
+    let corner = point(layout.content.x - DISTANCE_FROM_ZONES, layout.vpc.y - DISTANCE_ABOVE_VPC);
+    let end = point(layout.groups.x, layout.groups.y + END_BELOW_GROUPS_TOP);
+    let labels = LabelPlace::Below(point(start.x, start.y + GAP_ABOVE_LABELS));
     Course::of(vec![start, point(start.x, corner.y), corner, point(corner.x, end.y), end], labels)
 }
 
 /// A line below the nodes, with an arrow into each zone.
 fn between_nodes(wire: &Wire, layout: &Layout) -> Course {
-    let y = layout.groups.bottom() - 38;
+    const HEIGHT_ABOVE_GROUPS_BOTTOM: i32 = 38;
+    const ARROW_INSET: i32 = 40;
+    const ROOM_AROUND_LABELS: i32 = 36;
+
+    let y = layout.groups.bottom() - HEIGHT_ABOVE_GROUPS_BOTTOM;
     let mut ends: Vec<Point> =
         layout.zones.iter().map(|zone| point(zone.grid.center().x, zone.grid.bottom())).collect();
+    // A line needs two ends, so a single zone gets an arrow near each side.
     if let [zone] = layout.zones.as_slice() {
-        ends = [zone.grid.x + 40, zone.grid.right() - 40].map(|x| point(x, zone.grid.bottom())).to_vec();
+        ends =
+            [zone.grid.x + ARROW_INSET, zone.grid.right() - ARROW_INSET].map(|x| point(x, zone.grid.bottom())).to_vec();
     }
 
     let left = ends.first().map_or(0, |end| end.x);
     let right = ends.last().map_or(0, |end| end.x);
+    // The two outer arrows start in the middle, so that together they draw the horizontal line.
     let arrow = |end: &Point| {
         if end.x == left || end.x == right {
             vec![point((left + right) / 2, y), point(end.x, y), *end]
@@ -121,45 +153,54 @@ fn between_nodes(wire: &Wire, layout: &Layout) -> Course {
             vec![point(end.x, y), *end]
         }
     };
-    // Labels lie between two arrows if they can.
-    let second = ends.get(1).map_or(right, |end| end.x);
-    let labels = LabelPlace::Along { left, right: second.max(left + row_width(&wire.labels) + 36).min(right), y };
+
+    // The labels lie between the first two arrows, and reach further only if they need the room.
+    let second_arrow_x = ends.get(1).map_or(right, |end| end.x);
+    let needed_right = left + row_width(&wire.labels) + ROOM_AROUND_LABELS;
+    let labels = LabelPlace::Along { left, right: second_arrow_x.max(needed_right).min(right), y };
     Course { arrows: ends.iter().map(arrow).collect(), branches: Vec::new(), labels }
 }
 
+/// The course from the nodes of the zone at `index` up to their gateway. It turns sideways if that is in another zone.
 fn to_gateway(index: usize, scene: &Scene, layout: &Layout) -> Course {
+    const TURN_BELOW_PUBLIC_SUBNET: i32 = 16;
+
     let zone = &layout.zones[index];
     let gateway = layout.zones[scene.zones[index].gateway_zone].gateway;
     let start = point(zone.gateway.center().x, layout.groups.y);
     let end = point(gateway.center().x, gateway.bottom());
 
     let labels = LabelPlace::Below(point(start.x, layout.middle_labels_y));
-    let y = zone.public.bottom() + 16;
+    let y = zone.public.bottom() + TURN_BELOW_PUBLIC_SUBNET;
     let line = if start.x == end.x { vec![start, end] } else { vec![start, point(start.x, y), point(end.x, y), end] };
     Course::of(line, labels)
 }
 
 /// The course from the NAT gateways around the load balancer, and through the internet gateway.
 fn to_internet(scene: &Scene, layout: &Layout) -> Course {
-    let side = layout.content.right() + 15;
-    let x = layout.internet.center().x + GATEWAY_SPREAD;
+    const DISTANCE_FROM_ZONES: i32 = 15;
+    const DISTANCE_ABOVE_GATEWAYS: i32 = 14;
+
+    let side_x = layout.content.right() + DISTANCE_FROM_ZONES;
+    let exit_x = layout.internet.center().x + GATEWAY_SPREAD;
     let gateways = scene.zones.iter().zip(&layout.zones).filter(|(zone, _)| zone.gateway.is_some());
     let starts: Vec<Point> = gateways.map(|(_, place)| point(place.gateway.center().x, place.gateway.y)).collect();
     let first = starts.first().copied().unwrap_or_default();
-    let y = first.y - 14;
+    let join_y = first.y - DISTANCE_ABOVE_GATEWAYS;
 
+    // The line starts at the first gateway, and the other gateways join it from below.
     let line = vec![
         first,
-        point(first.x, y),
-        point(side, y),
-        point(side, layout.crossing_y),
-        point(x, layout.crossing_y),
-        point(x, layout.internet.bottom()),
+        point(first.x, join_y),
+        point(side_x, join_y),
+        point(side_x, layout.crossing_y),
+        point(exit_x, layout.crossing_y),
+        point(exit_x, layout.internet.bottom()),
     ];
     Course {
         arrows: vec![line],
-        branches: starts.iter().skip(1).map(|start| vec![*start, point(start.x, y)]).collect(),
-        labels: LabelPlace::Along { left: x, right: side, y: layout.crossing_y },
+        branches: starts.iter().skip(1).map(|start| vec![*start, point(start.x, join_y)]).collect(),
+        labels: LabelPlace::Along { left: exit_x, right: side_x, y: layout.crossing_y },
     }
 }
 
@@ -195,6 +236,7 @@ pub(super) struct Stroke {
 }
 
 fn draw_course(canvas: &mut Canvas, course: &Course, stroke: Stroke) {
+    // Branches end on the course itself, so a line that is shifted beside it has none.
     if stroke.offset == 0 {
         for line in &course.branches {
             canvas.path(&format!("line {}", stroke.class), line[0], &rounded_steps(line));
@@ -207,6 +249,12 @@ fn draw_course(canvas: &mut Canvas, course: &Course, stroke: Stroke) {
 
 /// Draws a line that ends in an arrow, or in a cross if its packets are dropped.
 pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
+    const ROOM_FOR_MARK: i32 = 8;
+    const END_GAP: i32 = 1;
+    const DISC_RADIUS: i32 = 8;
+    const HEAD_WIDTH: i32 = 10;
+    const HEAD_LENGTH: i32 = 9;
+
     let mut line = shifted(line, stroke.offset);
     let [.., before, end] = line[..] else { return };
     let Point { x: dx, y: dy } = direction(before, end);
@@ -214,17 +262,21 @@ pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
 
     // The line stops short of its end, to leave room for the arrowhead or the cross.
     let last = line.len() - 1;
-    line[last] = before_end(8);
+    line[last] = before_end(ROOM_FOR_MARK);
     let dashes = if stroke.is_dropped { " dropped" } else { "" };
     canvas.path(&format!("line {}{dashes}", stroke.class), line[0], &rounded_steps(&line));
 
     if stroke.is_dropped {
-        canvas.rect(&format!("stop {}", stroke.class), Rect::around(before_end(9), 16, 16), 8);
-        canvas.path("cross", before_end(9), "m-3-3l6 6m0-6l-6 6");
+        let center = before_end(END_GAP + DISC_RADIUS);
+        let disc = Rect::around(center, 2 * DISC_RADIUS, 2 * DISC_RADIUS);
+        canvas.rect(&format!("stop {}", stroke.class), disc, DISC_RADIUS);
+        canvas.path("cross", center, "m-3-3l6 6m0-6l-6 6");
     } else {
-        // A triangle of length 9 and width 10, drawn from its tip.
-        let steps = format!("l{} {}l{} {}z", -9 * dx - 5 * dy, -9 * dy - 5 * dx, 10 * dy, 10 * dx);
-        canvas.path(&format!("arrow {}", stroke.class), before_end(1), &steps);
+        // The arrowhead is a triangle, drawn from its tip to one corner and then along its base.
+        let base = point(HEAD_WIDTH * dy, HEAD_WIDTH * dx);
+        let to_corner = point(-HEAD_LENGTH * dx - base.x / 2, -HEAD_LENGTH * dy - base.y / 2);
+        let steps = format!("l{} {}l{} {}z", to_corner.x, to_corner.y, base.x, base.y);
+        canvas.path(&format!("arrow {}", stroke.class), before_end(END_GAP), &steps);
     }
 }
 
@@ -237,8 +289,10 @@ fn shifted(line: &[Point], offset: i32) -> Vec<Point> {
     let mut parallel = line.to_vec();
     for (index, segment) in line.windows(2).enumerate() {
         let along = direction(segment[0], segment[1]);
+        let perpendicular = point(-along.y, along.x);
+        // A corner belongs to two segments, so it moves once for each.
         for end in &mut parallel[index..=index + 1] {
-            *end = point(end.x - along.y * offset, end.y + along.x * offset);
+            *end = point(end.x + perpendicular.x * offset, end.y + perpendicular.y * offset);
         }
     }
     parallel
@@ -249,9 +303,10 @@ fn rounded_steps(line: &[Point]) -> String {
     let length = |from: Point, to: Point| (to.x - from.x).abs() + (to.y - from.y).abs();
     let mut steps = String::new();
     for corner in line.windows(3) {
-        let at = corner[1];
-        let radius = CORNER_RADIUS.min(length(corner[0], at) / 2).min(length(at, corner[2]) / 2);
-        let [start, end] = [corner[0], corner[2]].map(|neighbour| {
+        let &[previous, at, next] = corner else { continue };
+        // A curve takes at most half of a segment, which leaves the other half for the next corner.
+        let radius = CORNER_RADIUS.min(length(previous, at) / 2).min(length(at, next) / 2);
+        let [start, end] = [previous, next].map(|neighbour| {
             let towards = direction(at, neighbour);
             point(at.x + towards.x * radius, at.y + towards.y * radius)
         });
@@ -261,6 +316,8 @@ fn rounded_steps(line: &[Point]) -> String {
 }
 
 pub(super) fn draw_labels(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
+    const ROOM_AROUND_LABELS: i32 = 16;
+
     for (link, wire) in &scene.wires {
         match course(*link, wire, scene, layout).labels {
             LabelPlace::Below(top) => {
@@ -274,7 +331,7 @@ pub(super) fn draw_labels(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
                 }
             }
             LabelPlace::Along { left, right, y } => {
-                let labels = fitting_labels(wire, |labels| row_width(labels) <= right - left - 16);
+                let labels = fitting_labels(wire, |labels| row_width(labels) <= right - left - ROOM_AROUND_LABELS);
                 let mut x = (left + right - row_width(&labels)) / 2;
                 for label in &labels {
                     draw_label(canvas, *link, label, point(x + label_width(label) / 2, y));
@@ -290,6 +347,7 @@ fn fitting_labels(wire: &Wire, fits: impl Fn(&[Label]) -> bool) -> Vec<Label> {
     let mut by_urgency: Vec<Label> = wire.visible_labels().cloned().collect();
     by_urgency.sort_by_key(|label| Reverse(label.tone));
 
+    // Each round hides one more label. The counter takes the tone of the most urgent hidden one.
     let mut shown = by_urgency.clone();
     for kept in (1..by_urgency.len()).rev() {
         if fits(&shown) {
@@ -315,16 +373,19 @@ fn row_width(labels: &[Label]) -> i32 {
 }
 
 fn draw_label(canvas: &mut Canvas, link: Link, label: &Label, center: Point) {
+    const TEXT_MARGINS: i32 = 8;
+
     let class = if link.is_outbound() && label.tone == Tone::Normal { "outbound" } else { label.tone.class() };
     let rect = Rect::around(center, label_width(label), LABEL_HEIGHT);
-    canvas.rect(&format!("label {class}"), rect, 9);
+    canvas.rect(&format!("label {class}"), rect, LABEL_HEIGHT / 2);
 
     let mut indent = 0;
     if let Some(number) = label.finding {
-        canvas.badge(class, point(rect.x + 9, center.y), number);
+        canvas.badge(class, point(rect.x + BADGE_RADIUS, center.y), number);
         indent = BADGE_WIDTH;
     }
-    let at = point(center.x + indent / 2, center.y + 4);
+    let at = point(center.x + indent / 2, center.y + MIDDLE_TO_BASELINE);
     let class = format!("{class} centered");
-    canvas.text(TextBox { at, width: rect.width - indent - 8, font: Font::Code, class: &class }, &label.text);
+    canvas
+        .text(TextBox { at, width: rect.width - indent - TEXT_MARGINS, font: Font::Code, class: &class }, &label.text);
 }

@@ -79,7 +79,9 @@ impl RuleTraffic {
         let ports: RangeInclusive<u16> =
             if ports == "all" { 0..=u16::MAX } else { first.parse().ok()?..=last.parse().ok()? };
         let protocols = parse_protocols(protocol)?;
-        if ports.is_empty() || (protocols.len() != 1 && label != "all") {
+        // All protocols are written as a bare `all`, so a label such as `all/22` is invalid.
+        let has_ports_for_all_protocols = protocols.len() != 1 && label != "all";
+        if ports.is_empty() || has_ports_for_all_protocols {
             return None;
         }
         Some(Self { protocols, ports, remotes: Vec::new() })
@@ -111,14 +113,17 @@ impl std::fmt::Display for RuleTraffic {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let first = *self.protocols.start();
         let last = *self.protocols.end();
-        if first != last && (first, last) != (0, u8::MAX) {
+        let is_all_protocols = (first, last) == (0, u8::MAX);
+        if first != last && !is_all_protocols {
             return write!(f, "protocols {first}-{last}");
         }
-        if !matches!(first, ICMP | ICMP_V6) || self.ports == (0..=u16::MAX) {
+        let selects_icmp_messages = matches!(first, ICMP | ICMP_V6) && self.ports != (0..=u16::MAX);
+        if !selects_icmp_messages {
             return f.write_str(&self.ports_label());
         }
 
         f.write_str(if first == ICMP { "icmp " } else { "icmpv6 " })?;
+        // An ICMP "port" holds the message type in its high byte and the code in its low byte.
         let [kind, code] = self.ports.start().to_be_bytes();
         let [last_kind, last_code] = self.ports.end().to_be_bytes();
         let has_all_codes = code == 0 && last_code == u8::MAX;
@@ -182,6 +187,7 @@ pub(super) fn parse_ports(protocols: &RangeInclusive<u8>, ports: Option<PortRang
             (from <= to).then_some(from..=to)
         }
         ICMP | ICMP_V6 => {
+            // AWS puts the ICMP type in `from` and the code in `to`. They become the high and low byte of one port.
             let kind = u8::try_from(from).ok()?;
             let with_code = |byte: u8| u16::from_be_bytes([kind, byte]);
             if to == -1 {
