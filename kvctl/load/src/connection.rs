@@ -253,14 +253,18 @@ impl Connection {
 
     /// Whether another request can be sent. The server may have closed the connection after its last response.
     pub async fn is_open(&mut self) -> bool {
+        if self.closed {
+            return false;
+        }
+
         let sender = &mut self.sender;
+        // The driver does the connection's I/O, and completes only when the connection has ended.
         let driver = &mut self.driver;
-        self.closed = self.closed
-            || tokio::select! {
-                biased;
-                _ = driver.as_mut() => true,
-                ready = sender.ready() => ready.is_err(),
-            };
+        self.closed = tokio::select! {
+            biased;
+            _ = driver.as_mut() => true,
+            ready = sender.ready() => ready.is_err(),
+        };
         !self.closed
     }
 
@@ -269,10 +273,13 @@ impl Connection {
         method: Method,
         path: &str,
         body: Bytes,
-        read: impl AsyncFnOnce(Incoming) -> Result<T, LoadFailure>,
+        consume_body: impl AsyncFnOnce(Incoming) -> Result<T, LoadFailure>,
     ) -> Result<(StatusCode, T), LoadFailure> {
         let request = self.request(method, path, body)?;
-        let read = async |response: Response<Incoming>| Ok((response.status(), read(response.into_body()).await?));
+        let read = async |response: Response<Incoming>| {
+            let status = response.status();
+            Ok((status, consume_body(response.into_body()).await?))
+        };
         self.round_trip(request, read).await
     }
 

@@ -68,13 +68,18 @@ impl Zipf {
         reason = "the product lies between 0 and the count, and is cut to it"
     )]
     fn rank(&self, uniform: f64, count: u64) -> u64 {
-        let scaled = uniform * self.zeta;
-        if scaled < 1.0 || count == 1 {
+        // Rank `r` has the weight `1 / (r + 1)^THETA`, and `zeta` is the sum of all weights.
+        let first_weight = 1.0;
+        let second_weight = 0.5_f64.powf(THETA);
+        let cumulative_weight = uniform * self.zeta;
+        if cumulative_weight < first_weight || count == 1 {
             return 0;
         }
-        if scaled < 1.0 + 0.5_f64.powf(THETA) || count == 2 {
+        if cumulative_weight < first_weight + second_weight || count == 2 {
             return 1;
         }
+
+        // The other ranks come from the paper's approximation of the inverse distribution, in the paper's symbols.
         let rank = count as f64 * (self.eta * uniform - self.eta + 1.0).powf(self.alpha);
         (rank as u64).min(count - 1)
     }

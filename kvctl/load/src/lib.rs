@@ -10,7 +10,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -30,6 +29,8 @@ use keys::KeyChooser;
 
 /// Pause before a failed connection is opened again: long enough not to spin on a dead node.
 const REOPEN_PAUSE: Duration = Duration::from_millis(20);
+/// The resolution of the histograms, in nanoseconds.
+const MIN_LATENCY_NANOS: u64 = 1000;
 /// Upper bound of the histograms, in nanoseconds. Higher latencies are clamped to it.
 const MAX_LATENCY_NANOS: u64 = 10_000_000_000;
 /// The precision of the latency histograms, in significant digits.
@@ -140,13 +141,14 @@ pub struct LoadMeasurements {
     pub gaps_without: Vec<Duration>,
     begin: Instant,
     end: Instant,
-    last_without: Vec<Instant>,
+    /// Indexed by endpoint: when a connection to any other endpoint last had a success.
+    last_success_elsewhere: Vec<Instant>,
 }
 
 impl LoadMeasurements {
     fn new(endpoints: usize, begin: Instant, end: Instant) -> Self {
         let histogram = || {
-            Histogram::new_with_bounds(1000, MAX_LATENCY_NANOS, HISTOGRAM_DIGITS)
+            Histogram::new_with_bounds(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS, HISTOGRAM_DIGITS)
                 .expect("invariant: the constants make a histogram")
         };
         Self {
@@ -157,7 +159,7 @@ impl LoadMeasurements {
             gaps_without: vec![Duration::ZERO; endpoints],
             begin,
             end,
-            last_without: vec![begin; endpoints],
+            last_success_elsewhere: vec![begin; endpoints],
         }
     }
 
@@ -194,10 +196,13 @@ impl LoadMeasurements {
 
         self.longest_gap = self.longest_gap.max(ended.duration_since(*last_success));
         *last_success = ended;
-        for other in (0..self.gaps_without.len()).filter(|other| *other != endpoint) {
-            let gap = ended.saturating_duration_since(self.last_without[other]);
-            self.gaps_without[other] = self.gaps_without[other].max(gap);
-            self.last_without[other] = ended;
+
+        // `gaps_without[e]` is the longest stall of the clients of all endpoints except `e`. So this success ends a
+        // stall in every entry but that of its own endpoint.
+        for excluded in (0..self.gaps_without.len()).filter(|excluded| *excluded != endpoint) {
+            let gap = ended.saturating_duration_since(self.last_success_elsewhere[excluded]);
+            self.gaps_without[excluded] = self.gaps_without[excluded].max(gap);
+            self.last_success_elsewhere[excluded] = ended;
         }
     }
 
@@ -209,11 +214,14 @@ impl LoadMeasurements {
 
     /// Accounts for the gap between the last success and the end of the run.
     fn record_final_gaps(&mut self, connections: usize) {
-        for (endpoint, last) in self.last_without.iter().enumerate() {
-            // With only one endpoint in use, there are no other connections to measure.
-            let has_other_endpoints = connections > 1 && self.gaps_without.len() > 1;
-            let gap = if has_other_endpoints { self.end.saturating_duration_since(*last) } else { Duration::ZERO };
-            self.gaps_without[endpoint] = self.gaps_without[endpoint].max(gap);
+        // Each gap is that of the clients of all endpoints except one, so it needs two endpoints in use.
+        let endpoints_in_use = connections.min(self.gaps_without.len());
+        if endpoints_in_use < 2 {
+            return;
+        }
+        for (longest_gap, last_success) in self.gaps_without.iter_mut().zip(&self.last_success_elsewhere) {
+            let final_gap = self.end.saturating_duration_since(*last_success);
+            *longest_gap = final_gap.max(*longest_gap);
         }
     }
 }
@@ -262,15 +270,15 @@ pub fn run<'a>(targets: &'a [LoadTarget], plan: &'a LoadPlan) -> LocalBoxFuture<
 /// Runs the benchmark like [`run`], but with any client type.
 pub async fn run_with<C: LoadClient>(targets: &[LoadTarget], plan: &LoadPlan) -> LoadMeasurements {
     let begin = clock::monotonic_now() + plan.warmup;
-    let measured = Rc::new(RefCell::new(LoadMeasurements::new(targets.len(), begin, begin + plan.duration)));
+    let measured = RefCell::new(LoadMeasurements::new(targets.len(), begin, begin + plan.duration));
     let loops = (0..plan.connections).map(|number| {
         let endpoint = number % targets.len();
         let rng = StdRng::seed_from_u64(plan.seed.wrapping_add(number as u64));
-        let load_loop = LoadLoop { plan, target: &targets[endpoint], endpoint, measured: Rc::clone(&measured), rng };
+        let load_loop = LoadLoop { plan, target: &targets[endpoint], endpoint, measured: &measured, rng };
         load_loop.run::<C>()
     });
     join_all(loops).await;
-    let mut measured = measured.replace(LoadMeasurements::new(0, begin, begin));
+    let mut measured = measured.into_inner();
     measured.record_final_gaps(plan.connections);
     measured
 }
@@ -279,7 +287,7 @@ struct LoadLoop<'a> {
     plan: &'a LoadPlan,
     target: &'a LoadTarget,
     endpoint: usize,
-    measured: Rc<RefCell<LoadMeasurements>>,
+    measured: &'a RefCell<LoadMeasurements>,
     rng: StdRng,
 }
 

@@ -143,16 +143,21 @@ struct StallRun<'a> {
 }
 
 impl<'a> StallRun<'a> {
+    /// Runs client `number` until the load stops. The clients form groups, with one client per lane, and each group has
+    /// its own cold keys.
     async fn send_requests(&self, number: usize) -> CounterClient<'a> {
         let first_lane = number % LANES;
         let group = number / LANES;
-        let mut client = CounterClient::new(&self.load.targets[(first_lane + group) % self.load.targets.len()]);
+        // Adding the group spreads the clients of one lane over the nodes.
+        let endpoint = (first_lane + group) % self.load.targets.len();
+        let mut client = CounterClient::new(&self.load.targets[endpoint]);
 
         // With fewer clients than lanes, each client takes several lanes in turn.
         for lane in (first_lane..LANES).step_by(self.load.clients).cycle() {
             if (self.load.is_stopped)() {
                 break;
             }
+            // Each kind has two adjacent lanes: the hot one, then the cold one.
             let kind = RequestKind::ALL[lane / 2];
             let is_hot = lane % 2 == 0;
             if self.perform(&mut client, kind, is_hot, self.path(kind, is_hot, group)).await.is_err() {
@@ -166,13 +171,16 @@ impl<'a> StallRun<'a> {
         // Gets read the keys of puts, so that they meet replicas that disagree.
         let writer = if kind == RequestKind::Get { RequestKind::Put } else { kind };
         let key = if is_hot {
-            format!("hot/{}", (clock::monotonic_now() - self.begun).as_millis() / HOT_KEY_MILLIS % KEYS as u128)
+            // All clients use the same hot key, and move on to the next one together.
+            let time_slot = (clock::monotonic_now() - self.begun).as_millis() / HOT_KEY_MILLIS;
+            format!("hot/{}", time_slot % KEYS as u128)
         } else {
             format!("{group}/{}", rand::random_range(0..KEYS))
         };
         crate::key_url_path(&format!("{}/{:x}/{}/{key}", self.load.prefix, self.id, writer.name()))
     }
 
+    /// Reads the counter at `path` or adds one to it, and tallies the outcome of a write for the final check.
     async fn perform(
         &self,
         client: &mut CounterClient<'_>,
@@ -200,7 +208,10 @@ impl<'a> StallRun<'a> {
             Ok(false) => {}
             Err(_) => tally.unknown += 1,
         }
-        tally.is_unordered |= kind == RequestKind::Put && (is_hot || applied.is_err());
+        // Concurrent or failed puts may take effect in any order, so the key's final count cannot be predicted.
+        if kind == RequestKind::Put && (is_hot || applied.is_err()) {
+            tally.is_unordered = true;
+        }
         applied.map(drop)
     }
 
@@ -219,7 +230,8 @@ impl<'a> StallRun<'a> {
     }
 }
 
-/// Reads and deletes these keys, and returns the number of wrong counters.
+/// Reads and deletes these keys, and returns the number of wrong counters. Once no read has succeeded for
+/// [`READ_BACK_TIMEOUT`], the remaining counters count as wrong.
 async fn verify_and_delete_counters(
     mut client: CounterClient<'_>,
     keys: impl Iterator<Item = (&String, &WriteTally)>,
@@ -238,7 +250,8 @@ async fn verify_and_delete_counters(
             }
             clock::sleep(REOPEN_PAUSE).await;
         }
-        if !is_right && !tally.is_unordered {
+        let has_predictable_count = !tally.is_unordered;
+        if has_predictable_count && !is_right {
             wrong += 1;
         }
     }

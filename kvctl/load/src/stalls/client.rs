@@ -1,7 +1,7 @@
 //! Reads and writes counters through one node, and reconnects after a broken connection.
 //!
-//! Nodes handle a write differently if the client named it. So every other conditional write or increment is named as
-//! by the client libraries, and the rest are unnamed, as from curl.
+//! Nodes handle a write differently if it has idempotency headers. So every second conditional write or increment has
+//! them, as from the client libraries, and the rest have none, as from curl.
 
 use std::time::Instant;
 
@@ -54,7 +54,7 @@ impl<'a> CounterClient<'a> {
         etag: Option<HeaderValue>,
         count: u64,
     ) -> Result<bool, LoadFailure> {
-        let mut headers = self.name_write(|session, number| {
+        let mut headers = self.next_idempotency_headers(|session, number| {
             [(KV_OPERATION, format!("{session:x}-{number}")), (KV_SESSION, format!("{session:x}:{number}"))]
         });
         headers.push(etag.map_or((IF_NONE_MATCH, HeaderValue::from_static("*")), |etag| (IF_MATCH, etag)));
@@ -65,24 +65,28 @@ impl<'a> CounterClient<'a> {
     }
 
     pub(super) async fn increment(&mut self, path: &str) -> Result<(), LoadFailure> {
-        let headers = self
-            .name_write(|session, number| [(KV_OPERATION, format!("{session:x}")), (KV_SEQUENCE, number.to_string())]);
+        let headers = self.next_idempotency_headers(|session, number| {
+            [(KV_OPERATION, format!("{session:x}")), (KV_SEQUENCE, number.to_string())]
+        });
         self.send(Method::POST, &format!("{path}?op=increment"), headers, Bytes::new()).await.map(drop)
     }
 
-    /// Returns the headers that name the next write, or none if it stays unnamed.
-    fn name_write(&mut self, name: fn(u64, u64) -> [(HeaderName, String); 2]) -> Vec<Header> {
+    /// Returns the idempotency headers of the next write; every second write gets none. `id_headers` formats the
+    /// session and the sequence number.
+    fn next_idempotency_headers(&mut self, id_headers: fn(u64, u64) -> [(HeaderName, String); 2]) -> Vec<Header> {
         self.sequence += 1;
         if self.sequence.is_multiple_of(2) {
             return Vec::new();
         }
-        let Some((seconds, arrived)) = self.node_time else { return Vec::new() };
 
-        let issued = seconds.saturating_add((clock::monotonic_now() - arrived).as_secs());
-        let headers = name(self.session, self.sequence).into_iter().chain([(KV_ISSUED, issued.to_string())]);
+        // `Kv-Issued` is a time on the node's clock, which is unknown until a response has reported it.
+        let Some((node_seconds, received_at)) = self.node_time else { return Vec::new() };
+        let issued = node_seconds.saturating_add((clock::monotonic_now() - received_at).as_secs());
+        let headers = id_headers(self.session, self.sequence).into_iter().chain([(KV_ISSUED, issued.to_string())]);
         headers.map(|(name, value)| (name, value.parse().expect("invariant: the value is ASCII"))).collect()
     }
 
+    /// Sends a request, and notes the node's clock from the response. The connection is kept only if a response came.
     async fn send(
         &mut self,
         method: Method,

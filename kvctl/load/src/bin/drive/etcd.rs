@@ -55,14 +55,17 @@ impl EtcdClient {
     /// The HTTP/2 window. It exceeds the largest response, so that flow control never blocks.
     const WINDOW: u32 = 8 << 20;
 
-    /// Opens a gRPC stream and sends its first message.
+    /// Opens a gRPC stream and sends its first message. With `is_last`, that message also ends the request.
     fn start(&mut self, method: &str, message: &[u8], is_last: bool) -> Result<GrpcStream, LoadFailure> {
         let request = Request::post(format!("https://etcd/etcdserverpb.{method}"));
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
         let length = u32::try_from(message.len()).map_err(to_load_failure)?.to_be_bytes();
-        let (response, mut stream) =
-            self.sender.send_request(request.body(()).map_err(to_load_failure)?, false).map_err(to_load_failure)?;
-        stream.send_data([&[UNCOMPRESSED], &length[..], message].concat().into(), is_last).map_err(to_load_failure)?;
+        let request = request.body(()).map_err(to_load_failure)?;
+        let ends_after_headers = false;
+        let (response, mut stream) = self.sender.send_request(request, ends_after_headers).map_err(to_load_failure)?;
+
+        let frame = [&[UNCOMPRESSED], &length[..], message].concat();
+        stream.send_data(frame.into(), is_last).map_err(to_load_failure)?;
         Ok((response, stream))
     }
 
@@ -75,8 +78,10 @@ impl EtcdClient {
         }
     }
 
+    /// Makes a unary gRPC call, and returns the message of its response.
     async fn call(&mut self, method: &str, message: &[u8]) -> Result<Vec<u8>, LoadFailure> {
-        let (response, _stream) = self.start(method, message, true)?;
+        let is_last_message = true;
+        let (response, _stream) = self.start(method, message, is_last_message)?;
         let exchange = async {
             let mut body = response.await.map_err(to_load_failure)?.into_body();
             let mut bytes = Vec::new();
@@ -153,6 +158,7 @@ impl CoordinationClient for EtcdClient {
     type Watch = EtcdWatch;
 
     async fn list(&mut self, prefix: &str, limit: u64, with_values: bool) -> Result<usize, LoadFailure> {
+        // UTF-8 never contains 0xFF, so every key with the prefix sorts before this end of the range.
         let end = [prefix.as_bytes(), &[0xFF]].concat();
         let keys_only = encode_integer_field(RANGE_KEYS_ONLY, u64::from(!with_values));
         let request = [
@@ -175,11 +181,12 @@ impl CoordinationClient for EtcdClient {
     }
 
     async fn swap(&mut self, key: &str, expected: Option<&u64>, value: Bytes) -> Result<Option<u64>, LoadFailure> {
-        const LAST_CHANGE: u64 = 2;
-        // The last change of a key that does not exist is at revision 0.
+        const TARGET_MOD_REVISION: u64 = 2;
+        // The transaction puts the value if the key was last modified at the expected revision, which is 0 for an
+        // absent key.
         let revision = encode_integer_field(COMPARE_MOD_REVISION, expected.copied().unwrap_or(0));
         let compare = [
-            encode_integer_field(COMPARE_TARGET, LAST_CHANGE),
+            encode_integer_field(COMPARE_TARGET, TARGET_MOD_REVISION),
             encode_bytes_field(COMPARE_KEY, key.as_bytes()),
             revision,
         ]
@@ -194,7 +201,8 @@ impl CoordinationClient for EtcdClient {
 
     async fn watch(mut self, key: &str) -> Result<EtcdWatch, LoadFailure> {
         let request = encode_bytes_field(WATCH_CREATE, &encode_bytes_field(WATCH_CREATE_KEY, key.as_bytes()));
-        let (response, stream) = self.start("Watch/Watch", &request, false)?;
+        let is_last_message = false;
+        let (response, stream) = self.start("Watch/Watch", &request, is_last_message)?;
         let body = self.drive_until(async { response.await.map_err(to_load_failure) }).await?.into_body();
         let mut watch = EtcdWatch { client: self, body, bytes: Vec::new(), _stream: stream };
         // The first message confirms the watch.
@@ -217,7 +225,8 @@ impl EtcdWatch {
             if let Some(message) = take_message(&mut self.bytes) {
                 return Ok(message);
             }
-            if !self.client.drive_until(read_more(&mut self.body, &mut self.bytes)).await? {
+            let is_stream_open = self.client.drive_until(read_more(&mut self.body, &mut self.bytes)).await?;
+            if !is_stream_open {
                 return Err(LoadFailure::Broken);
             }
         }

@@ -26,12 +26,16 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl BatchClient for Connection {
     async fn put_all(&mut self, items: &[(String, Bytes)]) -> Result<(), LoadFailure> {
-        let put =
-            |(key, value): &(_, _)| format!(r#"{{"op":"put","key":"{key}","value":"{}"}}"#, STANDARD.encode(value));
-        let body = format!(r#"{{"operations":[{}]}}"#, items.iter().map(put).collect::<Vec<_>>().join(","));
+        let encode_put = |(key, value): &(String, Bytes)| {
+            format!(r#"{{"op":"put","key":"{key}","value":"{}"}}"#, STANDARD.encode(value))
+        };
+        let operations: Vec<String> = items.iter().map(encode_put).collect();
+        let body = format!(r#"{{"operations":[{}]}}"#, operations.join(","));
         let (status, response) = self.exchange(Method::POST, "/v1/batch?timeout=20s", body.into()).await?;
         let response: BatchResponse =
             serde_json::from_slice(&response).map_err(|_| LoadFailure::Status(status.as_u16()))?;
+
+        // Each put has an HTTP status of its own, and only 2xx is a success.
         let failed = response.results.iter().find(|result| result.status >= 300);
         failed.map_or(Ok(()), |result| Err(LoadFailure::Status(result.status)))
     }
@@ -90,8 +94,10 @@ impl CoordinationClient for Connection {
     async fn put_once(&mut self, key: &str, value: Bytes) -> Result<(), LoadFailure> {
         // A UUID of version 7: 48 bits of time, the version and variant, and 48 random bits.
         let millis = clock::wall_micros() / 1000;
-        let uuid =
-            format!("{:08x}-{:04x}-7000-8000-{:012x}", millis >> 16, millis & 0xffff, rand::random::<u64>() >> 16);
+        let time_high = millis >> 16;
+        let time_low = millis & 0xffff;
+        let random_48_bits = rand::random::<u64>() >> 16;
+        let uuid = format!("{time_high:08x}-{time_low:04x}-7000-8000-{random_48_bits:012x}");
         let header = (IDEMPOTENCY_KEY, HeaderValue::try_from(uuid).map_err(to_load_failure)?);
 
         let (status, headers, _) =

@@ -37,6 +37,8 @@ const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 1 << 19;
 /// The unit of CPU time in `/proc`.
 const TICK_MICROS: u64 = 10_000;
+const NANOS_PER_MILLI: f64 = 1e6;
+const HISTOGRAM_SIGNIFICANT_DIGITS: u8 = 3;
 
 type Error = Box<dyn std::error::Error>;
 
@@ -79,7 +81,8 @@ struct BenchmarkJob {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
-    let Some(job) = std::env::args().nth(1).filter(|argument| argument.starts_with('{')) else {
+    let is_json_object = |argument: &String| argument.starts_with('{');
+    let Some(job) = std::env::args().nth(1).filter(is_json_object) else {
         println!("nothing to drive; use: make bench-peers");
         return Ok(());
     };
@@ -90,6 +93,7 @@ async fn main() -> Result<(), Error> {
     for target in &mut targets {
         target.timeout = Duration::from_secs_f64(job.timeout);
     }
+    // A `DirectClient` is opened with one target, but needs them all to reach the replicas of each key.
     direct::NODES.get_or_init(|| job.endpoints.iter().cloned().zip(targets.clone()).collect());
 
     let connecting = targets.iter().take(job.counted_nodes).map(Connection::open);
@@ -100,7 +104,7 @@ async fn main() -> Result<(), Error> {
     // The nodes' counters are reported per operation.
     let mut measured = measured?;
     for (name, rate) in rates.map_err(LoadFailure::name)? {
-        measured[name] = measured["rate"].as_f64().map(|operations| rate / operations).into();
+        measured[name] = measured["rate"].as_f64().map(|operation_rate| rate / operation_rate).into();
     }
     println!("{measured}");
     Ok(())
@@ -143,11 +147,13 @@ async fn cpu_time(job: &BenchmarkJob, plan: &LoadPlan) -> Result<u64, Error> {
     Ok((cpu_ticks(&job.pids)? - before) * TICK_MICROS)
 }
 
+/// Summarizes a run: latencies in milliseconds, and CPU time in microseconds per operation. A caller that has measured
+/// errors and gaps overwrites those two fields.
 fn summary_json(job: &BenchmarkJob, latencies: &Histogram<u64>, cpu_micros: u64) -> Value {
-    let millis = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e6;
+    let millis = |quantile| latencies.value_at_quantile(quantile) as f64 / NANOS_PER_MILLI;
     json!({
         "rate": latencies.len() as f64 / job.seconds,
-        "mean": latencies.mean() / 1e6,
+        "mean": latencies.mean() / NANOS_PER_MILLI,
         "p50": millis(0.5),
         "p99": millis(0.99),
         "p999": millis(0.999),
@@ -183,7 +189,7 @@ async fn drive_task<C: CoordinationClient>(
     targets: &[LoadTarget],
 ) -> Result<Value, Error> {
     let plan = build_load_plan(job)?;
-    let mut latencies = Histogram::new(3)?;
+    let mut latencies = Histogram::new(HISTOGRAM_SIGNIFICANT_DIGITS)?;
     let (measured, cpu_micros) = tokio::join!(tasks::run::<C>(task, targets, &plan), cpu_time(job, &plan));
     for nanos in measured.map_err(LoadFailure::name)? {
         latencies.record(nanos)?;
@@ -191,6 +197,7 @@ async fn drive_task<C: CoordinationClient>(
     Ok(summary_json(job, &latencies, cpu_micros?))
 }
 
+/// Measures the job's mix of puts and gets. A job without a mix only fills the store, and has no result.
 async fn drive<C: BatchClient>(job: &BenchmarkJob, targets: &[LoadTarget]) -> Result<Value, Error> {
     let plan = build_load_plan(job)?;
     if job.mix.is_none() {
@@ -206,14 +213,16 @@ async fn drive<C: BatchClient>(job: &BenchmarkJob, targets: &[LoadTarget]) -> Re
     Ok(summary)
 }
 
-/// Writes one connection's share of the keys.
+/// Writes the share of the keys that belongs to connection number `filler`. The connections take the batches in turn.
 async fn fill_keys<C: BatchClient>(target: &LoadTarget, plan: &LoadPlan, filler: usize) -> Result<(), LoadFailure> {
     let mut client = C::open(target).await?;
     let values = random_values(plan.value_size, &mut rand::rng());
     let batch_size = (BATCH_BYTES / plan.value_size).clamp(1, BATCH_KEYS);
-    for first in (0..plan.keys).step_by(batch_size).skip(filler).step_by(plan.connections) {
+    let batch_starts = (0..plan.keys).step_by(batch_size);
+    for first in batch_starts.skip(filler).step_by(plan.connections) {
         let keys = (first..plan.keys).take(batch_size).map(|number| plan.key(number));
-        match &keys.zip(values.iter().cycle().cloned()).collect::<Vec<_>>()[..] {
+        let batch: Vec<_> = keys.zip(values.iter().cycle().cloned()).collect();
+        match batch.as_slice() {
             [(key, value)] => client.put(key, value.clone()).await?,
             items => client.put_all(items).await?,
         }

@@ -20,6 +20,8 @@ pub(crate) struct RedisClient {
 }
 
 impl RedisClient {
+    /// Sends `commands` in one write. A command is a list of arguments, which RESP encodes as `*COUNT`, followed by
+    /// `$LENGTH` and the bytes of each.
     async fn send(&mut self, commands: &[&[&[u8]]]) -> Result<(), LoadFailure> {
         let mut bytes = Vec::new();
         for args in commands {

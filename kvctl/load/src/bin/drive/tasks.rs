@@ -12,6 +12,8 @@ use serde::Deserialize;
 
 use crate::clients::{CoordinationClient, Watch as _, parse_counter};
 
+const PUTS_PER_BATCH: u64 = 100;
+
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum BenchmarkTask {
@@ -38,7 +40,7 @@ pub(crate) enum BenchmarkTask {
 #[derive(Clone, Copy)]
 struct ListTask {
     /// The number of trailing digits in which the listed keys differ.
-    digits: u8,
+    varying_digits: u8,
     with_values: bool,
 }
 
@@ -67,12 +69,14 @@ pub(crate) async fn run<C: CoordinationClient>(
     let end = begin + plan.duration;
     let counter = &counter;
     let workers = (0..plan.connections).map(|number| async move {
-        let mut worker = TaskWorker::<C>::open(task, targets, plan, format!("{counter}/{number:03}"), number).await?;
+        let own_key = format!("{counter}/{number:03}");
+        let mut worker = TaskWorker::<C>::open(task, targets, plan, own_key, number).await?;
         let mut latencies = Vec::new();
         let mut now = clock::monotonic_now();
         while now < end {
+            let task_start = now;
             worker.perform(task, counter).await?;
-            let task_start = std::mem::replace(&mut now, clock::monotonic_now());
+            now = clock::monotonic_now();
             if (begin..end).contains(&now) {
                 latencies.push(u64::try_from((now - task_start).as_nanos()).unwrap_or(u64::MAX));
             }
@@ -100,22 +104,26 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
         own_key: String,
         number: usize,
     ) -> Result<Self, LoadFailure> {
-        let target = |offset: usize| &targets[(number + offset) % targets.len()];
+        let own_node = &targets[number % targets.len()];
+        // The watch task measures how long a put takes to reach a watcher on another node.
+        let next_node = &targets[(number + 1) % targets.len()];
         let watch =
-            if task == BenchmarkTask::Watch { Some(C::open(target(1)).await?.watch(&own_key).await?) } else { None };
+            if task == BenchmarkTask::Watch { Some(C::open(next_node).await?.watch(&own_key).await?) } else { None };
         let value = random_values(plan.value_size, &mut rand::rng()).swap_remove(0);
-        Ok(Self { plan, client: C::open(target(0)).await?, own_key, value, version: None, watch, done: 0 })
+        let client = C::open(own_node).await?;
+        Ok(Self { plan, client, own_key, value, version: None, watch, done: 0 })
     }
 
     async fn perform(&mut self, task: BenchmarkTask, counter: &str) -> Result<(), LoadFailure> {
         self.done += 1;
         let value = self.value.clone();
         match task {
-            BenchmarkTask::ListValues => self.list(ListTask { digits: 1, with_values: true }).await,
-            BenchmarkTask::ListNames => self.list(ListTask { digits: 3, with_values: false }).await,
+            BenchmarkTask::ListValues => self.list(ListTask { varying_digits: 1, with_values: true }).await,
+            BenchmarkTask::ListNames => self.list(ListTask { varying_digits: 3, with_values: false }).await,
             BenchmarkTask::Batch => {
-                let first = rand::random_range(0..self.plan.keys - 100);
-                let items: Vec<_> = (first..first + 100).map(|number| (self.plan.key(number), value.clone())).collect();
+                let first = rand::random_range(0..self.plan.keys - PUTS_PER_BATCH);
+                let items: Vec<_> =
+                    (first..first + PUTS_PER_BATCH).map(|number| (self.plan.key(number), value.clone())).collect();
                 self.client.put_all(&items).await
             }
             BenchmarkTask::KeyedPut => {
@@ -126,13 +134,17 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
                 check(self.version.is_some())
             }
             BenchmarkTask::Create => {
-                check(self.client.swap(&format!("{}/{}", self.own_key, self.done), None, value).await?.is_some())
+                let new_key = format!("{}/{}", self.own_key, self.done);
+                let created_version = self.client.swap(&new_key, None, value).await?;
+                check(created_version.is_some())
             }
             BenchmarkTask::SwapCounter => self.client.increment_by_swap(counter).await,
             BenchmarkTask::Counter => self.client.increment(counter).await,
             BenchmarkTask::Watch => {
                 // Each put needs a distinct value, so that the watcher cannot mistake an earlier one for it.
-                let value = Bytes::from([&value[8..], &self.done.to_be_bytes()].concat());
+                let serial = self.done.to_be_bytes();
+                let padding = &value[serial.len()..];
+                let value = Bytes::from([padding, &serial].concat());
                 let watch = self.watch.as_mut().ok_or(LoadFailure::Broken)?;
                 tokio::try_join!(self.client.put(&self.own_key, value.clone()), watch.wait_for_value(&value)).map(drop)
             }
@@ -140,10 +152,10 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
     }
 
     /// Lists the keys that differ from a random one only in their last digits.
-    async fn list(&mut self, ListTask { digits, with_values }: ListTask) -> Result<(), LoadFailure> {
+    async fn list(&mut self, ListTask { varying_digits, with_values }: ListTask) -> Result<(), LoadFailure> {
         let key = self.plan.key(rand::random_range(0..self.plan.keys));
-        let expected = 10_u64.pow(digits.into());
-        let listed = self.client.list(&key[..key.len() - usize::from(digits)], expected, with_values).await?;
+        let expected = 10_u64.pow(varying_digits.into());
+        let listed = self.client.list(&key[..key.len() - usize::from(varying_digits)], expected, with_values).await?;
         check(listed as u64 == expected)
     }
 }
