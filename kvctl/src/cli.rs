@@ -170,9 +170,10 @@ enum LockCommand {
     Lock(lock::LockArgs),
 }
 
-/// Parses a command line. Building the whole grammar would be a large part of the work of `kvctl lock`, so that command
-/// uses it only for help and errors.
+/// Parses a command line.
 pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    // Building the whole grammar would be a large part of the run time of `kvctl lock`, so a grammar with only that
+    // command is tried first. Help and errors come from the whole one.
     if arguments.iter().any(|argument| argument == "lock")
         && let Ok(LockCli { global, command: LockCommand::Lock(lock) }) = LockCli::try_parse_from(arguments)
     {
@@ -180,7 +181,7 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     }
     let mut cli = Cli::try_parse_from(arguments).map_err(|error| improve_error(error, arguments))?;
     if let Command::Kv(kv::Command::Put(put)) = &mut cli.command {
-        // clap does not record where `--` stood.
+        // A value is escaped if it follows `--`. clap does not record that, so the raw arguments are searched.
         let mut escaped = arguments.iter().skip_while(|argument| *argument != "--");
         put.is_escaped = escaped.any(|argument| Some(argument) == put.value.as_ref());
     }
@@ -190,7 +191,8 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
 fn improve_error(error: clap::Error, arguments: &[OsString]) -> clap::Error {
     match error.kind() {
         ErrorKind::InvalidSubcommand => guesses::add_suggestions(error, grammar(), arguments),
-        // Grouping renders a help text, so only a command line that prints one pays for it.
+        // clap returns help as an error, so parsing again with the grouped grammar yields the grouped help. Grouping is
+        // slow, and is therefore done only here.
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             help::group_commands(Cli::command()).try_get_matches_from(arguments).err().unwrap_or(error)
         }

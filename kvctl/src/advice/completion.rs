@@ -58,14 +58,14 @@ pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Optio
     Some((kind_of_argument(&path, positionals.first()?)?, context))
 }
 
+/// Finds the option that `word` names as `--long` or `-s`, with or without `=VALUE`.
 fn find_option<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
     let name = word.split('=').next()?;
-    command.get_arguments().find(|argument| match name.strip_prefix("--") {
-        Some(long) => argument.get_long() == Some(long),
-        None => name
-            .strip_prefix('-')
-            .is_some_and(|short| short.chars().count() == 1 && argument.get_short() == short.chars().next()),
-    })
+    if let Some(long) = name.strip_prefix("--") {
+        return command.get_arguments().find(|argument| argument.get_long() == Some(long));
+    }
+    let short: char = name.strip_prefix('-')?.parse().ok()?;
+    command.get_arguments().find(|argument| argument.get_short() == Some(short))
 }
 
 fn kind_of_argument(path: &[&str], argument: &Arg) -> Option<CompletionKind> {

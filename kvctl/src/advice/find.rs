@@ -39,7 +39,7 @@ pub struct FoundCommand {
     /// The long options that are present.
     options: Vec<String>,
     /// The long options that the subcommand accepts.
-    known: Vec<&'static str>,
+    accepted_options: Vec<&'static str>,
 }
 
 impl FoundCommand {
@@ -52,7 +52,7 @@ impl FoundCommand {
     /// Whether the subcommand accepts this long option.
     #[must_use]
     pub fn takes(&self, option: &str) -> bool {
-        self.known.contains(&option)
+        self.accepted_options.contains(&option)
     }
 }
 
@@ -115,12 +115,14 @@ fn matches_argument(word: &Word<'_>, argument: &Arg) -> bool {
 /// Matches the words of one command against the grammar.
 struct CommandScanner<'a> {
     text: &'a str,
-    node: &'static Command,
+    /// The grammar of the last subcommand so far.
+    command: &'static Command,
     positionals: Vec<&'static Arg>,
     found: FoundCommand,
 }
 
 impl<'a> CommandScanner<'a> {
+    /// Starts a scan with only the word `kvctl`, which stands at offset `start` of `text`.
     fn new(grammar: &'static Command, text: &'a str, start: usize) -> Self {
         let end = start + "kvctl".len();
         let found = FoundCommand {
@@ -131,19 +133,20 @@ impl<'a> CommandScanner<'a> {
             concerns: ClusterSelection::Nothing,
             names_cluster: false,
             options: Vec::new(),
-            known: Vec::new(),
+            accepted_options: Vec::new(),
         };
-        Self { text, node: grammar, positionals: Vec::new(), found }
+        Self { text, command: grammar, positionals: Vec::new(), found }
     }
 
     fn run(mut self) -> Option<FoundCommand> {
         while let Some(word) = word_at(self.text, self.found.place.end) {
-            if !self.consume(&word) || word.ends_command {
+            let is_part_of_command = self.consume(&word);
+            if !is_part_of_command || word.ends_command {
                 break;
             }
         }
-        self.found.concerns = cluster_selection(&self.found.path, self.node);
-        self.found.known = self.node.get_arguments().filter_map(Arg::get_long).collect();
+        self.found.concerns = cluster_selection(&self.found.path, self.command);
+        self.found.accepted_options = self.command.get_arguments().filter_map(Arg::get_long).collect();
         // An option without a command is still advice; the name of the program alone is prose.
         (self.found.words.len() > 1).then_some(self.found)
     }
@@ -161,10 +164,10 @@ impl<'a> CommandScanner<'a> {
             return true;
         }
 
-        if self.node.has_subcommands() {
-            let Some(subcommand) = self.node.find_subcommand(word.text) else { return false };
+        if self.command.has_subcommands() {
+            let Some(subcommand) = self.command.find_subcommand(word.text) else { return false };
             self.add(word);
-            self.node = subcommand;
+            self.command = subcommand;
             self.positionals = subcommand.get_positionals().collect();
             self.found.path.push(word.text.to_owned());
             self.found.subcommand_end = word.end;
@@ -191,7 +194,7 @@ impl<'a> CommandScanner<'a> {
             Some(long) => argument.get_long() == Some(long),
             None => argument.get_short() == name.chars().nth(1),
         };
-        let Some(argument) = self.node.get_arguments().find(has_name) else { return };
+        let Some(argument) = self.command.get_arguments().find(has_name) else { return };
         self.found.options.extend(argument.get_long().map(str::to_owned));
         self.found.names_cluster |= matches!(argument.get_long(), Some("context" | "file"));
 
@@ -214,12 +217,12 @@ impl<'a> CommandScanner<'a> {
 }
 
 /// Returns how a command selects its cluster. The help text shows whether it takes a cluster name.
-fn cluster_selection(path: &[String], node: &Command) -> ClusterSelection {
+fn cluster_selection(path: &[String], command: &Command) -> ClusterSelection {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match path.as_slice() {
         [] | ["completions" | "man" | "explain" | "doctor" | "compare" | "help", ..] => ClusterSelection::Nothing,
         ["context", "use" | "delete" | "list" | "add"] | ["cluster", "init" | "list"] => ClusterSelection::Nothing,
-        _ if node.get_positionals().next().is_some_and(names_a_cluster) => ClusterSelection::Named,
+        _ if command.get_positionals().next().is_some_and(names_a_cluster) => ClusterSelection::Named,
         _ => ClusterSelection::Context,
     }
 }

@@ -102,18 +102,22 @@ impl HintCompleter {
     /// Like [`Self::complete`], for a text about the given cluster.
     #[must_use]
     pub fn complete_for(&self, cluster: Option<&str>, text: &str) -> String {
-        if !text.contains("kvctl ") || (self.options.is_empty() && cluster.is_none()) {
+        const ROOM_FOR_OPTIONS: usize = 64;
+        let has_nothing_to_add = self.options.is_empty() && cluster.is_none();
+        if has_nothing_to_add || !text.contains("kvctl ") {
             return text.to_owned();
         }
+
+        // The message must be printed even if the contexts cannot be read.
         let contexts = Contexts::load(&self.state_dir).unwrap_or_default();
-        let mut output = String::with_capacity(text.len() + 64);
-        let mut from = 0;
+        let mut output = String::with_capacity(text.len() + ROOM_FOR_OPTIONS);
+        let mut copied_until = 0;
         for found in find_commands((self.grammar)(), text) {
-            output.push_str(&text[from..found.place.start]);
+            output.push_str(&text[copied_until..found.place.start]);
             self.append_command(&mut output, text, &found, &contexts, cluster);
-            from = found.place.end;
+            copied_until = found.place.end;
         }
-        output.push_str(&text[from..]);
+        output.push_str(&text[copied_until..]);
         output
     }
 
@@ -126,23 +130,16 @@ impl HintCompleter {
         contexts: &Contexts,
         cluster: Option<&str>,
     ) {
-        let program = found.place.start.."kvctl".len() + found.place.start;
-        output.push_str(&text[program.clone()]);
-        for (option, value) in &self.options {
-            // A command that names its cluster needs no connection options. `doctor` gets them, because it checks that
-            // cluster in addition to all known ones.
-            let needs_connection_options =
-                (found.concerns != ClusterSelection::Nothing && !found.names_cluster) || found.path == ["doctor"];
-            if !found.has(option) && (*option == "state-dir" || needs_connection_options) {
-                output.push_str(&format!(" --{option} {value}"));
-            }
-        }
+        let program_end = found.place.start + "kvctl".len();
+        output.push_str(&text[found.place.start..program_end]);
+        self.append_global_options(output, found);
 
-        let is_known =
+        // Until a cluster has a context, a command needs the option that supplied its specification, such as `--file`.
+        let has_context =
             |name: &str| contexts.contexts.contains_key(name) || contexts.others.iter().any(|other| other == name);
-        let needs_spec = cluster.is_some_and(|name| !is_known(name)) && !found.names_cluster;
+        let needs_spec = cluster.is_some_and(|name| !has_context(name)) && !found.names_cluster;
         let spec_option = self.spec_option.lock().clone().filter(|(option, _)| needs_spec && found.takes(option));
-        let missing_cluster = match spec_option {
+        let cluster_to_add = match spec_option {
             // A file names the cluster.
             Some(("file", _)) => None,
             _ => cluster.filter(|cluster| !self.already_selects(found, text, contexts, cluster)),
@@ -150,17 +147,17 @@ impl HintCompleter {
 
         // If a context's name differs from its cluster's, only `--context` can select it.
         let same_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
-        match missing_cluster {
+        match cluster_to_add {
             Some(name) if found.concerns == ClusterSelection::Named && same_name(name) => {
-                output.push_str(&text[program.end..found.subcommand_end]);
+                output.push_str(&text[program_end..found.subcommand_end]);
                 output.push_str(&format!(" {name}"));
                 output.push_str(&text[found.subcommand_end..found.place.end]);
             }
             Some(name) => {
                 output.push_str(&format!(" --context {name}"));
-                output.push_str(&text[program.end..found.place.end]);
+                output.push_str(&text[program_end..found.place.end]);
             }
-            None => output.push_str(&text[program.end..found.place.end]),
+            None => output.push_str(&text[program_end..found.place.end]),
         }
 
         if let Some((option, value)) = spec_option {
@@ -168,25 +165,40 @@ impl HintCompleter {
         }
     }
 
+    /// Appends this invocation's `--state-dir` and connection options, as far as the command needs and lacks them.
+    fn append_global_options(&self, output: &mut String, found: &FoundCommand) {
+        let uses_selected_cluster = found.concerns != ClusterSelection::Nothing && !found.names_cluster;
+        // `doctor` checks the cluster of the connection options in addition to all known ones.
+        let needs_connection_options = uses_selected_cluster || found.path == ["doctor"];
+        for (option, value) in &self.options {
+            let is_needed = *option == "state-dir" || needs_connection_options;
+            if is_needed && !found.has(option) {
+                output.push_str(&format!(" --{option} {value}"));
+            }
+        }
+    }
+
     /// Whether a command already refers to this cluster.
     fn already_selects(&self, found: &FoundCommand, text: &str, contexts: &Contexts, cluster: &str) -> bool {
         let has_option = |option: &str| found.has(option) || self.options.iter().any(|(given, _)| *given == option);
-        if found.concerns == ClusterSelection::Nothing
-            || found.names_cluster
-            || has_option("context")
-            || has_option("endpoint")
-        {
+        let needs_no_cluster = found.concerns == ClusterSelection::Nothing;
+        let selects_explicitly = found.names_cluster || has_option("context") || has_option("endpoint");
+        if needs_no_cluster || selects_explicitly {
             return true;
         }
-        // `kvctl cluster up stage`: `find` omits a trailing plain word, but that word may be the cluster's name.
-        let next = text[found.place.end..].trim_start_matches(' ');
-        if found.concerns == ClusterSelection::Named && next.split([' ', ';', ',', '\n']).next() == Some(cluster) {
+
+        // `find` takes a plain word after a command for prose, but in `kvctl cluster up prod` it is the cluster's name.
+        let takes_cluster_name = found.concerns == ClusterSelection::Named;
+        let next_word = text[found.place.end..].trim_start_matches(' ').split([' ', ';', ',', '\n']).next();
+        if takes_cluster_name && next_word == Some(cluster) {
             return true;
         }
+
         match self.env_context.as_deref().or(contexts.current.as_deref()) {
             Some(selected) => selected == cluster,
+            // After the current context was deleted, commands do not fall back to the default cluster.
             None if contexts.deselected.is_some() => false,
-            None => found.concerns == ClusterSelection::Named && cluster == DEFAULT_CLUSTER,
+            None => takes_cluster_name && cluster == DEFAULT_CLUSTER,
         }
     }
 }

@@ -147,6 +147,8 @@ fn summarize_latencies(histogram: &Histogram<u64>) -> Option<LatencySummary> {
     })
 }
 
+const COLUMNS: usize = 11;
+
 /// Renders the runs as a table.
 #[must_use]
 pub fn render(runs: &[BenchRun]) -> String {
@@ -156,9 +158,9 @@ pub fn render(runs: &[BenchRun]) -> String {
             rows.extend(latencies.as_ref().map(|latencies| row(run, operation, latencies)));
         }
         if run.operations == 0 {
-            rows.push(std::array::from_fn(
-                |column| if column == 0 { run.connections.to_string() } else { "-".to_owned() },
-            ));
+            let mut empty_row: [String; COLUMNS] = std::array::from_fn(|_| "-".to_owned());
+            empty_row[0] = run.connections.to_string();
+            rows.push(empty_row);
         }
     }
 
@@ -189,7 +191,7 @@ pub fn render(runs: &[BenchRun]) -> String {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
-fn row(run: &BenchRun, operation: &str, latencies: &LatencySummary) -> [String; 11] {
+fn row(run: &BenchRun, operation: &str, latencies: &LatencySummary) -> [String; COLUMNS] {
     let millis = |micros: f64| format!("{:.2}", micros / 1e3);
     [
         run.connections.to_string(),

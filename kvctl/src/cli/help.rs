@@ -24,11 +24,12 @@ pub(super) fn group_commands(grammar: Command) -> Command {
 
     let header = *grammar.get_styles().get_header();
     let mut text = format!("{header}Commands:{header:#}\n");
+    // The rendered entries follow `order`. Each group's title goes above the entry of its first command.
     let mut names = order.iter();
     for line in list.render_help().ansi().to_string().lines() {
-        // The continuation of a wrapped description is indented further.
-        if !line.starts_with("   ")
-            && let Some(name) = names.next()
+        let is_wrapped_description = line.starts_with("   ");
+        let entry_name = if is_wrapped_description { None } else { names.next() };
+        if let Some(name) = entry_name
             && let Some((title, _)) = GROUPS.iter().find(|(_, members)| members.first() == Some(name))
         {
             text.push_str(&format!(" {header}{title}:{header:#}\n"));
