@@ -94,7 +94,8 @@ async fn plan_or_apply(
     let tools = &options.tools;
     terraform::check_binary(session, tools).await?;
 
-    // Only Terraform needs the secrets for a plan, and the record in AWS says which engine the cluster has.
+    // A dry run needs the secrets only under Terraform. The engine is known only once the cluster is loaded, so that
+    // case loads it a second time.
     let secrets = if options.dry_run { SecretUse::IfCached } else { SecretUse::Required };
     let mut target = load_cluster(session, request, secrets).await?;
     let engine = select_engine(tools, &target);

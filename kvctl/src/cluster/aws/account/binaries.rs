@@ -120,7 +120,8 @@ pub(crate) fn record_binary(target: &AwsTarget, sha256: Option<&str>) -> Result<
     }
     let sha256 = sha256.map(str::to_owned);
     let is_arm = target.network.has_arm_processors();
-    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { sha256, is_arm, ..load(target)? })
+    let record = load(target)?;
+    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { sha256, is_arm, ..record })
 }
 
 /// Returns the digest of the nodes' kvctl, unless there is none for the instances' architecture.
@@ -155,25 +156,27 @@ pub(crate) struct BinarySelector<'a> {
 impl BinarySelector<'_> {
     /// Returns the named kvnode, else the cluster's, else this machine's. The instances must be able to run it.
     pub(crate) async fn select_kvnode(&self, named: Option<&Path>) -> Result<HashedBinary, CommandError> {
-        let binary = match named {
+        let (path, digest) = match named {
             Some(_) => find_local_kvnode(self.session, self.target, named)?,
             None => self.fetch_cluster_kvnode().await?,
         };
-        self.check_platform(&binary.0).await?;
-        Ok(binary)
+        self.check_platform(&path).await?;
+        Ok((path, digest))
     }
 
     /// Returns the kvctl for the nodes' backups: one from this machine, else the one that they already have.
     pub(crate) async fn select_kvctl(&self, kvnode: &Path) -> Result<Option<HashedBinary>, CommandError> {
         let Self { session, target, .. } = self;
-        let local = if target.network.has_backups() { find_kvctl(session, target, kvnode).map(Some) } else { Ok(None) };
-        if let Some(digest) = recorded_kvctl_digest(target)?
-            && local.is_err()
+        let local = target.network.has_backups().then(|| find_kvctl(session, target, kvnode));
+        let is_needed_but_missing = matches!(local, Some(Err(_)));
+        let deployed_digest = recorded_kvctl_digest(target)?;
+        if is_needed_but_missing
+            && let Some(digest) = deployed_digest
             && let Some(path) = self.download(Program::Kvctl, &digest).await?
         {
             return Ok(Some((path, digest)));
         }
-        local
+        local.transpose()
     }
 
     /// Returns the Prometheus that the specification names, or the cluster's if this machine lacks that file.
@@ -214,11 +217,14 @@ impl BinarySelector<'_> {
         find_local_kvnode(self.session, self.target, None)
     }
 
+    /// Fails if the instances could not run `kvnode`, because of their CPU architecture or their glibc.
     async fn check_platform(&self, kvnode: &Path) -> Result<(), CommandError> {
         let network = &self.target.network;
         let platform = instance_platform(network);
         binary_check::check(kvnode, [(format!("instances {}", network.draft().instance_type), &platform)])?;
-        // Only its name in EC2 identifies an image that is given by id. The preflight reports a failed lookup.
+
+        // An AMI id does not reveal the glibc version, but the image's name in EC2 may. A failed lookup is ignored
+        // here, because the preflight reports it.
         if network.glibc().is_none()
             && let Ok(Some(image)) = describe_image(self.cloud.clients(), &network.draft().image).await
             && let Some((major, minor)) = Network::glibc_of_image(&image.name)
@@ -247,14 +253,15 @@ impl BinarySelector<'_> {
 /// Finds the cluster's kvnode on this machine. The path is empty if only its digest is known.
 pub(crate) fn find_cluster_kvnode(session: &Session, target: &AwsTarget) -> Result<HashedBinary, CommandError> {
     let local = find_local_kvnode(session, target, None);
-    match recorded_digest(target)? {
-        Some(digest) if !local.as_ref().is_ok_and(|(_, local_digest)| *local_digest == digest) => {
-            Ok((Program::Kvnode.find_download(target, &digest).unwrap_or_default(), digest))
-        }
-        _ => local,
+    let Some(recorded) = recorded_digest(target)? else { return local };
+    if local.as_ref().is_ok_and(|(_, digest)| *digest == recorded) {
+        return local;
     }
+    let downloaded = Program::Kvnode.find_download(target, &recorded);
+    Ok((downloaded.unwrap_or_default(), recorded))
 }
 
+/// Returns the `named` kvnode, else one that was cross-compiled for the instances, else this machine's own.
 fn find_local_kvnode(
     session: &Session,
     target: &AwsTarget,
@@ -263,7 +270,8 @@ fn find_local_kvnode(
     let search_path = &session.settings.search_path;
     let kvctl_dir = std::env::current_exe().ok().and_then(|kvctl| kvctl.parent().map(Path::to_owned));
     let cross_binary = || find_cross_binary(&target.network, kvctl_dir.iter().chain(search_path));
-    let binary = launch::find_binary(named.map(Path::to_owned).or_else(cross_binary).as_deref(), search_path)?;
+    let preferred = named.map(Path::to_owned).or_else(cross_binary);
+    let binary = launch::find_binary(preferred.as_deref(), search_path)?;
     let digest = material::hash_file(&binary)?;
     Ok((binary, digest))
 }
@@ -277,7 +285,8 @@ fn find_cross_binary<'a>(network: &Network, directories: impl Iterator<Item = &'
     directories.map(|directory| directory.join(format!("kvnode-{architecture}"))).find(|path| path.is_file())
 }
 
-/// Finds a kvctl that the instances can run, and returns its path and digest. Those of this release come first.
+/// Finds a kvctl that the instances can run, and returns its path and digest. The search begins with the running kvctl
+/// and its directory, which hold the same release.
 fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<HashedBinary, CommandError> {
     let network = &target.network;
     let name = if network.has_arm_processors() { "kvctl-aarch64" } else { "kvctl-x86_64" };
@@ -288,8 +297,9 @@ fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<Ha
 
     let instances = format!("instances {}", network.draft().instance_type);
     let mut error_lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
-    // An earlier download may be older than the kvctl that the nodes have now.
-    for path in candidates.filter(|path| path.is_file() && *path != Program::Kvctl.download_path(target)) {
+    // A copy that was downloaded from the cluster is skipped, because the nodes may have a newer kvctl by now.
+    let downloaded = Program::Kvctl.download_path(target);
+    for path in candidates.filter(|path| path.is_file() && *path != downloaded) {
         match binary_check::check(&path, [(instances.clone(), &instance_platform(network))]) {
             Ok(()) => return Ok((path.clone(), material::hash_file(&path)?)),
             Err(error) => error_lines.push(error.to_string()),
@@ -320,15 +330,21 @@ pub(crate) fn record_roll(
         |what: &str| session.ui.note(format!("new instances get {what} once all nodes have been rolled"));
     if let Some(binary) = &change.program {
         let sha256 = material::hash_file(binary)?;
-        match record.binary_rollout.advance(sha256.clone(), rolled, network) {
-            true => (record.sha256, record.is_arm) = (Some(sha256), network.has_arm_processors()),
-            false => note_partial("this binary"),
+        let all_nodes_have_it = record.binary_rollout.advance(sha256.clone(), rolled, network);
+        if all_nodes_have_it {
+            record.sha256 = Some(sha256);
+            record.is_arm = network.has_arm_processors();
+        } else {
+            note_partial("this binary");
         }
     }
     if let Some(path) = &change.config {
-        match record.settings_rollout.advance(material::hash_file(path)?, rolled, network) {
-            true => record_settings(session, target, &read_bounded(path, MAX_SETTINGS_BYTES)?.unwrap_or_default())?,
-            false => note_partial("these settings"),
+        let all_nodes_have_them = record.settings_rollout.advance(material::hash_file(path)?, rolled, network);
+        if all_nodes_have_them {
+            let settings = read_bounded(path, MAX_SETTINGS_BYTES)?.unwrap_or_default();
+            record_settings(session, target, &settings)?;
+        } else {
+            note_partial("these settings");
         }
     }
     save_json(&target.dir, DAEMON_FILE, &record)

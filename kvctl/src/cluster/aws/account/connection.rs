@@ -104,6 +104,7 @@ impl AwsTarget {
         self.refuse_other_account(&caller)?;
         session.ui.caller.set_aws_location(self.location(&caller, AwsEngine::default()));
 
+        // This connection uploads no kvnode, so the binary's path and digest are empty.
         let material = ClusterDirMaterial::new(self.dir.clone(), PathBuf::new(), String::new());
         let cloud = Aws::new(clients, Arc::new(material));
         Ok(AwsConnection {
@@ -117,7 +118,8 @@ impl AwsTarget {
         })
     }
 
-    /// Connects to AWS and checks the caller's identity.
+    /// Connects to AWS, checks the caller's identity, selects the instances' programs and computes the desired
+    /// resources. `binary` is the kvnode that the operator named, if any.
     ///
     /// # Errors
     /// Credentials are missing or for another account (exit 15), AWS is unreachable, or the instances could not run the
@@ -130,10 +132,11 @@ impl AwsTarget {
         let connected = self.connect_to_account(session).await?;
         let selector =
             BinarySelector { session, target: self, cloud: &connected.cloud, account: &connected.caller.account };
-        let binary = Box::pin(selector.select_kvnode(binary)).await?;
-        let kvctl = Box::pin(selector.select_kvctl(&binary.0)).await?;
+        let (kvnode_path, kvnode_digest) = Box::pin(selector.select_kvnode(binary)).await?;
+        let kvctl = Box::pin(selector.select_kvctl(&kvnode_path)).await?;
         let prometheus = Box::pin(selector.select_prometheus()).await?;
-        let mut connected = AwsConnection { kvctl, prometheus, ..connected }.with_binaries(self, binary);
+        let mut connected =
+            AwsConnection { kvctl, prometheus, ..connected }.with_binaries(self, (kvnode_path, kvnode_digest));
         let digests = connected.job_digests();
         desired::add_job_files(&mut connected.desired, &self.network, &connected.caller.account, &digests);
         Ok(connected)
@@ -147,7 +150,8 @@ impl AwsTarget {
     pub(crate) async fn connect_without_binary(&self, session: &Session) -> Result<AwsConnection, CommandError> {
         let binary = binaries::find_cluster_kvnode(session, self).unwrap_or_default();
         let mut connected = self.connect_to_account(session).await?.with_binaries(self, binary);
-        if connected.binary.1.is_empty() {
+        let (_, digest) = &connected.binary;
+        if digest.is_empty() {
             connected.desired.retain(|resource| resource.key.kind != Kind::Object);
         }
         Ok(connected)
@@ -238,8 +242,10 @@ impl AwsTarget {
         caller: &CallerIdentity,
         engine: AwsEngine,
     ) -> Result<(), CommandError> {
-        let context = Contexts::load(&session.settings.state_dir)?.contexts.remove(&self.state_entry.label);
-        self.save_state(session, caller, engine, context.and_then(|context| context.endpoints.into_iter().next()))
+        let contexts = Contexts::load(&session.settings.state_dir)?;
+        let context = contexts.contexts.get(&self.state_entry.label);
+        let endpoint = context.and_then(|context| context.endpoints.first().cloned());
+        self.save_state(session, caller, engine, endpoint)
     }
 
     /// Creates the cluster's missing secrets. `exists` is true if AWS already holds copies.
@@ -299,8 +305,8 @@ pub(crate) fn client_options(session: &Session, network: &Network) -> AwsOptions
     options
 }
 
-/// Returns a default network in a region, by default the configured one, for a command that reads a whole account.
-/// Connecting and its error messages take region and profile from a network.
+/// Returns a placeholder network in `region`, or else in the configured one. A command that reads a whole account has
+/// no cluster, but connecting to AWS takes the region and the profile from a network.
 pub(crate) async fn network_in_region(region: Option<&str>, profile: Option<&str>) -> Result<Network, CommandError> {
     let region = match region {
         Some(region) => region.to_owned(),

@@ -47,8 +47,9 @@ async fn fetch_vpc_layout(connected: &AwsConnection, network: &Network, id: &str
     })
 }
 
-/// Nodes in two VPCs cannot form one cluster, so a move would replace them all at once.
+/// Refuses a change of `vpc_id`. Nodes in two VPCs cannot form one cluster, so a move would replace them all at once.
 fn refuse_other_vpc(target: &AwsTarget) -> Result<(), CommandError> {
+    // A new cluster has no saved specification to compare with.
     let Ok(saved) = read_network(&saved_spec_file(&target.dir)) else { return Ok(()) };
     if saved.vpc_id() == target.network.vpc_id() {
         return Ok(());
@@ -85,18 +86,12 @@ pub(crate) async fn place_in_vpc(
     }
     let mut network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
 
-    let is_fixed = |address: std::net::Ipv4Addr| {
-        vpc.nodes.values().any(|assigned| *assigned == address)
-            || requested.existing().zones.values().any(|zone| zone.addresses.contains(&address.to_string()))
-    };
-    let new_nodes = network.nodes().iter().filter(|node| !is_fixed(node.address)).filter_map(|node| {
-        let zone = network.zones().iter().find(|zone| zone.name == node.zone)?;
-        Some((node.name.to_string(), network.subnet_ids(zone)?.0))
-    });
-    let (names, subnets): (Vec<String>, Vec<&str>) = new_nodes.unzip();
+    let (names, subnets) = nodes_without_fixed_address(&network, requested, &vpc);
+    if names.is_empty() {
+        return Ok(AwsTarget { network, ..target });
+    }
 
     match purpose {
-        _ if names.is_empty() => {}
         PlacementPurpose::ApplySaved => {
             let message = format!("a saved plan needs fixed addresses for {}", names.join(", "));
             return Err(CommandError::new(Exit::Refused, message).hint(
@@ -123,6 +118,25 @@ pub(crate) async fn place_in_vpc(
     }
 
     Ok(AwsTarget { network, ..target })
+}
+
+/// Returns the names and subnet ids of the nodes whose address in `placed` is only a proposal: no node has it yet, and
+/// the specification does not list it.
+fn nodes_without_fixed_address<'a>(
+    placed: &'a Network,
+    requested: &Network,
+    vpc: &VpcLayout,
+) -> (Vec<String>, Vec<&'a str>) {
+    let is_fixed = |address: std::net::Ipv4Addr| {
+        vpc.nodes.values().any(|assigned| *assigned == address)
+            || requested.existing().zones.values().any(|zone| zone.addresses.contains(&address.to_string()))
+    };
+    let new_nodes = placed.nodes().iter().filter(|node| !is_fixed(node.address)).filter_map(|node| {
+        let zone = placed.zones().iter().find(|zone| zone.name == node.zone)?;
+        let (node_subnet, _balancer_subnet) = placed.subnet_ids(zone)?;
+        Some((node.name.to_string(), node_subnet))
+    });
+    new_nodes.unzip()
 }
 
 /// Suggests an initial specification in an existing VPC, for `cluster init`.

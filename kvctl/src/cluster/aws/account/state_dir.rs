@@ -53,16 +53,17 @@ pub(crate) fn copy_legacy_secrets(home: &AwsClusterDir) -> Result<(), CommandErr
 
     ClusterDir::ensure_dir(home.dir.root())?;
     ClusterDir::ensure_dir(&certificate_dir)?;
-    let shared = [
+    let keyring_and_tokens = [
         (legacy.keyring_file(), home.dir.keyring_file()),
         (legacy.tokens_file(), home.dir.tokens_file()),
         (legacy.admin_token_file(), home.dir.admin_token_file()),
     ];
-    let files = fs::read_dir(legacy.certificate_dir()).into_iter().flatten().flatten();
-    let mut certificates: Vec<_> = files.map(|file| (file.path(), certificate_dir.join(file.file_name()))).collect();
+    let readable_files = fs::read_dir(legacy.certificate_dir()).into_iter().flatten().filter_map(Result::ok);
+    let mut certificates: Vec<_> =
+        readable_files.map(|file| (file.path(), certificate_dir.join(file.file_name()))).collect();
     // The CA key comes last, because it marks the copy as complete.
     certificates.sort_by_key(|(_, to)| to.ends_with(CA_KEY_FILE));
-    for (from, to) in shared.into_iter().chain(certificates) {
+    for (from, to) in keyring_and_tokens.into_iter().chain(certificates) {
         // Skip a missing file; a later check reports it by name.
         if let Ok(bytes) = fs::read(&from) {
             write(&to, &bytes)?;

@@ -56,7 +56,7 @@ pub(crate) struct NodeChange<'a> {
     /// The existing subnets and addresses, including those of nodes that leave.
     existing: ExistingResources,
     /// Whether instances are replaced one at a time.
-    rolls: bool,
+    needs_roll: bool,
     /// Ids of the instances that only this command's `--refresh-image` makes outdated.
     refreshed: Vec<String>,
     /// The preview shown before the change.
@@ -80,21 +80,22 @@ impl<'a> NodeChange<'a> {
         let maintenance =
             &Box::pin(MaintenanceReport::read(connected.cloud.clients(), &target.network, observed)).await;
 
-        // The planner adds the instances of `--refresh-image` to `origin`. `unrefreshed` has only the earlier ones.
-        let unrefreshed = NodeTransition::between(&origin, &target.network, observed).origin.images;
-        let discarded =
-            Box::pin(RepairPlanner { session, target, connected, observed, maintenance, request }.plan(&mut origin))
-                .await?;
+        // With `--refresh-image`, the planner adds instances to `origin.images`. The earlier entries are noted first,
+        // so that a refused roll can take back only the new ones.
+        let earlier_images = NodeTransition::between(&origin, &target.network, observed).origin.images;
+        let planner = RepairPlanner { session, target, connected, observed, maintenance, request };
+        let discarded = Box::pin(planner.plan(&mut origin)).await?;
 
-        // A discarded instance is still observed, but it is terminated before the other stages run.
+        // A discarded instance is terminated before the other stages run, so its node counts as absent and as due for a
+        // new instance.
         let mut transition = NodeTransition::between(&origin, &target.network, observed);
         for nodes in [&mut transition.absent, &mut transition.outdated] {
             nodes.retain(|node| !discarded.instances.contains(node));
             nodes.extend_from_slice(&discarded.instances);
         }
 
-        let handled = [&transition.outdated[..], &transition.leaving].concat();
-        for notice in maintenance.notices.iter().filter(|notice| !notice.concerns(&handled)) {
+        let replaced_or_leaving = [&transition.outdated[..], &transition.leaving].concat();
+        for notice in maintenance.notices.iter().filter(|notice| !notice.concerns(&replaced_or_leaving)) {
             session.ui.note(notice.to_string());
         }
 
@@ -102,9 +103,10 @@ impl<'a> NodeChange<'a> {
         preview.abandon =
             transition.abandoned(&origin, |node| !observed.can_serve(node) || maintenance.is_broken(node));
         preview.discard = discarded;
-        let rolls = !preview.replace.is_empty() || replace::nodes_in_progress(&target.dir)?.is_some();
-        let refreshed = transition.origin.images.keys().filter(|id| !unrefreshed.contains_key(*id)).cloned().collect();
-        let mut change = Self { session, target, transition, existing, rolls, refreshed, preview };
+        let needs_roll = !preview.replace.is_empty() || replace::nodes_in_progress(&target.dir)?.is_some();
+        let refreshed =
+            transition.origin.images.keys().filter(|id| !earlier_images.contains_key(*id)).cloned().collect();
+        let mut change = Self { session, target, transition, existing, needs_roll, refreshed, preview };
 
         change.preview_ring(observed).await;
         if change.is_pending() {
@@ -116,12 +118,13 @@ impl<'a> NodeChange<'a> {
 
     /// Asks the nodes how the ring would change, if it may have to.
     async fn preview_ring(&mut self, observed: &ObservedCluster) {
-        let healthy =
+        let healthy_targets =
             observed.of(Kind::TargetRegistration).filter(|found| found.condition == ResourceStatus::Ready).count();
         // A running but unhealthy node may be outside the ring: it was decommissioned, or never joined.
-        let may_be_outside_ring =
-            !self.rolls && self.transition.absent.is_empty() && healthy < self.target.network.nodes().len();
-        if !self.changes_ring() && !may_be_outside_ring {
+        let all_should_be_healthy = !self.needs_roll && self.transition.absent.is_empty();
+        let may_be_outside_ring = all_should_be_healthy && healthy_targets < self.target.network.nodes().len();
+        let ring_may_change = self.changes_ring() || may_be_outside_ring;
+        if !ring_may_change {
             return;
         }
 
@@ -129,6 +132,7 @@ impl<'a> NodeChange<'a> {
         match forecast {
             Ok(forecast) => self.preview.ring = forecast.filter(|forecast| !forecast.is_empty()),
             Err(error) if self.changes_ring() => self.preview.obstacle = Some(error.message().to_owned()),
+            // The ring was only suspected to differ, so a failed query must not block `up`.
             Err(_) => {}
         }
         self.transition.origin.ring_unsettled |= self.preview.ring.is_some();
@@ -140,7 +144,7 @@ impl<'a> NodeChange<'a> {
 
     /// Whether a ring change, a roll or a repair is needed. The resource plan shows none of them.
     pub(super) const fn is_pending(&self) -> bool {
-        self.changes_ring() || self.rolls || !self.preview.discard.instances.is_empty()
+        self.changes_ring() || self.needs_roll || !self.preview.discard.instances.is_empty()
     }
 
     /// Whether the change is applied in stages instead of as a single plan.
@@ -182,11 +186,11 @@ impl<'a> NodeChange<'a> {
         }
         self.check_repairs(accept_outage)?;
 
-        // An outage that was accepted for a repair does not extend to the healthy instances of an unfinished roll.
-        // That holds even if the repair needs none, as when its command is repeated after an interruption.
+        // `--accept-outage` normally replaces all instances at once. During a repair it covers only the broken ones, so
+        // the healthy ones are still rolled.
         let is_for_repair = self.is_staged() && !self.preview.discard.instances.is_empty();
         if accept_outage && !is_for_repair {
-            self.rolls = false;
+            self.needs_roll = false;
             self.preview.replace.clear();
             return Ok(());
         }
@@ -197,13 +201,20 @@ impl<'a> NodeChange<'a> {
             self.preview.obstacle = Some("no node answers through AWS Systems Manager".to_owned());
         }
 
-        let refusal = match (self.outage(plan), &self.preview.obstacle) {
-            (Some(outage), _) => failure::from_outage(&outage),
-            (None, Some(_)) if self.changes_ring() || transition_file(self.target).exists() => {
-                CommandError::new(Exit::Refused, "the nodes cannot be changed safely")
-                    .hint("nothing was changed; to change the instances alone: kvctl cluster up --accept-outage")
-            }
-            (None, _) => return Ok(()),
+        self.refuse_unsafe_plan(plan)
+    }
+
+    /// Fails if `plan` would cause an outage, or if an obstacle prevents stages that the change needs.
+    fn refuse_unsafe_plan(&self, plan: &Plan) -> Result<(), CommandError> {
+        let has_unfinished_change = transition_file(self.target).exists();
+        let needs_stages = self.changes_ring() || has_unfinished_change;
+        let refusal = if let Some(outage) = self.outage(plan) {
+            failure::from_outage(&outage)
+        } else if needs_stages && self.preview.obstacle.is_some() {
+            CommandError::new(Exit::Refused, "the nodes cannot be changed safely")
+                .hint("nothing was changed; to change the instances alone: kvctl cluster up --accept-outage")
+        } else {
+            return Ok(());
         };
         let Some(why) = &self.preview.obstacle else { return Err(refusal) };
         Err(refusal.hint(format!("it cannot be done in stages: {why}")))
@@ -272,10 +283,11 @@ fn transition_file(target: &AwsTarget) -> PathBuf {
     target.dir.root().join(FILE)
 }
 
-/// Loads the origin of an unfinished change, or else derives it from the last saved specification.
+/// Loads the state from which an unfinished change started, or else derives it from the last saved specification.
 fn load_transition(target: &AwsTarget) -> Result<SavedTransition, CommandError> {
     let path = transition_file(target);
     let Some(bytes) = read_bounded(&path, MAX_FILE_BYTES)? else {
+        // A new cluster has no saved specification, so it starts from the desired one.
         let last = read_network(&saved_spec_file(&target.dir)).unwrap_or_else(|_| target.network.clone());
         return Ok(SavedTransition { origin: TransitionState::at_rest(&last), existing: last.existing().clone() });
     };

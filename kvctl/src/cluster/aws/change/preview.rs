@@ -47,14 +47,14 @@ impl NodeChangePreview {
             let estimate = pricing::estimate(network.region(), connected.resources(network).iter());
             estimate.unknown.is_empty().then_some(estimate.monthly)
         };
-        let before = Network::parse_with(origin.network.clone(), existing.clone())
-            .ok()
-            .and_then(|network| monthly_cost(&network));
-        let (serving, _) = transition.serving_and_idle();
+        let network_before = Network::parse_with(origin.network.clone(), existing.clone()).ok();
+        let cost_before = network_before.and_then(|network| monthly_cost(&network));
+        let cost_after = monthly_cost(&target.network);
+        let (outdated_and_serving, _) = transition.serving_and_idle();
         Self {
             retire: transition.leaving.clone(),
-            replace: serving,
-            monthly_difference: monthly_cost(&target.network).zip(before).map(|(after, before)| after - before),
+            replace: outdated_and_serving,
+            monthly_difference: cost_after.zip(cost_before).map(|(after, before)| after - before),
             ..Self::default()
         }
     }

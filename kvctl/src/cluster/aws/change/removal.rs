@@ -51,21 +51,28 @@ impl NodeChange<'_> {
         engine: &impl StageEngine,
         scope: StageScope<'_>,
     ) -> Result<StagesOutcome, CommandError> {
-        let abandoned = &self.preview.abandon;
-        let discarded =
-            self.discard(command, abandoned, abandoned, engine.timeout().min(ABANDONED_TIMEOUT), UP_COMMAND).await;
-
-        // The stage runs even if an abandoned node was not deleted, because that may take hours in a dead zone.
+        // A failure can be left to the next `up` only if it may come from the deletion of a retired node.
         let is_fatal = |error: &CommandError| {
             scope.retired.is_empty() || matches!(error.exit(), Exit::Interrupted | Exit::Credentials)
         };
-        let applied = match discarded {
+
+        // Abandoned nodes are retired nodes that are down. They lose both their instances and their volumes.
+        let abandoned = &self.preview.abandon;
+        let timeout = engine.timeout().min(ABANDONED_TIMEOUT);
+        let discard_error = match self.discard(command, abandoned, abandoned, timeout, UP_COMMAND).await {
+            Ok(()) => None,
             Err(error) if is_fatal(&error) => return Err(error),
-            discarded => Box::pin(engine.apply_stage(command, scope)).await.and(discarded),
+            // The stage runs anyway, because a deletion in a dead zone may take hours.
+            Err(error) => Some(error),
         };
 
-        let Err(error) = applied else { return Ok(StagesOutcome::Complete) };
-        if is_fatal(&error) || !self.detach_retired_zones(command, engine.timeout()).await? {
+        let stage_error = Box::pin(engine.apply_stage(command, scope)).await.err();
+        let Some(error) = stage_error.or(discard_error) else { return Ok(StagesOutcome::Complete) };
+        if is_fatal(&error) {
+            return Err(error);
+        }
+        let only_deletions_remain = self.detach_retired_zones(command, engine.timeout()).await?;
+        if !only_deletions_remain {
             return Err(error);
         }
 
@@ -79,10 +86,11 @@ impl NodeChange<'_> {
     }
 
     /// Takes the retired zones out of the load balancer and the endpoints, which Terraform postpones after a failed
-    /// deletion. Returns false, and changes nothing, if more than that and deletions remains of the stage.
+    /// deletion. Returns whether only deletions remain afterwards. If other work remains too, nothing is changed.
     async fn detach_retired_zones(&self, command: AwsCommand<'_>, timeout: Duration) -> Result<bool, CommandError> {
         let (connected, observation) = self.observe_resources().await?;
-        // Targets and alarms come after the stages, and this connection may have found another binary than `up` uses.
+        // Targets and alarms are ignored because `up` writes them after the stages. S3 objects are ignored because this
+        // connection may have found another kvnode than the one that `up` uploads.
         let rest = observation
             .plan
             .without_deletions()

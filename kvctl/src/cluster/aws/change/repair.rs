@@ -81,12 +81,15 @@ impl RepairPlanner<'_> {
         let observation = observe_nodes(self.session, self.target).await?;
         let health = NodeHealthSets::of(&observation);
         for node in requested {
-            if request.volumes.contains(&node) {
-                discarded.volumes.push(node.clone());
-            } else if !health.unwell.contains(&node) {
+            let replaces_volume = request.volumes.contains(&node);
+            let is_healthy = !health.unwell.contains(&node);
+            if is_healthy && !replaces_volume {
                 // A healthy node can be drained, so a roll replaces its instance.
                 origin.replaced.extend(observed.of_node(Kind::Instance, &node).map(|found| found.id.clone()));
                 continue;
+            }
+            if replaces_volume {
+                discarded.volumes.push(node.clone());
             }
             if !discarded.instances.contains(&node) {
                 discarded.instances.push(node);
@@ -98,11 +101,12 @@ impl RepairPlanner<'_> {
             refuse_data_loss(self.target, &observation, &discarded.volumes)?;
         }
 
-        // EC2's status checks decide only if no peer can report on the node.
+        // Terminating a node that still serves may cause an outage. The nodes know best whether it does, so EC2's
+        // status checks count only if none of them has reported.
+        let no_node_reports = observation.ring.is_none();
         let may_serve = |node: &NodeName| {
-            observed.can_serve(node)
-                && health.serving.contains(node)
-                && (observation.ring.is_some() || !self.maintenance.is_broken(node))
+            let is_presumed_down = no_node_reports && self.maintenance.is_broken(node);
+            observed.can_serve(node) && health.serving.contains(node) && !is_presumed_down
         };
         if discarded.instances.iter().any(may_serve) {
             discarded.outage = describe_missing_quorum(&observation, &discarded.instances);
@@ -122,19 +126,23 @@ impl RepairPlanner<'_> {
         Ok(known.into_iter().filter(|node| requested.contains(node)).collect())
     }
 
+    /// Whether `volumes` may be deleted only while the other replicas form a quorum.
     fn needs_quorum(&self, observation: &ClusterObservation, volumes: &[NodeName]) -> bool {
-        // A volume that has lost its tags is not observed, but its node still responds.
-        let may_hold_data = |node: &NodeName| {
-            self.observed.has_usable_volume(node)
-                || observation.report(node).is_some_and(|report| report.not_ready.is_none())
-        };
-        (self.target.network.is_protected() || !self.session.accepts_risk) && volumes.iter().any(may_hold_data)
+        let is_data_loss_accepted = self.session.accepts_risk && !self.target.network.is_protected();
+        if is_data_loss_accepted {
+            return false;
+        }
+
+        // A volume that has lost its tags is not observed, but a node that is ready must have one.
+        let is_ready = |node: &NodeName| observation.report(node).is_some_and(|report| report.not_ready.is_none());
+        volumes.iter().any(|node| self.observed.has_usable_volume(node) || is_ready(node))
     }
 
     /// Returns the AMI id that the `image` parameter holds now.
     async fn latest_image(&self) -> Result<String, CommandError> {
         let image = &self.target.network.draft().image;
-        if !image.starts_with('/') {
+        let is_ssm_parameter = image.starts_with('/');
+        if !is_ssm_parameter {
             return Err(CommandError::usage(format!(
                 "--refresh-image needs an SSM parameter as `image`, but it is {image}"
             ))

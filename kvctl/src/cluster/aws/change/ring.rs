@@ -40,6 +40,7 @@ pub(super) async fn preview(
 ) -> Result<Option<ResizePlan>, CommandError> {
     let running = target.network.nodes().iter().filter(|node| !transition.absent.contains(&node.name));
     let running: Vec<AwsNode> = running.cloned().collect();
+    // Even without a running node, this call reports a missing Session Manager plugin, which the change will need.
     let (tunnels, unreachable) =
         sessions::tunnel_to_nodes(session, target, &sessions::spread_over_zones(&running)).await?;
     if running.is_empty() {

@@ -20,6 +20,7 @@ use crate::cluster::layout::invalid_spec_error;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::roll::AwsRollDriver;
+use crate::rolling::change::RollChange;
 use crate::rolling::driver::RollDriver;
 use crate::rolling::observation::NodeObservation;
 use crate::session::{Interruption, Session};
@@ -49,9 +50,9 @@ impl NodeChange<'_> {
         }
 
         let current = self.observe().await?;
-        // A roll replaces the serving nodes later, one at a time.
-        let (_, idle) = current.serving_and_idle();
-        let replaced = if self.rolls { idle } else { current.outdated.clone() };
+        // If a roll follows, it replaces the serving nodes one at a time, and this stage only those that are down.
+        let (_, outdated_and_down) = current.serving_and_idle();
+        let replaced = if self.needs_roll { outdated_and_down } else { current.outdated.clone() };
         let scope = StageScope {
             replaced: &replaced,
             retired: &transition.leaving,
@@ -65,13 +66,17 @@ impl NodeChange<'_> {
             target.retire_nodes(&transition.leaving)?;
         }
 
-        let TransitionState { images, replaced, .. } = transition.origin.clone();
-        let mut remaining = TransitionState { images, replaced, ..TransitionState::at_rest(&target.network) };
+        // The ring is as desired now, so only the pending replacements of instances stay on record.
+        let mut remaining = TransitionState {
+            images: transition.origin.images.clone(),
+            replaced: transition.origin.replaced.clone(),
+            ..TransitionState::at_rest(&target.network)
+        };
         save_transition(target, &remaining, target.network.existing())?;
-        if self.rolls
+        if self.needs_roll
             && let Err(error) = Box::pin(self.roll(command, engine, boots, &current.absent)).await
         {
-            // A later `up` must not carry out a request that was refused.
+            // A later `up` must not carry out a `--replace-instance` or `--refresh-image` that was refused.
             if error.exit() == Exit::Refused {
                 remaining.replaced.clear();
                 remaining.images.retain(|id, _| !self.refreshed.contains(id));
@@ -90,10 +95,11 @@ impl NodeChange<'_> {
         is_settled && !leaving.is_empty() && origin.retired.len() == leaving.len()
     }
 
+    /// Records that the leaving nodes are out of the ring, so that the next `up` only deletes their resources.
     fn postpone_deletions(&self) -> Result<StagesOutcome, CommandError> {
         let retired = self.transition.leaving.iter().map(ToString::to_string).collect();
         save_transition(self.target, &TransitionState { retired, ..self.transition.origin.clone() }, &self.existing)?;
-        if self.rolls {
+        if self.needs_roll {
             let message = "healthy instances are replaced only after the retired nodes have been deleted";
             return Err(CommandError::new(Exit::Partial, message).hint(DURING_UP.hint()));
         }
@@ -114,16 +120,18 @@ impl NodeChange<'_> {
         boots: &BootMonitor<'_>,
     ) -> Result<(), CommandError> {
         let Self { session, target, transition, .. } = self;
+        // The interim network has the leaving nodes and the new ones side by side.
         let network =
             transition.interim_with(self.existing.clone()).map_err(|problems| invalid_spec_error(&problems))?;
         let interim = AwsTarget { network, ..AwsTarget::clone(target) };
 
-        // Also apply if an interrupted run created the instances but not yet their load balancer resources.
+        // A joining node needs this stage even if its instance runs, because an interrupted run may not have created
+        // its load balancer resources.
         let adds_nodes = self.preview.ring.as_ref().is_some_and(|ring| !ring.add.is_empty());
         if adds_nodes || !transition.absent.is_empty() {
-            let (_, idle) = transition.serving_and_idle();
+            let (_, outdated_and_down) = transition.serving_and_idle();
             let scope = StageScope {
-                replaced: &idle,
+                replaced: &outdated_and_down,
                 absent: &transition.absent,
                 abandoned: &self.preview.abandon,
                 ..StageScope::default()
@@ -131,12 +139,12 @@ impl NodeChange<'_> {
             Box::pin(engine.apply_stage(AwsCommand { target: &interim, ..command }, scope)).await?;
         }
 
-        let instances = find_instances(session, target, &Default::default()).await?;
+        let instances = find_instances(session, target, &RollChange::default()).await?;
         let nodes = instances.nodes();
         self.await_nodes(&instances, &nodes, engine, boots).await?;
         for node in &nodes {
-            let registered = instances.register(node).await;
-            registered.map_err(|failed| {
+            let added_to_balancer = instances.register(node).await;
+            added_to_balancer.map_err(|failed| {
                 CommandError::new(Exit::Partial, format!("{node}: {failed}")).hint(DURING_UP.hint())
             })?;
         }
@@ -154,8 +162,8 @@ impl NodeChange<'_> {
     ) -> Result<(), CommandError> {
         let Self { session, target, .. } = self;
         if !started.is_empty() {
-            self.await_nodes(&find_instances(session, target, &Default::default()).await?, started, engine, boots)
-                .await?;
+            let instances = find_instances(session, target, &RollChange::default()).await?;
+            self.await_nodes(&instances, started, engine, boots).await?;
         }
 
         // The first Ctrl-C must not leave a node without an instance, so the current replacement ignores it.
@@ -164,15 +172,17 @@ impl NodeChange<'_> {
 
         let in_progress = replace::nodes_in_progress(&target.dir)?;
         let outdated = self.observe().await?.outdated;
-        // The node whose new instance the roll is waiting for; none while an instance is being replaced.
-        let awaited = RefCell::new(in_progress.iter().flatten().find(|node| !outdated.contains(node)).cloned());
+        // A failed boot ends the roll only if it is that of `booting_node`, whose new instance the roll is waiting for.
+        // An interrupted run may have left such a node.
+        let already_replaced = in_progress.iter().flatten().find(|node| !outdated.contains(node));
+        let booting_node = RefCell::new(already_replaced.cloned());
         let replace_node = async |node: &NodeName| {
-            awaited.take();
+            booting_node.replace(None);
             let NodeTransition { mut outdated, absent, .. } = self.observe().await?;
             outdated.retain(|name| name == node);
             let scope = StageScope { replaced: &outdated, absent: &absent, ..StageScope::default() };
             Box::pin(engine.apply_stage(AwsCommand { session: &uninterruptible, ..command }, scope)).await?;
-            awaited.replace(Some(node.clone()));
+            booting_node.replace(Some(node.clone()));
             let has_new_instance = !outdated.is_empty() || absent.contains(node);
             Ok(has_new_instance)
         };
@@ -186,11 +196,11 @@ impl NodeChange<'_> {
             }
             replace::run(session, target, &self.observe().await?.outdated, timeout, &replace_node).await
         };
-        let rolled = boots.monitor_during(rolling, |node| awaited.borrow().as_ref() == Some(node)).await;
+        let rolled = boots.monitor_during(rolling, |node| booting_node.borrow().as_ref() == Some(node)).await;
 
         // A failed boot cuts the roll short, before it has removed its temporary tokens from the other nodes.
         if rolled.is_err()
-            && let Ok(instances) = find_instances(session, target, &Default::default()).await
+            && let Ok(instances) = find_instances(session, target, &RollChange::default()).await
         {
             instances.leave().await;
         }
@@ -214,15 +224,18 @@ impl NodeChange<'_> {
         };
 
         let waiting = wait.run(self.session, async || {
-            Ok(Box::pin(instances.observe()).await.nodes.into_iter().find_map(|(node, (_, seen))| match seen {
+            let observation = Box::pin(instances.observe()).await;
+            let reason_to_wait = observation.nodes.into_iter().find_map(|(node, (_, seen))| match seen {
                 NodeObservation::Silent { why } if nodes.contains(&node) => {
                     Some(format!("{node} does not answer: {why}"))
                 }
                 _ => None,
-            }))
+            });
+            Ok(reason_to_wait)
         });
 
         let responded = self.interruptible(Box::pin(boots.monitor_during(waiting, |node| nodes.contains(node)))).await;
+        // Observing has put a temporary token on each instance, which must go even after a failure.
         instances.leave().await;
         responded
     }

@@ -57,12 +57,15 @@ async fn is_balancer_reachable(session: &Session, context: &ClusterContext) -> b
     connected.is_some_and(|connected| connected.is_ok())
 }
 
-/// Whether the load balancer's certificate can be verified. The user's own may come from a private CA, or not cover the
-/// endpoint's name. The command itself reports any other failure.
+/// Returns false, with a warning, if a request fails because the load balancer's certificate cannot be verified. A
+/// certificate that the user supplied may come from a private CA, or not cover the endpoint's name.
 async fn is_balancer_trusted(session: &Session, context: &ClusterContext) -> bool {
-    if matches!(Trust::parse(&context.ca_file), Trust::File(_)) {
+    let uses_cluster_ca = matches!(Trust::parse(&context.ca_file), Trust::File(_));
+    if uses_cluster_ca {
         return true;
     }
+
+    // Only a certificate error counts here. The command itself will report any other failure.
     let Ok(client) = session.client_of(context, CONNECT_TIMEOUT) else { return true };
     let Some(error) = client.livez().await.err().filter(kvclient::Error::is_untrusted) else { return true };
     session.ui.warn(format!(

@@ -60,6 +60,7 @@ impl<'a> BootMonitor<'a> {
         connected: &'a AwsConnection,
         before: &ObservedCluster,
     ) -> Self {
+        // An instance that the load balancer finds healthy has completed its boot, so its log need not be read.
         let healthy = balancer_targets(before).filter(|(_, found)| found.condition == ResourceStatus::Ready);
         let completed = Mutex::new(healthy.map(|(instance, _)| instance.to_owned()).collect());
         let preexisting = before.of(Kind::Instance).map(|found| found.id.clone()).collect();
@@ -93,9 +94,15 @@ impl<'a> BootMonitor<'a> {
         let mut unfinished = BTreeMap::new();
         for (node, id, boot) in join_all(reads).await {
             match boot {
-                Some(BootState::Done) => drop(self.completed.lock().insert(id.to_owned())),
+                Some(BootState::Done) => {
+                    self.completed.lock().insert(id.to_owned());
+                }
+                // The boot of an older instance may have scrolled out of its console, and then only seems not to have
+                // started.
                 Some(BootState::NotStarted) if self.preexisting.contains(id) => {}
-                Some(boot) => drop(unfinished.insert(node.clone(), boot)),
+                Some(boot) => {
+                    unfinished.insert(node.clone(), boot);
+                }
                 None => {}
             }
         }
@@ -143,7 +150,7 @@ impl<'a> BootMonitor<'a> {
 
     /// Runs `work` and reads the boot logs meanwhile.
     ///
-    /// A failed boot ends the work if `only_waits` holds for its node. Otherwise it is explained at once and the work
+    /// A failed boot ends the work if `is_awaited` holds for its node. Otherwise it is explained at once and the work
     /// continues, so that a broken node blocks no other change.
     ///
     /// # Errors
@@ -151,7 +158,7 @@ impl<'a> BootMonitor<'a> {
     pub(crate) async fn monitor_during<T>(
         &self,
         work: impl Future<Output = Result<T, CommandError>>,
-        only_waits: impl Fn(&NodeName) -> bool,
+        is_awaited: impl Fn(&NodeName) -> bool,
     ) -> Result<T, CommandError> {
         let watching = async {
             let mut explained = BTreeSet::new();
@@ -160,10 +167,11 @@ impl<'a> BootMonitor<'a> {
                 // Ignore AWS errors here, because `work` reports them.
                 let Ok(observed) = self.observe(&[Kind::Instance]).await else { continue };
                 let mut failed = failures(self.unfinished_boots(&observed).await);
-                if failed.keys().any(&only_waits) {
+                if failed.keys().any(&is_awaited) {
                     return boot_error(&failed);
                 }
 
+                // Each node's failure is explained only once.
                 failed.retain(|node, _| explained.insert(node.clone()));
                 if !failed.is_empty() {
                     self.session.ui.warn(boot_error(&failed).message());

@@ -44,7 +44,9 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The undelivered items, as parameter paths relative to the cluster's prefix.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct PendingItems(BTreeSet<String>);
+struct PendingItems {
+    entries: BTreeSet<String>,
+}
 
 /// Delivers a change of tokens or certificates to an AWS cluster.
 pub(crate) struct CredentialDelivery<'a> {
@@ -59,22 +61,22 @@ impl PendingItems {
 
     fn load(dir: &ClusterDir) -> Result<Self, CommandError> {
         let bytes = read_bounded(&Self::file(dir), MAX_FILE_BYTES)?.unwrap_or_default();
-        Ok(Self(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect()))
+        Ok(Self { entries: String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect() })
     }
 
     fn save(&self, dir: &ClusterDir) -> Result<(), CommandError> {
-        let text: String = self.0.iter().map(|line| format!("{line}\n")).collect();
+        let text: String = self.entries.iter().map(|line| format!("{line}\n")).collect();
         write_private(&Self::file(dir), text.as_bytes()).map_err(|error| crate::state::Error::from(error).into())
     }
 
     fn add(&mut self, changed: &AffectedCredentials) {
         match changed {
-            AffectedCredentials::Tokens => self.0.extend([TOKENS_ENTRY.to_owned()]),
-            AffectedCredentials::Trust => self.0.extend([TRUST_ENTRY.to_owned()]),
-            AffectedCredentials::Balancer => self.0.extend([BALANCER_ENTRY.to_owned()]),
+            AffectedCredentials::Tokens => self.entries.extend([TOKENS_ENTRY.to_owned()]),
+            AffectedCredentials::Trust => self.entries.extend([TRUST_ENTRY.to_owned()]),
+            AffectedCredentials::Balancer => self.entries.extend([BALANCER_ENTRY.to_owned()]),
             AffectedCredentials::Several(all) => all.iter().for_each(|item| self.add(item)),
             AffectedCredentials::Certificates(nodes) => {
-                self.0.extend(nodes.iter().map(|node| format!("{NODE_ENTRY_PREFIX}{node}")));
+                self.entries.extend(nodes.iter().map(|node| format!("{NODE_ENTRY_PREFIX}{node}")));
             }
         }
     }
@@ -84,7 +86,7 @@ impl PendingItems {
         for node in self.nodes() {
             let is_member = network.nodes().iter().any(|member| member.name == node);
             if !is_member && !secrets::node_files(dir, &node).key.exists() {
-                self.0.remove(&format!("{NODE_ENTRY_PREFIX}{node}"));
+                self.entries.remove(&format!("{NODE_ENTRY_PREFIX}{node}"));
             }
         }
     }
@@ -97,11 +99,11 @@ impl PendingItems {
             BALANCER_ENTRY => Vec::new(),
             node => vec![format!("{node}/certificate.pem"), format!("{node}/key.pem")],
         };
-        self.0.iter().flat_map(paths_of).collect()
+        self.entries.iter().flat_map(paths_of).collect()
     }
 
     fn nodes(&self) -> Vec<NodeName> {
-        self.0.iter().filter_map(|entry| entry.strip_prefix(NODE_ENTRY_PREFIX)?.parse().ok()).collect()
+        self.entries.iter().filter_map(|entry| entry.strip_prefix(NODE_ENTRY_PREFIX)?.parse().ok()).collect()
     }
 }
 
@@ -144,7 +146,7 @@ impl<'a> CredentialDelivery<'a> {
 }
 
 /// Renews the certificates if they are due. `cluster up` does this first, because a new instance cannot start with an
-/// expired one. The delivery to an instance that needs repair is resumed after it.
+/// expired one. A failed delivery is no error: an instance may need repair, so `up` tries again at its end.
 ///
 /// # Errors
 /// The operator declines, or the state directory cannot be written.
@@ -156,7 +158,8 @@ pub(crate) async fn renew_due(command: AwsCommand<'_>, connected: &AwsConnection
 
     transaction.lock_secrets().await?;
     let mut pending = PendingItems::load(&target.dir)?;
-    pending.add(&AffectedCredentials::of_plan(&plan, &[]));
+    let no_other_credentials = &[];
+    pending.add(&AffectedCredentials::of_plan(&plan, no_other_credentials));
     pending.save(&target.dir)?;
     secrets::renew_planned(&target.dir, &plan)?;
     session.ui.note(format!("renewed the certificates of {}", plan.owners().join(", ")));
@@ -171,7 +174,7 @@ pub(crate) async fn renew_due(command: AwsCommand<'_>, connected: &AwsConnection
 /// # Errors
 /// See [`CredentialDelivery::deliver`].
 pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
-    if PendingItems::load(&command.target.dir)?.0.is_empty() {
+    if PendingItems::load(&command.target.dir)?.entries.is_empty() {
         return Ok(());
     }
     let nodes = deliver(command, connected).await?;
@@ -179,6 +182,7 @@ pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConne
     Ok(())
 }
 
+/// Writes the pending items to AWS and makes the instances reload them. Returns the running nodes that have done so.
 async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<Vec<String>, CommandError> {
     let AwsCommand { session, target, transaction } = command;
     transaction.checkpoint().await?;
@@ -187,15 +191,15 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     pending.drop_retired_nodes(&target.dir, network);
     let failed = |failure: CloudFailure| failure::from_call(&failure, network, DURING_UP);
 
-    for role in pending.parameters() {
-        with_retries(session, async || connected.cloud.renew_parameter(&network.parameter(&role), &role).await)
-            .await
-            .map_err(failed)?;
+    for path in pending.parameters() {
+        let renew = async || connected.cloud.renew_parameter(&network.parameter(&path), &path).await;
+        with_retries(session, renew).await.map_err(failed)?;
     }
 
-    // A failure of ACM is reported last, so that it never keeps a revocation from the nodes.
+    // A failed import of the load balancer's certificate is reported last, so that the nodes still learn of a revoked
+    // token.
     let mut reimported = Ok(());
-    if pending.0.contains(BALANCER_ENTRY) {
+    if pending.entries.contains(BALANCER_ENTRY) {
         let reimport = async || connected.cloud.reimport_certificate(&connected.desired).await;
         reimported = with_retries(session, reimport).await.map(drop);
     }
@@ -206,12 +210,12 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     let nodes = pending.nodes();
     let mut reloads = Vec::new();
     // A reload of the trust files includes every node's certificate.
-    if pending.0.contains(TRUST_ENTRY) {
+    if pending.entries.contains(TRUST_ENTRY) {
         reloads.extend(instances.take_up_trust().await);
     } else if !nodes.is_empty() {
         reloads.extend(instances.take_up_certificates(&nodes).await);
     }
-    if pending.0.contains(TOKENS_ENTRY) {
+    if pending.entries.contains(TOKENS_ENTRY) {
         reloads.extend(instances.take_up_tokens().await);
     }
 
@@ -220,6 +224,7 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     for (node, outcome) in reloads {
         match outcome {
             ReloadOutcome::Runs => running.extend([node.to_string()]),
+            // A stopped node reads the parameters when it starts.
             ReloadOutcome::Later => {}
             ReloadOutcome::Missed(error) => missed.push((node, error)),
         }
@@ -232,7 +237,7 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     }
 
     // A failed reimport stays pending, so that the next delivery repeats it.
-    pending.0.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
+    pending.entries.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
     pending.save(&target.dir)?;
     reimported.map_err(failed)?;
     Ok(running.into_iter().collect())
@@ -265,7 +270,7 @@ mod tests {
     fn retired_node_does_not_block_later_deliveries() {
         let temporary = tempfile::tempdir().expect("a directory");
         let dir = ClusterDir::new(temporary.path(), &"kvstore-dev".parse().expect("a name"));
-        let mut pending = PendingItems(["nodes/a1", "nodes/d1", "tokens"].map(str::to_owned).into());
+        let mut pending = PendingItems { entries: ["nodes/a1", "nodes/d1", "tokens"].map(str::to_owned).into() };
         pending.drop_retired_nodes(&dir, &Network::parse(Default::default()).expect("the default"));
         assert_eq!(pending.parameters(), ["nodes/a1/certificate.pem", "nodes/a1/key.pem", "tokens"]);
     }

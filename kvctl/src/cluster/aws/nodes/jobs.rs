@@ -42,10 +42,13 @@ impl JobChange {
         if !self.stops_a_job {
             return;
         }
-        // A job that is being switched on has no permissions yet.
+
+        // The script would also start a job that is being switched on, which has no permissions yet. In that case it
+        // stops both backups and alerts, and `install` starts the right one later.
+        let stops_both = self.starts_a_job;
         let network = &command.target.network;
         let script =
-            scripts::stop_jobs_command(network, &connected.caller.account, &connected.job_digests(), self.starts_a_job);
+            scripts::stop_jobs_command(network, &connected.caller.account, &connected.job_digests(), stops_both);
         let _repeated_by_install = Box::pin(send_command(command, connected, &script)).await;
     }
 }
@@ -79,8 +82,8 @@ pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
 pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
     let AwsCommand { session, target, transaction } = command;
     let network = &target.network;
-    let is_pending = marker_file(target).exists();
-    if !network.has_jobs() && !is_pending {
+    let has_switched_job = marker_file(target).exists();
+    if !network.has_jobs() && !has_switched_job {
         return Ok(());
     }
 
@@ -90,7 +93,8 @@ pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) 
     let missed = send_command(command, connected, &script).await?;
 
     // An instance without an agent is only a warning, unless a job was switched on or off.
-    if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
+    let is_tolerable = |error: &InstanceError| error.agentless && !has_switched_job;
+    if !missed.iter().all(|(_, error)| is_tolerable(error)) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
             .hint("the settings of the jobs have not reached these instances; to retry: kvctl cluster up"));
     }

@@ -75,30 +75,34 @@ impl MaintenanceReport {
             }
         }
 
-        let mut nodes = BTreeMap::new();
-        let mut images: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
+        let mut node_by_instance = BTreeMap::new();
+        let mut nodes_by_image: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
         for found in observed.of(Kind::Instance) {
             if let Spec::Instance(instance) = &found.spec
                 && instance.running
                 && let Some(node) = found.role().and_then(|role| role.parse::<NodeName>().ok())
             {
-                nodes.insert(found.id.clone(), node.clone());
-                images.entry(&instance.image).or_default().push(node);
+                node_by_instance.insert(found.id.clone(), node.clone());
+                nodes_by_image.entry(&instance.image).or_default().push(node);
             }
         }
 
         // `add_health` relies on the volume notices above: it omits the status checks of a node whose volume failed.
-        match read_instance_health(clients, &nodes.keys().cloned().collect::<Vec<_>>()).await {
+        let instance_ids: Vec<_> = node_by_instance.keys().cloned().collect();
+        match read_instance_health(clients, &instance_ids).await {
             Ok(health_by_id) => {
-                for (node, health) in nodes.iter().filter_map(|(id, node)| Some((node, health_by_id.get(id)?))) {
-                    report.add_health(node, health);
+                for (id, node) in &node_by_instance {
+                    if let Some(health) = health_by_id.get(id) {
+                        report.add_health(node, health);
+                    }
                 }
             }
             Err(failure) => report.unread.push(format!("status checks and scheduled events were not read: {failure}")),
         }
 
-        for (image, nodes) in images {
-            match describe_image(clients, image).await.map(|image| image?.age_days) {
+        for (image, nodes) in nodes_by_image {
+            let age_days = describe_image(clients, image).await.map(|found| found.and_then(|image| image.age_days));
+            match age_days {
                 Ok(Some(days)) if days > MAX_IMAGE_AGE_DAYS => report.add_old_image(network, image, days, nodes),
                 Ok(_) => {}
                 Err(failure) => report.unread.push(format!("the age of {image} was not read: {failure}")),
@@ -120,7 +124,8 @@ impl MaintenanceReport {
     fn add_health(&mut self, node: &NodeName, health: &InstanceHealth) {
         let command = format!("kvctl cluster up --replace-instance {node}");
         // A failed volume also fails a status check, but a new instance alone would not help.
-        if !health.failed_checks.is_empty() && !self.is_broken(node) {
+        let has_failed_volume = self.is_broken(node);
+        if !health.failed_checks.is_empty() && !has_failed_volume {
             let message = format!("{node} fails EC2's status checks ({})", health.failed_checks.join(", "));
             self.add(NoticeKind::StatusCheckFailed, vec![node.clone()], message, format!("if that lasts: {command}"));
         }
@@ -134,9 +139,11 @@ impl MaintenanceReport {
     fn add_old_image(&mut self, network: &Network, image: &str, days: i64, mut nodes: Vec<NodeName>) {
         nodes.sort();
         let message = format!("the image of {} ({image}) is {days} days old", join_names(&nodes));
-        let advice = match network.draft().image.starts_with('/') {
-            true => "to install security updates: kvctl cluster up --refresh-image",
-            false => "to install security updates, set a newer `image` in cluster.yaml and apply it",
+        let follows_ssm_parameter = network.draft().image.starts_with('/');
+        let advice = if follows_ssm_parameter {
+            "to install security updates: kvctl cluster up --refresh-image"
+        } else {
+            "to install security updates, set a newer `image` in cluster.yaml and apply it"
         };
         self.add(NoticeKind::ImageOld, nodes, message, advice.to_owned());
     }

@@ -86,16 +86,23 @@ pub(crate) async fn run(
     let driver = ReplacementDriver { session, target, instances, replace };
     let observation = driver.observe().await;
 
-    // The specification may have changed since the journal was written.
-    journal.batch.take_if(|batch| batch.names().iter().any(|node| !observation.nodes.contains_key(node)));
+    // The journal's unfinished batch is dropped if one of its nodes has since left the specification.
+    let has_removed_node =
+        |batch: &RestartBatch| batch.names().iter().any(|node| !observation.nodes.contains_key(node));
+    if journal.batch.as_ref().is_some_and(has_removed_node) {
+        journal.batch = None;
+    }
     let interrupted = journal.batch.iter().flat_map(RestartBatch::names).filter(|node| !outdated.contains(node));
-    journal.left = order::sort_by_zone(&observation, interrupted.chain(outdated.iter().cloned()).collect());
+    let nodes_to_roll = interrupted.chain(outdated.iter().cloned()).collect();
+    journal.left = order::sort_by_zone(&observation, nodes_to_roll);
 
     let defaults = RollLimits::default();
+    // `back` limits the wait for a node to return, which here includes the first boot of its new instance.
     let limits = RollLimits { back: timeout, soak: defaults.soak.div_f64(session.settings.aws.haste), ..defaults };
     let mut run =
         drive::RollRunner::new(session, &target.dir, &driver, RollMachine::new(journal, limits), &observation);
     let outcome = run.finish(RESUME_HINT).await;
+    // The roll's temporary tokens are removed from the instances whatever its outcome.
     driver.instances().leave().await;
 
     match outcome? {
@@ -130,12 +137,15 @@ impl<F: AsyncFn(&NodeName) -> Result<bool, CommandError>> ReplacementDriver<'_, 
     }
 
     async fn replace_instance(&self, node: &NodeName, restart: &RollAction) -> Result<(), CommandError> {
-        let replaced = (self.replace)(node).await;
+        let outcome = (self.replace)(node).await;
+        // Even a failed replacement may have changed the instances, so they are looked up before its error is returned.
         let found = roll_driver::find_instances(self.session, self.target, &RollChange::default()).await?;
-        self.instances.replace(Rc::new(found));
-        if !replaced? {
-            // The gates wait for a new process, so restart the node. An instance that is still booting refuses, but
-            // starts a new process anyway.
+        *self.instances.borrow_mut() = Rc::new(found);
+
+        let has_new_instance = outcome?;
+        if !has_new_instance {
+            // The roll goes on only when the node runs a new process, so the node is restarted. The result is ignored:
+            // an instance that is still booting refuses, but starts a new process anyway.
             drop(self.instances().perform(restart).await);
         }
         Ok(())

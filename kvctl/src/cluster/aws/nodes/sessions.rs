@@ -131,6 +131,8 @@ pub(crate) async fn shell(session: &Session, request: &ClusterRequest, node: &st
     let ssm_session = instances.begin_session(&node.name, SessionOptions::Shell).await;
     let ssm_session =
         ssm_session.map_err(|error| failure::from_unresponsive(Exit::Error, &[(node.name.clone(), error)]))?;
+
+    // `exec` returns only if it fails.
     let error = starter.plugin.exec(&ssm_session);
     // Best effort: the session also expires by itself.
     drop(starter.connected.cloud.clients().end_session(&ssm_session.id).await);
@@ -153,7 +155,7 @@ pub(crate) async fn tunnel_to_prometheus(
     })
 }
 
-/// A session opens even if nothing listens behind it.
+/// Asks Prometheus whether it is ready. An open tunnel does not prove that, because it opens even if nothing listens.
 async fn is_prometheus_ready(tunnel: &SsmTunnel) -> bool {
     let mut status_line = [0; "HTTP/1.0 200".len()];
     let request = async {
@@ -161,8 +163,8 @@ async fn is_prometheus_ready(tunnel: &SsmTunnel) -> bool {
         stream.write_all(b"GET /-/ready HTTP/1.0\r\n\r\n").await?;
         stream.read_exact(&mut status_line).await
     };
-    matches!(clock::until(clock::monotonic_now() + PROMETHEUS_TIMEOUT, request).await, Some(Ok(_)))
-        && status_line.ends_with(b" 200")
+    let response = clock::until(clock::monotonic_now() + PROMETHEUS_TIMEOUT, request).await;
+    matches!(response, Some(Ok(_))) && status_line.ends_with(b" 200")
 }
 
 /// Opens tunnels to up to `count` nodes, spread over the zones.
@@ -197,15 +199,15 @@ pub(crate) async fn tunnel_to_each_node(session: &Session, cluster: &str) -> Res
     if all.is_empty() { Err(failure::from_unresponsive(Exit::Error, &failures)) } else { Ok(SsmTunnels { open: all }) }
 }
 
+/// Tries the nodes in groups of `group_size`, and returns the tunnels of the first group in which any node responds.
 async fn open_first_responding_group(
     starter: &Arc<SessionStarter>,
     instances: &InstanceList<'_>,
     target: &AwsTarget,
-    count: usize,
+    group_size: usize,
 ) -> Result<SsmTunnels, CommandError> {
     let mut failures = Vec::new();
-    // Try the next group only if no node of this one responds.
-    for nodes in spread_over_zones(target.network.nodes()).chunks(count) {
+    for nodes in spread_over_zones(target.network.nodes()).chunks(group_size) {
         let (tunnels, failed) = open(starter, instances, nodes, target.network.ports().api).await;
         if !tunnels.open.is_empty() {
             return Ok(tunnels);
@@ -241,8 +243,9 @@ pub(crate) async fn tunnel_to_responsive_nodes(
     if instances.is_empty() {
         return Ok(None);
     }
-    // One node assesses the whole cluster. With one in each zone, the best view is among them.
-    open_first_responding_group(&starter, &instances, target, target.network.draft().zones.len().max(1)).await.map(Some)
+    // Any node can report on the whole cluster, but its zone may be cut off. So one node of each zone is tried.
+    let zone_count = target.network.draft().zones.len().max(1);
+    open_first_responding_group(&starter, &instances, target, zone_count).await.map(Some)
 }
 
 async fn open(
@@ -251,10 +254,11 @@ async fn open(
     nodes: &[&AwsNode],
     port: u16,
 ) -> (SsmTunnels, Vec<(NodeName, InstanceError)>) {
+    const ANY_FREE_PORT: u16 = 0;
     let attempts = nodes.iter().map(|node| async move {
         let tunnel = starter.open(instances, node, port).await?;
         let opener = Arc::clone(starter).into_opener(vec![AwsNode::clone(node)], port);
-        let relay = TunnelRelay::start(0, tunnel, opener).await;
+        let relay = TunnelRelay::start(ANY_FREE_PORT, tunnel, opener).await;
         relay.map_err(|error| InstanceError { why: format!("cannot open a local port: {error}"), agentless: false })
     });
     let mut open = Vec::new();

@@ -34,15 +34,17 @@ struct ApplyDisplay<'a> {
     board: PlanProgress,
     tasks: BTreeMap<Kind, ProgressTask>,
     /// In the short output, the line for the whole plan. A kind that is done then leaves no line of its own.
-    total: Option<ProgressTask>,
-    write_error: Option<CommandError>,
+    summary_line: Option<ProgressTask>,
+    first_write_error: Option<CommandError>,
 }
 
 impl ApplyDisplay<'_> {
     fn handle_event(&mut self, event: &ApplyEvent) {
         if self.session.settings.output == OutputMode::Jsonl {
             let written = self.session.ui.json_line(event);
-            self.write_error = self.write_error.take().or(written.err());
+            if self.first_write_error.is_none() {
+                self.first_write_error = written.err();
+            }
         }
         if let Some(kind) = self.board.record_event(event) {
             self.draw(kind, event.at_ms);
@@ -57,8 +59,9 @@ impl ApplyDisplay<'_> {
 
     fn draw(&mut self, kind: Kind, now_ms: u64) {
         let Some(line) = self.board.line(kind, now_ms) else { return };
-        if let Some(total) = &self.total {
-            total.waiting(&self.board.total());
+        // Only the short output has a summary line. There, a kind that is done loses its own line.
+        if let Some(summary_line) = &self.summary_line {
+            summary_line.waiting(&self.board.total());
             if line.state == ProgressState::Done {
                 self.tasks.remove(&kind);
                 return;
@@ -75,14 +78,14 @@ impl ApplyDisplay<'_> {
         }
     }
 
-    /// Returns the error from writing the event stream, if any.
+    /// Marks the summary line as done or failed. Returns the error from writing the event stream, if any.
     fn end(self) -> Option<CommandError> {
-        match &self.total {
-            Some(total) if self.board.is_done() => total.done(&self.board.total()),
-            Some(total) => total.failed(&self.board.total()),
+        match &self.summary_line {
+            Some(summary_line) if self.board.is_done() => summary_line.done(&self.board.total()),
+            Some(summary_line) => summary_line.failed(&self.board.total()),
             None => {}
         }
-        self.write_error
+        self.first_write_error
     }
 }
 
@@ -113,13 +116,15 @@ pub(crate) async fn apply_plan_with_wait_flag(
     transaction.checkpoint().await?;
 
     let run_clock = RunClock::start(session.settings.aws.haste);
+    // From here on, the first Ctrl-C lets the running steps finish.
     session.interruption.end_orderly();
     let random = SysRng
         .try_next_u64()
         .map_err(|error| CommandError::failed("cannot get random bytes from the operating system").because(&error))?;
     let options = apply::ApplyOptions {
         nonce: format!("{random:016x}"),
-        // Only a new volume needs the lineage, and a machine that just repairs or deletes may lack its CA.
+        // The lineage, a hash of the CA certificate, lets EC2 recognise a repeated request for a volume. Only a new
+        // volume needs it, and a machine that just repairs or deletes may lack the certificate.
         lineage: target.lineage().unwrap_or_default(),
         seed: random,
         deadline: Some(timeout),
@@ -132,8 +137,8 @@ pub(crate) async fn apply_plan_with_wait_flag(
         progress: session.ui.progress(),
         board: PlanProgress::new(plan),
         tasks: BTreeMap::new(),
-        total: shows_total.then(|| session.ui.progress().task("resources")),
-        write_error: None,
+        summary_line: shows_total.then(|| session.ui.progress().task("resources")),
+        first_write_error: None,
     });
     let mut sink = |event: ApplyEvent| display.lock().handle_event(&event);
     let interrupted = session.interruption.wait();

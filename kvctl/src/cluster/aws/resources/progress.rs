@@ -35,8 +35,15 @@ struct KindProgress {
     done: usize,
     failed: bool,
     begun: bool,
-    /// The description and start time in milliseconds of each step's current wait.
-    waits: BTreeMap<StepId, (String, u64)>,
+    waits: BTreeMap<StepId, StepWait>,
+}
+
+/// What a step is waiting for, shown as `RESOURCE (DETAIL 41 s)`.
+#[derive(Debug)]
+struct StepWait {
+    resource: String,
+    detail: String,
+    since_ms: u64,
 }
 
 /// The progress of a plan, by resource kind.
@@ -64,24 +71,24 @@ impl PlanProgress {
         match &event.news {
             ApplyEventKind::Started | ApplyEventKind::Adopted { .. } => {}
             ApplyEventKind::Waiting { id, what, since_ms } => {
-                // Each description leaves its parenthesis open. `line` closes it after the elapsed time.
-                row.waits.insert(step, (format!("{id} ({what}"), *since_ms));
+                row.waits.insert(step, StepWait { resource: id.clone(), detail: what.clone(), since_ms: *since_ms });
             }
             ApplyEventKind::Retrying { failure, .. } => {
-                let since = row.waits.get(&step).map_or(event.at_ms, |(_, since)| *since);
-                let name = &subject.name;
-                row.waits
-                    .insert(step, (format!("{name} ({}, {}", failure.code, first_sentence(&failure.message)), since));
+                let since_ms = row.waits.get(&step).map_or(event.at_ms, |wait| wait.since_ms);
+                let detail = format!("{}, {}", failure.code, first_sentence(&failure.message));
+                row.waits.insert(step, StepWait { resource: subject.name.clone(), detail, since_ms });
             }
             ApplyEventKind::Blocked { holders, since_ms, .. } => {
                 let first_holder =
                     holders.first().map_or("an unidentified resource".to_owned(), |holder| holder.what.clone());
                 let more = if holders.len() > 1 { format!(" and {} more", holders.len() - 1) } else { String::new() };
-                row.waits.insert(step, (format!("{}, in use by {first_holder}{more} (", subject.name), *since_ms));
+                let resource = format!("{}, in use by {first_holder}{more}", subject.name);
+                row.waits.insert(step, StepWait { resource, detail: String::new(), since_ms: *since_ms });
             }
             ApplyEventKind::Replacing { why, .. } => {
-                row.waits
-                    .insert(step, (format!("{} to be replaced ({}", subject.name, first_sentence(why)), event.at_ms));
+                let resource = format!("{} to be replaced", subject.name);
+                let detail = first_sentence(why).to_owned();
+                row.waits.insert(step, StepWait { resource, detail, since_ms: event.at_ms });
             }
             ApplyEventKind::Done { .. } => {
                 row.waits.remove(&step);
@@ -110,10 +117,11 @@ impl PlanProgress {
             _ => ProgressState::Idle,
         };
         let mut text = format!("{}/{}", row.done, row.total);
-        if let Some((what, since)) = row.waits.values().min_by_key(|(_, since)| *since) {
-            let seconds = now_ms.saturating_sub(*since) / 1000;
-            let gap = if what.ends_with('(') { "" } else { " " };
-            text.push_str(&format!(", waiting for {what}{gap}{seconds} s)"));
+        let longest_wait = row.waits.values().min_by_key(|wait| wait.since_ms);
+        if let Some(StepWait { resource, detail, since_ms }) = longest_wait {
+            let seconds = now_ms.saturating_sub(*since_ms) / 1000;
+            let space = if detail.is_empty() || detail.ends_with('(') { "" } else { " " };
+            text.push_str(&format!(", waiting for {resource} ({detail}{space}{seconds} s)"));
             if row.waits.len() > 1 {
                 text.push_str(&format!(" and {} more", row.waits.len() - 1));
             }

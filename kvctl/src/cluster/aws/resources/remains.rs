@@ -79,7 +79,8 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
     let read = observe::read_resources(target, connected, DURING_UP);
     let observed = clock::until(clock::monotonic_now() + READ_TIMEOUT, read).await.and_then(Result::ok);
 
-    let mut text = match observed.filter(|observed| observed.unseen.is_empty()) {
+    let complete_observation = observed.filter(|observed| observed.unseen.is_empty());
+    let mut text = match complete_observation {
         Some(observed) => {
             let existing = observed.found.iter().filter(|found| {
                 found.cluster() == Some(target.name.as_str())
@@ -96,7 +97,7 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
         }
     };
 
-    // A cluster that has served must not get the advice to stop.
+    // `down` is suggested only for a cluster that is known never to have served.
     if binaries::is_first_start(target).unwrap_or_default() {
         let unprotect = if target.network.is_protected() { "kvctl cluster unprotect, then " } else { "" };
         text.push_str(&format!("\n         to give up and remove them: {unprotect}kvctl cluster down"));

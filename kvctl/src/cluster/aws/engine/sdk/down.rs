@@ -90,14 +90,17 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         let time_left =
             options.timeout.unwrap_or(DEFAULT_TIMEOUT).saturating_sub(clock::monotonic_now().duration_since(began));
         deleted += apply_plan(command, &connected, &plan, time_left, "kvctl cluster down").await?;
-        plan = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?.1;
+        (_, plan) = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?;
     }
 
     let kept = kept_resources(&plan);
     for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
+        // If there was nothing to delete, the cluster's lock in AWS has not been taken yet.
         transaction.lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &connected, bucket, AFTER_CHANGES).await?;
     }
+
+    // `delete_state` locks the cluster's directory itself.
     drop(lock);
     if options.delete_data {
         Box::pin(transaction.delete_state()).await?;
@@ -149,11 +152,14 @@ async fn plan_removal(
     stage: CommandStage,
 ) -> Result<(ObservedCluster, Plan), CommandError> {
     let mut observed = observe::read_resources(target, connected, stage).await?;
-    let bucket = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
-    let topic = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
-    let mut plan = Plan::removal(&observed, !delete_data);
-    plan.notes.extend(bucket);
-    plan.notes.extend(topic);
+    // Both calls remove kept resources from `observed`, and return notes that say why they are kept.
+    let bucket_notes = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
+    let topic_note = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
+
+    let keep_data = !delete_data;
+    let mut plan = Plan::removal(&observed, keep_data);
+    plan.notes.extend(bucket_notes);
+    plan.notes.extend(topic_note);
     Ok((observed, plan))
 }
 

@@ -80,7 +80,7 @@ pub(crate) async fn run(
         cost: pricing::estimate(target.network.region(), connected.desired.iter()),
         outage: pending.nodes.outage(plan),
         nodes: pending.nodes.preview(),
-        openings: plan.openings(plan),
+        openings: new_public_access(plan),
         state: pending.state,
         plan,
     };
@@ -99,8 +99,11 @@ pub(crate) async fn run(
         session.ui.note(format!("saved the plan to {}; to apply it: kvctl cluster up --plan {0}", path.display()));
     }
 
+    let has_denied_reads = !observed.unseen.is_empty();
+    if has_denied_reads {
+        return Ok(Exit::Undetermined);
+    }
     Ok(match pending.refuse_blocked(AwsEngine::Sdk) {
-        _ if !observed.unseen.is_empty() => Exit::Undetermined,
         Err(refusal) => refusal.exit(),
         Ok(()) if document.verdict == PlanVerdict::Changes => Exit::Findings,
         Ok(()) => Exit::Ok,
@@ -115,6 +118,11 @@ fn verdict(pending: &PendingChange<'_>) -> PlanVerdict {
     }
 }
 
+fn new_public_access(plan: &Plan) -> Vec<NewPublicAccess> {
+    // `openings` also serves a subset of a plan, so it takes the full plan as its argument.
+    plan.openings(plan)
+}
+
 fn render_headline(session: &Session, pending: &PendingChange<'_>, is_short: bool) -> String {
     let ObservedPlan { observed, plan, calls, at } = &pending.resources;
     let word = match verdict(pending) {
@@ -124,7 +132,9 @@ fn render_headline(session: &Session, pending: &PendingChange<'_>, is_short: boo
     };
 
     let plan_verdict = plan.verdict();
-    let summary = if !plan.is_empty() || pending.is_settled() {
+    // An empty plan's verdict would mislead if `up` has work outside the plan, such as a ring change.
+    let is_plan_verdict_accurate = !plan.is_empty() || pending.is_settled();
+    let summary = if is_plan_verdict_accurate {
         // The plan's verdict starts with a word of its own, which `word` replaces.
         plan_verdict.split_once("  ").map_or(plan_verdict.as_str(), |(_, rest)| rest)
     } else if pending.nodes.is_pending() {
@@ -158,7 +168,7 @@ pub(super) fn render(
     };
 
     text.extend(pending.nodes.outage(plan).map(|outage| format!("outage   {outage}; requires --accept-outage\n")));
-    text.extend(plan.openings(plan).iter().map(|opening| format!("opens    {opening}\n")));
+    text.extend(new_public_access(plan).iter().map(|opening| format!("opens    {opening}\n")));
     if let Some(PreflightReport { problems, warnings, facts }) = &pending.preflight {
         text.extend(problems.iter().map(|problem| format!("refused  {}\n         {}\n", problem.what, problem.fix)));
         text.extend(warnings.iter().map(|warning| format!("warning  {warning}\n")));

@@ -92,19 +92,26 @@ impl<'a> SdkEngine<'a> {
             .hint("to see the differences: kvctl cluster plan; to continue: kvctl cluster up"))
     }
 
+    /// Applies `plan`. A failed boot ends it early if all that remains is the wait for healthy load balancer targets.
     async fn apply_once(&self, plan: &Plan, boots: &BootMonitor<'_>) -> Result<(), CommandError> {
-        let only_waits = &AtomicBool::default();
+        let wait_flag = &AtomicBool::default();
+        let only_awaits_targets = || wait_flag.load(Ordering::Relaxed);
         let work =
-            apply_plan_with_wait_flag(self.command, &self.connected, plan, self.time_left(), UP_COMMAND, only_waits);
+            apply_plan_with_wait_flag(self.command, &self.connected, plan, self.time_left(), UP_COMMAND, wait_flag);
         // `?` returns only a failed boot. The result of the plan is handled below.
-        let applied = boots.monitor_during(async { Ok(work.await) }, |_| only_waits.load(Ordering::Relaxed)).await?;
+        let applied = boots.monitor_during(async { Ok(work.await) }, |_| only_awaits_targets()).await?;
         match applied {
-            Err(error) if only_waits.load(Ordering::Relaxed) => {
-                // The nodes may begin to serve without another `up`.
-                binaries::record_first_start(self.command.target, false)?;
+            Ok(steps) => {
+                self.steps_done.update(|done| done + steps);
+                Ok(())
+            }
+            Err(error) if only_awaits_targets() => {
+                // The nodes may begin to serve and store data without another `up`, so the cluster is no longer new.
+                let is_first_start = false;
+                binaries::record_first_start(self.command.target, is_first_start)?;
                 Err(error.hint("to see why a node is not serving: kvctl logs"))
             }
-            applied => applied.map(|steps| self.steps_done.update(|done| done + steps)),
+            Err(error) => Err(error),
         }
     }
 
@@ -127,18 +134,24 @@ impl StageEngine for SdkEngine<'_> {
             let stage =
                 Plan::stage(&connected.desired, &observed, scope.replaced).avoiding(scope.abandoned, &target.network);
             scope.check_stopped_nodes(&stage.stopped_nodes())?;
-            target.ensure_secrets(true).map(|()| [stage, Plan::remains(&observed, scope.retired)])
+            let aws_has_secrets = true;
+            target.ensure_secrets(aws_has_secrets)?;
+            let retired_data_removal = Plan::remains(&observed, scope.retired);
+            Ok::<_, CommandError>((stage, retired_data_removal))
         };
 
-        // A failed step stops a plan, so a deletion in a dead zone must not come before other changes.
+        // Deleting a retired node may fail if its zone is down, and a failed step stops a plan. So all other changes
+        // are applied first.
         if !scope.retired.is_empty() {
-            let [stage, _] = plan_stage().await?;
+            let (stage, _) = plan_stage().await?;
             let changes = stage.without_deletions();
             if !changes.is_empty() {
                 apply_plan(command, connected, &changes, self.timeout(), UP_COMMAND).await?;
             }
         }
-        for plan in plan_stage().await?.iter().filter(|plan| !plan.is_empty()) {
+
+        let (stage, retired_data_removal) = plan_stage().await?;
+        for plan in [stage, retired_data_removal].iter().filter(|plan| !plan.is_empty()) {
             apply_plan(command, connected, plan, self.timeout(), UP_COMMAND).await?;
         }
         Ok(())
@@ -180,14 +193,18 @@ impl Engine for SdkEngine<'_> {
             return self.converge(plan.clone(), boots).await;
         }
 
-        // The remaining wait for healthy targets counts as a stage, so it gets a full timeout.
+        // The stages have done the work of `plan`. What remains, mainly the wait for healthy targets, gets a full
+        // timeout of its own, as each stage did.
         self.began.set(clock::monotonic_now());
         self.steps_done.set(plan.steps.len());
         let remaining = observe::plan(self.command.target, &self.connected, DURING_UP).await?.plan;
         if stages == StagesOutcome::DeletionsPending {
             self.apply_once(&remaining.without_deletions(), boots).await?;
+            // The deletions are left to the next `up`, so they are not reported as differences.
             return Ok(Plan { steps: Vec::new(), ..remaining });
         }
+
+        // After the stages no step may stop a node, and the empty scope allows none.
         StageScope::default().check_stopped_nodes(&remaining.stopped_nodes())?;
         self.converge(remaining, boots).await
     }

@@ -6,7 +6,11 @@ use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Spec;
 use infra::terraform::{ChangeAction, TerraformChanges};
 
-/// Returns the steps of `plan` that create an alarm with a warm-up, as far as Terraform would create it too.
+/// Returns the steps of `plan` that create an alarm which Terraform would also create, and which needs a warm-up
+/// because it would fire before the nodes report.
+///
+/// These steps can run before Terraform: an alarm refers to no resource, and CloudWatch accepts a topic that does not
+/// exist yet.
 pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Vec<PlanStep> {
     let mut steps = Vec::new();
     for step in &plan.steps {
@@ -14,7 +18,6 @@ pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Vec<Pla
             && matches!(&resource.spec, Spec::Alarm(alarm) if alarm.needs_warm_up())
             && terraform.changes.iter().any(|change| change.deed == ChangeAction::Create && change.name == step.name)
         {
-            // They can run first: they refer to no resource, and CloudWatch accepts a topic that does not exist yet.
             steps.push(step.clone());
         }
     }

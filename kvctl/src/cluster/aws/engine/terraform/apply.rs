@@ -43,6 +43,8 @@ pub(crate) struct TerraformPlan {
 }
 
 impl TerraformPlan {
+    /// Makes Terraform's plan, and selects from the SDK's `current` plan the steps that kvctl must take itself: repairs
+    /// of instances, and alarms that Terraform cannot configure.
     pub(super) async fn create(
         driver: &TerraformDriver<'_>,
         current: &ObservedPlan,
@@ -60,13 +62,15 @@ impl TerraformPlan {
     }
 }
 
+/// Takes kvctl's own steps, corrects Terraform's state, and applies Terraform's plan.
 pub(super) async fn run(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
     plan: &TerraformPlan,
 ) -> Result<(), CommandError> {
-    let continued = driver.connected.cloud.continue_tokens(&driver.connected.managed_resources()).await;
-    continued.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
+    // A long token list spans several parameters, of which Terraform writes only the first.
+    let written = driver.connected.cloud.continue_tokens(&driver.connected.managed_resources()).await;
+    written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
 
     // The repairs come first, because a load balancer registers only running instances.
     for steps in plan.repairs.iter().chain(&plan.alarms) {
@@ -75,17 +79,25 @@ pub(super) async fn run(
     if !plan.stale_addresses.is_empty() {
         driver.state_rm(command.transaction, &plan.stale_addresses).await?;
     }
-    let mut is_stale = plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty();
-    for change in plan.file.changes.changes.iter().filter(|change| change.duplicates_tainted && !plan.is_saved) {
-        driver.untaint(command.transaction, &change.address).await?;
-        is_stale = true;
+    let mut needs_new_plan = plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty();
+
+    // Terraform would create a tainted resource's successor first, which AWS refuses as a duplicate. Untainting avoids
+    // that, but needs a new plan, and a saved plan must be applied as it is.
+    if !plan.is_saved {
+        for change in plan.file.changes.changes.iter().filter(|change| change.duplicates_tainted) {
+            driver.untaint(command.transaction, &change.address).await?;
+            needs_new_plan = true;
+        }
     }
-    let planned = if is_stale { &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await? } else { &plan.file };
+
+    let planned =
+        if needs_new_plan { &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await? } else { &plan.file };
 
     apply_retrying_late_tag(command, driver, planned, plan.is_saved).await
 }
 
-/// Applies `planned`. If only [`is_late_tag`] stops it, waits and applies the rest, unless the plan was saved.
+/// Applies `planned`, with one retry for a race in EC2: Terraform tags the default security group and at once revokes
+/// its rules, which IAM denies until the tag is visible. A saved plan is not retried.
 async fn apply_retrying_late_tag(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
@@ -124,14 +136,16 @@ fn instance_repairs(plan: &Plan, outdated: &[NodeName]) -> Vec<PlanStep> {
         let StepAction::Update { changes, .. } = &mut step.action else { continue };
         // A step with dependencies may need a group that Terraform has yet to create.
         changes.retain(|change| change.field == "running" || (change.field == "groups" && step.after.is_empty()));
-        if !changes.is_empty() && outdated.iter().all(|node| node.as_str() != step.key.role) {
+        let will_be_replaced = outdated.iter().any(|node| node.as_str() == step.key.role);
+        if !changes.is_empty() && !will_be_replaced {
             steps.push(step);
         }
     }
     steps
 }
 
-/// Whether the apply failed only because a change of the default group's rules was denied.
+/// Whether the apply failed only because revoking the default security group's rules was denied. The IAM policy allows
+/// that only with the group's new tag, which EC2 may apply late.
 fn is_late_tag(error: &Error) -> bool {
     let Error::Failed { diagnostics, .. } = error else { return false };
     let is_denied_revocation = |diagnostic: &Diagnostic| {
@@ -143,7 +157,7 @@ fn is_late_tag(error: &Error) -> bool {
     errors.peek().is_some() && errors.all(is_denied_revocation)
 }
 
-/// Plans what is left of `confirmed`, which replaces the instances of `outdated`.
+/// Makes a new plan that replaces the instances of `outdated`. Fails if it goes beyond the `confirmed` one.
 async fn plan_again(
     driver: &TerraformDriver<'_>,
     confirmed: &TerraformPlanFile,
@@ -152,8 +166,9 @@ async fn plan_again(
     let observed = observe::read_resources(driver.target, &driver.connected, AFTER_CHANGES).await?;
     let (planned, _) = driver.plan_desired(&observed, outdated, StateSource::Bucket).await?;
 
-    // Terraform replaces a default group whose creation failed, which deletes nothing.
     let is_confirmed = |change: &TerraformResourceChange| {
+        // A confirmed resource may get another action if that deletes nothing. Even a replacement of the default
+        // security group is harmless, because Terraform never deletes that group.
         let is_harmless =
             change.kind == DEFAULT_GROUP_TYPE || matches!(change.deed, ChangeAction::Update | ChangeAction::Import);
         let shown = &confirmed.changes.changes;

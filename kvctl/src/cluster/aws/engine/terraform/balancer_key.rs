@@ -16,6 +16,7 @@ use crate::state::{self, secrets};
 /// Size limit of a Terraform state in bytes, enough for hundreds of nodes.
 const MAX_STATE_BYTES: u64 = 64 * 1024 * 1024;
 
+/// Restores both files if this machine has the nodes' secrets, but not the CA's key with which to issue new ones.
 pub(super) async fn recover(
     target: &AwsTarget,
     connected: &AwsConnection,
@@ -28,13 +29,16 @@ pub(super) async fn recover(
 
     let bytes = bucket.read(connected.cloud.clients(), state_key, MAX_STATE_BYTES).await;
     let bytes = bytes.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
+    // An absent or malformed state becomes `null`, in which nothing is found.
     let state: Value = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
     let resources = state["resources"].as_array().into_iter().flatten();
-    let imported = resources.filter(|resource| resource["type"] == "aws_acm_certificate").find_map(|resource| {
-        let text = |name: &str| resource["instances"][0]["attributes"][name].as_str().filter(|text| !text.is_empty());
+    let mut certificates = resources.filter(|resource| resource["type"] == "aws_acm_certificate");
+    let certificate_and_key = certificates.find_map(|resource| {
+        let attributes = &resource["instances"][0]["attributes"];
+        let text = |name: &str| attributes[name].as_str().filter(|text| !text.is_empty());
         text("certificate_body").zip(text("private_key"))
     });
-    let Some((certificate, key)) = imported else { return Ok(()) };
+    let Some((certificate, key)) = certificate_and_key else { return Ok(()) };
 
     let files = secrets::balancer_files(&target.dir);
     for (path, text) in [(files.certificate, certificate), (files.key, key)] {

@@ -117,12 +117,14 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
 
     let mut current = driver.observe(CommandStage::Untouched).await?;
     let kept = exclude_kept(&driver, &mut current, options.delete_data, CommandStage::Untouched).await?;
-    let removal = Plan::removal_as(TERRAFORM, &current.observed, !options.delete_data);
+    let keep_data = !options.delete_data;
+    let removal = Plan::removal_as(TERRAFORM, &current.observed, keep_data);
     aws_failure::refuse_blocked(&removal, AwsEngine::Terraform, CommandStage::Untouched)?;
     let has_state_bucket = driver.bucket_status().await? != StateBucketStatus::Absent;
     let destroy_plan = plan_destroy(&driver, &current, &removal, kept, options.delete_data, has_state_bucket).await?;
-    let mut remains =
-        Remains::find(transaction, &current.observed, options.delete_data, !destroy_plan.kept_buckets.is_empty()).await;
+
+    let keeps_bucket = !destroy_plan.kept_buckets.is_empty();
+    let mut remains = Remains::find(transaction, &current.observed, options.delete_data, keeps_bucket).await;
     if has_state_bucket {
         remains.state_buckets.push(driver.bucket.name.clone());
     }
@@ -132,7 +134,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
 
     if !destroy_plan.is_empty() {
         session.ui.note(destroy_plan.render(target.name.as_str(), session.ui.is_short(Stream::Stderr)));
-        let what = format!("This deletes {} resources of cluster {}", destroy_plan.count(), target.name,);
+        let what = format!("This deletes {} resources of cluster {}", destroy_plan.count(), target.name);
         session.ui.confirm(&what, target.name.as_str())?;
         if has_state_bucket {
             destroy(transaction, &driver, &destroy_plan).await?;
@@ -140,6 +142,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     }
 
     let kept_buckets = delete_leftovers(command, &driver, options.delete_data, &destroy_plan).await?;
+    // Each cleanup makes sure of the cluster's lock in AWS, which is not held yet if there was nothing to delete.
     for bucket in &kept_buckets {
         transaction.lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
@@ -163,6 +166,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         data_deleted: options.delete_data,
         seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
     };
+    // The driver holds the lock of the cluster's directory, which `delete_state` takes itself.
     drop(driver);
     if options.delete_data {
         Box::pin(transaction.delete_state()).await?;
@@ -189,6 +193,7 @@ async fn exclude_kept(
     })
 }
 
+/// Divides `removal`, the SDK's plan for the whole cluster, into what Terraform destroys and what kvctl deletes.
 async fn plan_destroy(
     driver: &TerraformDriver<'_>,
     current: &ObservedPlan,
@@ -207,12 +212,13 @@ async fn plan_destroy(
         destroyed = destroyed_ids(&planned);
         changes = planned.changes;
 
-        detached = changes.changes.iter().map(|change| change.address.clone()).collect();
-        detached.retain(|address: &String| {
+        // Detached resources are removed from Terraform's state first, so that it does not destroy them.
+        let must_detach = |address: &String| {
             validation_record::is_record(address)
                 || (kept_topic.is_some() && address.contains(".aws_sns_topic."))
                 || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
-        });
+        };
+        detached = changes.changes.iter().map(|change| change.address.clone()).filter(must_detach).collect();
         changes.changes.retain(|change| !detached.contains(&change.address));
     }
 
@@ -223,7 +229,9 @@ async fn plan_destroy(
     };
     let deletions = removal.steps.iter().filter_map(|step| match &step.action {
         StepAction::Delete { found } if is_own(found) && is_leftover(found) => {
-            Some((format!("{} {}", step.kind().noun(), step.name), format!("{}, {}", found.id, step.because)))
+            let name = format!("{} {}", step.kind().noun(), step.name);
+            let reason = format!("{}, {}", found.id, step.because);
+            Some((name, reason))
         }
         _ => None,
     });
@@ -262,7 +270,9 @@ async fn destroy(
     if planned.changes.is_empty() { Ok(()) } else { driver.apply(transaction, "destroy", &planned, |_| ()).await }
 }
 
-/// Deletes the cluster's remaining resources. Any that were not shown to the operator are parts of ones that were.
+/// Deletes the resources that Terraform has left. This needs no second prompt, because each was either shown to the
+/// operator or is part of one that was.
+///
 /// Returns the names of the buckets that are kept.
 async fn delete_leftovers(
     command: AwsCommand<'_>,
@@ -274,7 +284,8 @@ async fn delete_leftovers(
     for _ in 0..MAX_ROUNDS {
         let mut current = driver.observe(AFTER_CHANGES).await?;
         let buckets = exclude_kept(driver, &mut current, delete_data, AFTER_CHANGES).await?.buckets;
-        let plan = Plan::removal_as(TERRAFORM, &current.observed, !delete_data);
+        let keep_data = !delete_data;
+        let plan = Plan::removal_as(TERRAFORM, &current.observed, keep_data);
         aws_failure::refuse_blocked(&plan, AwsEngine::Terraform, AFTER_CHANGES)?;
         if plan.is_empty() {
             return Ok(buckets.into_iter().map(|bucket| bucket.name).collect());
@@ -291,7 +302,7 @@ async fn delete_remote_state(driver: &TerraformDriver<'_>) -> Result<(), Command
     if let Some(lock) = driver.state_lock().await? {
         return Err(failure::state_locked_error(&lock));
     }
-    // The key of the state is a prefix of that of its lock. Other objects beside them stay.
+    // `clear` deletes by prefix. The state's S3 key also matches the old versions of its lock file.
     let cleared = driver.bucket.clear(driver.connected.cloud.clients(), &driver.backend.key).await;
     cleared.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
@@ -302,14 +313,15 @@ fn print_plan(
     destroy_plan: &DestroyPlan,
     remains: &Remains,
 ) -> Result<Exit, CommandError> {
+    let bucket_names: Vec<_> = destroy_plan.kept_buckets.iter().map(|bucket| &bucket.name).collect();
     let document = serde_json::json!({
         "cluster": target.name.as_str(),
         "engine": "terraform",
         "changes": destroy_plan.changes.changes,
         "left_over": destroy_plan.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
         "kept": destroy_plan.kept,
-        "kept_bucket": destroy_plan.kept_buckets.first().map(|bucket| &bucket.name),
-        "kept_buckets": destroy_plan.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
+        "kept_bucket": bucket_names.first(),
+        "kept_buckets": bucket_names,
     });
 
     let is_short = session.ui.is_short(Stream::Stdout);

@@ -32,6 +32,9 @@ const WORKSPACE_DIR: &str = "terraform";
 /// The default timeout. Load balancers, gateways and their network interfaces take minutes.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
+/// The `total` of an operation whose progress line counts no resources.
+pub(super) const NO_RESOURCE_COUNT: usize = 0;
+
 /// The options that every run of Terraform takes.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct TerraformSetup<'a> {
@@ -138,7 +141,8 @@ impl<'a> TerraformDriver<'a> {
         Box::pin(balancer_key::recover(target, &connected, &bucket, &backend.key)).await?;
 
         let dir = target.dir.root().join(WORKSPACE_DIR);
-        let workspace = TerraformWorkspace::prepare(&dir, binary, &backend, endpoint.is_some());
+        let s3_path_style = endpoint.is_some();
+        let workspace = TerraformWorkspace::prepare(&dir, binary, &backend, s3_path_style);
         let workspace = workspace.map_err(|error| failure::from_terraform(&error, "prepare"))?;
         let deadline = began + setup.timeout.unwrap_or(DEFAULT_TIMEOUT);
         Ok(Self { session, target, connected, workspace, backend, bucket, began, deadline, _lock: lock })
@@ -193,9 +197,9 @@ impl<'a> TerraformDriver<'a> {
     ///
     /// # Errors
     /// A secret is lost, or the directory cannot be written.
-    pub(super) fn write_variables(&self, exists: bool) -> Result<(), CommandError> {
+    pub(super) fn write_variables(&self, aws_has_secrets: bool) -> Result<(), CommandError> {
         let variables =
-            variables::build(self.session, self.target, &self.connected, MissingSecrets::Create { exists })?;
+            variables::build(self.session, self.target, &self.connected, MissingSecrets::Create { aws_has_secrets })?;
         self.workspace.write_variables(&variables).map_err(|error| failure::from_terraform(&error, "prepare"))
     }
 
@@ -216,7 +220,7 @@ impl<'a> TerraformDriver<'a> {
     /// See [`TerraformWorkspace::init`].
     pub(super) async fn init(&self, source: StateSource) -> Result<(), CommandError> {
         let remote = source == StateSource::Bucket;
-        self.with_progress("init", 0, async |control| self.workspace.init(remote, control).await).await
+        self.with_progress("init", NO_RESOURCE_COUNT, async |control| self.workspace.init(remote, control).await).await
     }
 
     /// Runs `terraform plan`.
@@ -224,11 +228,11 @@ impl<'a> TerraformDriver<'a> {
     /// # Errors
     /// See [`TerraformWorkspace::plan`].
     pub(super) async fn plan(&self, mode: PlanMode) -> Result<TerraformPlanFile, CommandError> {
-        self.with_progress("plan", 0, async |control| self.workspace.plan(mode, control).await).await
+        self.with_progress("plan", NO_RESOURCE_COUNT, async |control| self.workspace.plan(mode, control).await).await
     }
 
     /// Plans the desired resources, importing those that exist but are not in the state. The instances of `outdated`
-    /// are replaced. Also returns the stale addresses of [`infra::terraform::find_replaced_by_hand`].
+    /// are replaced. Also returns the addresses of resources that were recreated by hand, which must leave the state.
     ///
     /// # Errors
     /// See [`TerraformWorkspace::plan`].
@@ -244,6 +248,8 @@ impl<'a> TerraformDriver<'a> {
         let state = if source == StateSource::Bucket { self.state_list().await? } else { Vec::new() };
 
         self.workspace.keep_backup_bucket(&state).map_err(failed)?;
+        // An older role of the nodes lacks the permission to start retired instances. Terraform must not add it,
+        // because the operator may not be allowed to change a role.
         let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
         self.workspace.set_start_retired(is_role_current).map_err(failed)?;
         let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
@@ -251,7 +257,7 @@ impl<'a> TerraformDriver<'a> {
         self.workspace.write_imports(&infra::terraform::find_orphans(&compared, &state)).map_err(failed)?;
 
         let replaced = infra::terraform::instances_to_replace(&compared, &state, outdated);
-        let planning = self.with_progress("plan", 0, async |control| {
+        let planning = self.with_progress("plan", NO_RESOURCE_COUNT, async |control| {
             self.workspace.plan_replacing(PlanMode::Everything, &replaced, control).await
         });
         let file = planning.await?;
@@ -315,12 +321,16 @@ impl<'a> TerraformDriver<'a> {
     /// See [`TerraformWorkspace::state_rm`].
     pub(super) async fn state_rm(&self, transaction: &Transaction, addresses: &[String]) -> Result<(), CommandError> {
         transaction.checkpoint().await?;
-        self.with_progress("state rm", 0, async |control| self.workspace.state_rm(addresses, control).await).await
+        self.with_progress("state rm", NO_RESOURCE_COUNT, async |control| {
+            self.workspace.state_rm(addresses, control).await
+        })
+        .await
     }
 
     pub(super) async fn untaint(&self, transaction: &Transaction, address: &str) -> Result<(), CommandError> {
         transaction.checkpoint().await?;
-        self.with_progress("untaint", 0, async |control| self.workspace.untaint(address, control).await).await
+        self.with_progress("untaint", NO_RESOURCE_COUNT, async |control| self.workspace.untaint(address, control).await)
+            .await
     }
 
     /// Runs a workspace operation on `total` resources and shows its progress.

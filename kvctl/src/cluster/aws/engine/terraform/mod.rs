@@ -32,6 +32,7 @@ pub(crate) async fn check_binary(session: &Session, tools: &ToolOptions) -> Resu
         return Ok(());
     }
     let named = tools.terraform.as_deref().or(session.settings.terraform.as_deref());
-    let found = TerraformBinary::find(named, &session.settings.search_path, None);
+    let aws_profile = None;
+    let found = TerraformBinary::find(named, &session.settings.search_path, aws_profile);
     found.await.map(drop).map_err(|error| failure::from_terraform(&error, "version"))
 }

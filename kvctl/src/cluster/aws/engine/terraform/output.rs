@@ -102,7 +102,7 @@ pub(super) fn render_plan(
     text.trim_end().to_owned()
 }
 
-/// Counts what is only created, unless that is little, and lists the other changes.
+/// Lists the changes. If there are many creations, those are only counted by kind.
 fn render_short_changes(changes: &TerraformChanges) -> String {
     let (created, others): (Vec<_>, Vec<_>) =
         changes.changes.iter().cloned().partition(|change| change.deed == ChangeAction::Create);

@@ -49,14 +49,18 @@ async fn run(target: &AwsTarget, binary: TerraformBinary, dir: &Path) -> Result<
     let pinned = target.pinned.as_ref().map(|place| place.account.clone());
     let account = target.network.draft().account.clone().or(pinned);
     let backend = StateBackend::of(&target.network, account.as_deref().unwrap_or_default());
-    let workspace = TerraformWorkspace::prepare(dir, binary, &backend, false)?;
+    let s3_path_style = false;
+    let workspace = TerraformWorkspace::prepare(dir, binary, &backend, s3_path_style)?;
     workspace.write_variables(&placeholder_variables(target, account, dir)?)?;
+
+    let never_interrupted = || false;
     let mut control = RunControl {
         sink: &mut |_: &TerraformEvent| {},
-        asked: &|| false,
+        asked: &never_interrupted,
         deadline: Some(clock::monotonic_now() + PLAN_TIMEOUT),
     };
-    workspace.init(false, &mut control).await?;
+    let uses_remote_state = false;
+    workspace.init(uses_remote_state, &mut control).await?;
     Ok(workspace.plan(PlanMode::Everything, &mut control).await?.json)
 }
 

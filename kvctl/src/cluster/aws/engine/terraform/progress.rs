@@ -69,14 +69,14 @@ pub(super) struct TerraformDisplay<'a> {
     session: &'a Session,
     task: ProgressTask,
     work: ResourceProgress,
-    write_error: Option<CommandError>,
+    first_write_error: Option<CommandError>,
 }
 
 impl<'a> TerraformDisplay<'a> {
     /// `total` is the number of resources that the run changes, and may be 0.
     pub(super) fn new(session: &'a Session, name: &str, total: usize) -> Self {
         let task = session.ui.progress().task(format!("terraform {name}"));
-        Self { session, task, work: ResourceProgress { total, ..ResourceProgress::default() }, write_error: None }
+        Self { session, task, work: ResourceProgress { total, ..ResourceProgress::default() }, first_write_error: None }
     }
 
     /// Keeps the heartbeats coming while Terraform is silent, as it is for most of a plan.
@@ -93,7 +93,9 @@ impl<'a> TerraformDisplay<'a> {
     pub(super) fn handle_event(&mut self, event: &TerraformEvent) {
         if self.session.settings.output == OutputMode::Jsonl {
             let written = self.session.ui.json_line(event);
-            self.write_error = self.write_error.take().or(written.err());
+            if self.first_write_error.is_none() {
+                self.first_write_error = written.err();
+            }
         }
         if let TerraformEvent::Diagnostic(diagnostic) = event
             && diagnostic.severity == DiagnosticSeverity::Warning
@@ -115,7 +117,7 @@ impl<'a> TerraformDisplay<'a> {
         } else {
             self.task.failed(&text);
         }
-        self.write_error.map_or(Ok(()), Err)
+        self.first_write_error.map_or(Ok(()), Err)
     }
 }
 

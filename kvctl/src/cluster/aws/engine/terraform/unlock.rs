@@ -2,7 +2,7 @@
 //!
 //! This is never automatic: kvctl cannot know whether the holder still runs, and two writers corrupt a state.
 
-use super::driver::{StateSource, TerraformDriver, TerraformSetup};
+use super::driver::{NO_RESOURCE_COUNT, StateSource, TerraformDriver, TerraformSetup};
 use super::failure;
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
@@ -31,8 +31,9 @@ pub(crate) async fn run(command: AwsCommand<'_>, setup: TerraformSetup<'_>, id: 
     // Nothing is destroyed. These variables are used because they need no secrets.
     driver.write_variables_to_destroy()?;
     driver.init(StateSource::Bucket).await?;
-    let unlocked =
-        driver.with_progress("force-unlock", 0, async |control| driver.workspace.force_unlock(id, control).await);
+    let unlocked = driver.with_progress("force-unlock", NO_RESOURCE_COUNT, async |control| {
+        driver.workspace.force_unlock(id, control).await
+    });
     unlocked.await?;
 
     if let Some(lock) = driver.state_lock().await? {

@@ -39,8 +39,9 @@ struct TerraformApplyReport<'a> {
     engine: &'static str,
     counts: ChangeCounts,
     /// Resources that are unexpected or differ from the specification.
-    odd: Vec<String>,
-    /// For each of `odd`, how to resolve it.
+    #[serde(rename = "odd")]
+    differences: Vec<String>,
+    /// For each of `differences`, how to resolve it.
     fixes: Vec<String>,
 }
 
@@ -87,7 +88,8 @@ impl StageEngine for TerraformEngine<'_> {
         let mut driver = TerraformDriver::for_stage(command, TerraformSetup::of_up(self.options)).await?;
         driver.release_nodes(command.transaction, scope.abandoned).await?;
         let current = driver.observe(AFTER_CHANGES).await?;
-        driver.write_variables(true)?;
+        let aws_has_secrets = true;
+        driver.write_variables(aws_has_secrets)?;
 
         let plan = TerraformPlan::create(&driver, &current, scope.replaced, StateSource::Bucket).await?;
         scope.check_stopped_nodes(&plan.file.changes.stopped_nodes())?;
@@ -136,11 +138,17 @@ impl Engine for TerraformEngine<'_> {
         stages: StagesOutcome,
         boots: &BootMonitor<'_>,
     ) -> Result<Plan, CommandError> {
-        if stages == StagesOutcome::DeletionsPending {
-            return Ok(self.driver.observe(AFTER_CHANGES).await?.plan.without_deletions());
-        }
-        if stages == StagesOutcome::NotStaged {
-            boots.monitor_during(Box::pin(apply::run(self.command, &self.driver, plan)), |_| false).await?;
+        match stages {
+            StagesOutcome::NotStaged => {
+                // A failed boot is reported, but must not cut Terraform's run short.
+                boots.monitor_during(Box::pin(apply::run(self.command, &self.driver, plan)), |_| false).await?;
+            }
+            // The stages have already made the changes of `plan`.
+            StagesOutcome::Complete => {}
+            // The next `up` repeats the failed deletions, so they do not count as differences.
+            StagesOutcome::DeletionsPending => {
+                return Ok(self.driver.observe(AFTER_CHANGES).await?.plan.without_deletions());
+            }
         }
         observe::until_settled(self.command, self.connection(), AFTER_CHANGES).await
     }
@@ -161,11 +169,14 @@ impl Engine for TerraformEngine<'_> {
             summary,
             engine: "terraform",
             counts: applied.map(|plan| plan.file.changes.counts()).unwrap_or_default(),
-            odd: differences.clone().map(|step| format!("{}  {}  ({})", step.key, step.name, step.because)).collect(),
+            differences: differences
+                .clone()
+                .map(|step| format!("{}  {}  ({})", step.key, step.name, step.because))
+                .collect(),
             fixes: differences.map(|step| step.manual_fix(&self.command.target.network)).collect(),
         };
         print_result(self.command.session, &document, |ui| ui.outcome(render_report(&document)))?;
-        Ok(if document.odd.is_empty() { Exit::Ok } else { Exit::Findings })
+        Ok(if document.differences.is_empty() { Exit::Ok } else { Exit::Findings })
     }
 }
 
@@ -185,7 +196,7 @@ fn refuse_other_cluster(planned: &TerraformPlanFile, cluster: &str, path: &Path)
 }
 
 fn render_report(document: &TerraformApplyReport<'_>) -> String {
-    let TerraformApplyReport { summary, odd, fixes, .. } = document;
+    let TerraformApplyReport { summary, differences, fixes, .. } = document;
     let UpSummary { cluster, account, region, seconds, .. } = summary;
     let ChangeCounts { add, change, remove, import } = document.counts;
     let imported = if import == 0 { String::new() } else { format!(", {import} imported") };
@@ -199,10 +210,10 @@ fn render_report(document: &TerraformApplyReport<'_>) -> String {
         }
     };
 
-    for (line, fix) in odd.iter().zip(fixes).take(MAX_LISTED_DIFFERENCES) {
+    for (line, fix) in differences.iter().zip(fixes).take(MAX_LISTED_DIFFERENCES) {
         text.push_str(&format!("\n  odd       {line}\n            {fix}"));
     }
-    if !odd.is_empty() {
+    if !differences.is_empty() {
         text.push_str("\n  check it  kvctl verify all");
     }
     text + &summary.render_footer()

@@ -19,15 +19,17 @@ pub(super) fn desired_key(desired: &[DesiredResource]) -> Option<String> {
     })
 }
 
-/// Returns the blocks with which a plan forgets the other records among the `state`'s addresses. A `removed` block
-/// cannot name one instance, so they are first moved to the root module, where an interrupted apply may leave them.
+/// Returns Terraform blocks that take every validation record but the desired one out of the state, without deleting
+/// it. A `removed` block cannot name a single instance, so those records are first moved to the root module.
 pub(super) fn forget_others(state: &[String], desired_key: Option<&str>) -> String {
     let mut blocks = String::new();
     for address in state {
         // An address looks like `module.NAME.aws_route53_record.validation["KEY"]`.
         let Some((module, index)) = address.split_once(RESOURCE) else { continue };
         let key = index.split('"').nth(1);
-        if !module.is_empty() && key != desired_key {
+        // An interrupted apply may have left the record in the root module.
+        let is_already_moved = module.is_empty();
+        if key != desired_key && !is_already_moved {
             blocks.push_str(&format!("moved {{\n  from = {address}\n  to   = {RESOURCE}{index}\n}}\n"));
         }
     }

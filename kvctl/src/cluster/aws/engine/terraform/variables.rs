@@ -30,10 +30,7 @@ const VERSION_BYTES: usize = 6;
 #[derive(Debug, Clone, Copy)]
 pub(super) enum MissingSecrets<'a> {
     /// Create the missing secret files, unless AWS already holds copies.
-    Create {
-        /// Whether AWS already holds copies of the secrets.
-        exists: bool,
-    },
+    Create { aws_has_secrets: bool },
     /// Use the secret files' paths even though the files are missing.
     KeepPath,
     /// Use this placeholder instead. A destroy plan needs readable files but ignores their content.
@@ -69,30 +66,32 @@ pub(super) fn build(
 ) -> Result<Value, CommandError> {
     let dir = &target.dir;
     let network = &target.network;
-    if let MissingSecrets::Create { exists } = missing {
+    if let MissingSecrets::Create { aws_has_secrets } = missing {
         ClusterDir::ensure_dir(dir.root())?;
-        if exists {
+        if aws_has_secrets {
             state_dir::copy_legacy_secrets(&target.state_entry)?;
         }
         let now = clock::wall_seconds().cast_signed();
-        material::ensure_lasting_secrets(dir, network, exists, now)?;
+        material::ensure_lasting_secrets(dir, network, aws_has_secrets, now)?;
     }
 
     let or_placeholder = |file: PathBuf| match missing {
         MissingSecrets::Placeholder(placeholder) if !file.is_file() => placeholder.to_owned(),
         _ => file,
     };
-    let secret_file = |path: &str| or_placeholder(material::secret_file(dir, path).unwrap_or_default());
-    let mut paths: BTreeMap<String, PathBuf> =
-        secret_paths(network).into_iter().map(|path| (path.clone(), secret_file(&path))).collect();
+    let secret_file = |parameter: &str| or_placeholder(material::secret_file(dir, parameter).unwrap_or_default());
+    let mut files_by_parameter: BTreeMap<String, PathBuf> =
+        secret_paths(network).into_iter().map(|parameter| (parameter.clone(), secret_file(&parameter))).collect();
     if dir.tokens_file().is_file() {
-        paths.insert("tokens".to_owned(), material::first_tokens_file(dir)?);
+        // Terraform gets only the first part of a long token list. kvctl writes the other parts itself.
+        files_by_parameter.insert("tokens".to_owned(), material::first_tokens_file(dir)?);
     }
-    let secrets_version = version_of_secrets(&paths)?;
+    let secrets_version = version_of_secrets(&files_by_parameter)?;
 
     let balancer = secrets::balancer_files(dir);
+    let (kvnode_path, _) = &connected.binary;
     let (binary, sha256) = match missing {
-        MissingSecrets::Placeholder(placeholder) if !connected.binary.0.is_file() => {
+        MissingSecrets::Placeholder(placeholder) if !kvnode_path.is_file() => {
             (placeholder.to_owned(), material::hash_file(placeholder)?)
         }
         _ => connected.binary.clone(),
@@ -100,7 +99,7 @@ pub(super) fn build(
     let inputs = TerraformInputs {
         account: connected.caller.account.clone(),
         artifact: ArtifactFile { path: path_string(&binary), sha256 },
-        secrets: paths.iter().map(|(path, file)| (path.clone(), path_string(file))).collect(),
+        secrets: files_by_parameter.iter().map(|(parameter, file)| (parameter.clone(), path_string(file))).collect(),
         secrets_version,
         certificate: CertificateFiles {
             certificate: path_string(&or_placeholder(balancer.certificate)),
@@ -111,7 +110,7 @@ pub(super) fn build(
     };
     let mut variables = build_variables(network, &inputs);
 
-    // A destroy plan has no programs for the jobs, and accepts any file.
+    // For a destroy plan no kvctl or Prometheus is selected. It accepts any file, so kvnode's stands in.
     let program = |binary: &Option<HashedBinary>| {
         let file = binary.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
         serde_json::json!(file.as_ref().unwrap_or(&inputs.artifact))
@@ -131,11 +130,11 @@ fn path_string(path: &Path) -> String {
 }
 
 /// Returns a number that changes whenever a secret changes, or 1 if any secret is missing.
-fn version_of_secrets(paths: &BTreeMap<String, PathBuf>) -> Result<u64, CommandError> {
+fn version_of_secrets(files_by_parameter: &BTreeMap<String, PathBuf>) -> Result<u64, CommandError> {
     let mut hash = Sha256::new();
-    for (path, file) in paths {
+    for (parameter, file) in files_by_parameter {
         let Some(bytes) = read_bounded(file, MAX_SECRET_BYTES)? else { return Ok(1) };
-        hash.update(path.as_bytes());
+        hash.update(parameter.as_bytes());
         hash.update(Sha256::digest(&bytes));
     }
     let digest = hash.finalize();

@@ -11,7 +11,7 @@ use kvnode_runtime::clock;
 use super::facts::{AdoptionFacts, refusal_error, save_engine};
 use super::output::{self, AdoptionCounts};
 use crate::cluster::aws::account::failure::CommandStage;
-use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
+use crate::cluster::aws::engine::terraform::driver::{NO_RESOURCE_COUNT, TerraformDriver};
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::state::AwsCommand;
 use crate::context::AwsEngine;
@@ -53,12 +53,15 @@ pub(super) async fn run(
             return Err(CommandError::new(Exit::Partial, message).hint(AFTER_CHANGES.hint()));
         }
         counts.changed += apply_plan(command, &driver.connected, plan, driver.time_left(), COMMAND).await?;
-        clock::sleep((ROUND_DELAY * (rounds - 1)).div_f64(driver.session.settings.aws.haste)).await;
+        // AWS may show new tags late, so each retry waits longer before it reads them back.
+        let retries = rounds - 1;
+        clock::sleep((ROUND_DELAY * retries).div_f64(driver.session.settings.aws.haste)).await;
         steps = remaining_steps(driver, AFTER_CHANGES).await?;
     }
     if let Some(AdoptionStep::Forget { addresses }) = steps.first() {
-        let forget =
-            driver.with_progress("forget", 0, async |control| driver.workspace.state_rm(addresses, control).await);
+        let forget = driver.with_progress("forget", NO_RESOURCE_COUNT, async |control| {
+            driver.workspace.state_rm(addresses, control).await
+        });
         forget.await?;
         counts.forgotten = addresses.len();
     }

@@ -67,6 +67,7 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
         };
 
         let total = checked.takeover.changed.len() + checked.takeover.made.len();
+        // From here on, the first Ctrl-C lets Terraform finish its running operations.
         driver.session.interruption.end_orderly();
         let apply = driver.with_progress("take over", total, async |control| {
             driver.workspace.apply(&checked.planned.file, control).await
@@ -89,7 +90,8 @@ async fn plan(
     let unimported = plan_move_to_terraform(&facts.as_input(driver))
         .map_err(|refusal| refusal_error(&refusal, CommandStage::Untouched))?;
     let imports: Vec<(String, String)> = unimported.into_iter().map(|import| (import.address, import.id)).collect();
-    driver.write_variables(true)?;
+    let aws_has_secrets = true;
+    driver.write_variables(aws_has_secrets)?;
     // `AdoptionFacts::gather` has run `init` only if there is a bucket.
     if source == StateSource::Empty {
         driver.init(source).await?;
