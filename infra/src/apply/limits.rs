@@ -13,19 +13,21 @@ pub struct ApplyLimits {
     /// Maximum operations in flight. EC2 refills its token bucket for mutating calls at 5 to 20 per second and a call
     /// takes about half a second, so more than 16 would only be throttled.
     pub concurrent: usize,
-    /// How long to retry a throttled operation.
+    /// How long to retry a throttled operation. Throttling that lasts longer is an outage.
     pub throttled: Duration,
-    /// How long to retry an operation after transient failures.
+    /// How long to retry an operation after transient failures. Failures that last longer are an outage.
     pub transient: Duration,
     /// How long a new resource may take to propagate to other services (up to a minute for an instance profile).
     pub not_yet: Duration,
     /// How long a new resource, or one that it refers to, may be reported as not found.
     pub invisible: Duration,
-    /// How long to look for a resource after a create call with an unknown outcome, before repeating the call.
+    /// How long to look for a resource after a create call with an unknown outcome, before repeating the call. AWS is
+    /// eventually consistent, so a listing may not show the resource at once.
     pub soak: Duration,
     /// Maximum repeats of a create call whose outcome is unknown and whose resource was not found.
     pub recreations: u32,
-    /// Maximum number of times that a failed resource is deleted and recreated.
+    /// Maximum number of times that a failed resource is deleted and recreated. If two replacements fail, a third would
+    /// fail too.
     pub replacements: u32,
     /// Delay before recreating a failed resource, multiplied by its number of failures. The usual cause is a dependency
     /// that has not propagated yet.

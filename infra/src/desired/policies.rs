@@ -137,6 +137,7 @@ pub(super) fn volume_formatting_policy(network: &Network, inputs: &DesiredInputs
             "Condition": {
                 "StringEquals": { format!("aws:ResourceTag/{CLUSTER_TAG}"): network.cluster() },
                 "ForAllValues:StringEquals": { "aws:TagKeys": FORMAT_TAG },
+                // `DeleteTags` without keys deletes all tags, and only this condition prevents that.
                 "Null": { "aws:TagKeys": "false" },
             },
         }),

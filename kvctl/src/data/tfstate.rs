@@ -24,7 +24,7 @@ use crate::ui::pluralize;
 const CONCURRENT_READS: usize = 4;
 /// `doctor` warns about a state from this share of a size limit on.
 const WARN_PERCENT: usize = 80;
-/// How long `doctor` may read the states of one cluster.
+/// How long `doctor` may read the states of one cluster. The other checks wait meanwhile.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of attempts to read a state that is being replaced concurrently.
 const MAX_READ_ATTEMPTS: usize = 5;

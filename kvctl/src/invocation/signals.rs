@@ -23,7 +23,8 @@ use crate::ui;
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 /// A command that has not noticed its abort after this time is blocked in a system call.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long an aborted command may take to release its lock and stop its processes.
+/// How long an aborted command may take to release its lock and stop its processes. A job gets 5 s to stop, and
+/// releasing a lock in AWS takes a few calls.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the last message may take, since standard error may be what blocks the command.
 const MESSAGE_TIMEOUT: Duration = Duration::from_millis(500);

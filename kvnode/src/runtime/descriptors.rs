@@ -5,7 +5,8 @@
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Reserved for the store's files, the listeners, and 1024 peer connections in each direction.
+/// Reserved for the store's files, the listeners, and 1024 peer connections in each direction. Clients must not take
+/// these, because the node exits if its store runs out of descriptors.
 const RESERVED: u64 = 2048 + 256;
 
 /// The effective descriptor limits of this process.

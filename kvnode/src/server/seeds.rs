@@ -25,7 +25,8 @@ pub(super) const EXCHANGE_DEADLINE: Duration = Duration::from_millis(2900);
 /// The pause between lookups while the node is alone. It then doubles up to [`MAX_PAUSE`].
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(15);
-/// The number of addresses that are tried at once after a lookup. The next lookup continues with the others.
+/// The number of addresses that are tried at once after a lookup. The next lookup continues with the others. One that
+/// responds is enough to join.
 const MAX_CONTACTS: usize = 8;
 /// How long a seed may fail without a warning, since nodes rarely start at the same moment.
 const WARNING_DELAY: Duration = Duration::from_secs(5);

@@ -96,16 +96,19 @@ pub struct StorageConfig {
     pub engine: Engine,
     /// Maximum size of the engine's page cache, which grows on demand.
     pub cache_bytes: u64,
-    /// Maximum number of queued or in-progress writes. Further ones are refused as overloaded.
+    /// Maximum number of queued or in-progress writes. Further ones are refused as overloaded. The default is seconds
+    /// of work, and bounds the queue's memory.
     pub queue_writes: usize,
     /// Maximum total size of queued or in-progress writes.
     pub queue_bytes: usize,
     /// Client values are refused while less than this is free, and all values below half of it. Without a floor the
     /// store keeps no reserve either.
     pub free_floor: DiskFloor,
-    /// Bytes of hints kept per target; past it the partition is marked dirty instead.
+    /// Bytes of hints kept per target; past it the partition is marked dirty instead. Beyond this size, copying the
+    /// partition is cheaper.
     pub hint_bytes_per_target: u64,
-    /// How long hints are collected for one target that does not return.
+    /// How long hints are collected for one target that does not return. After this time, copying the partition is
+    /// cheaper.
     pub hint_age: Duration,
     /// Called when the store has failed for good.
     pub on_failure: FailureHook,

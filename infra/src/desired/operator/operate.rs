@@ -139,6 +139,8 @@ fn remote_commands(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("ReceiveOutput", ["*"])
             .allow("ssm", "GetCommandInvocation")
             .allow("ssmmessages", "OpenDataChannel"),
+        // Session Manager closes a connection about once an hour, and the plugin then calls `ResumeSession`
+        // (aws/session-manager-plugin, issues 135 and 136).
         // A session's ARN does not identify an assumed role. This tag, which Session Manager sets, does.
         Statement::new("ResumeAndEndOwnSessions", ["*"]).allow("ssm", "ResumeSession TerminateSession").when(
             "StringLike",

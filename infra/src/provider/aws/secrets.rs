@@ -64,6 +64,7 @@ impl AwsClients {
     /// # Errors
     /// The call failed. It is safe to retry.
     pub async fn delete_secret(&self, name: &str) -> Result<(), CloudFailure> {
+        // A forced deletion succeeds for a missing secret. It frees the name only later, so kvctl reuses no name.
         let call = || self.secrets.delete_secret().secret_id(name).force_delete_without_recovery(true).send();
         none_if_not_found(self.call_idempotent("secretsmanager:DeleteSecret", call).await).map(drop)
     }

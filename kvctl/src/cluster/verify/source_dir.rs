@@ -9,6 +9,7 @@ use infra::verify::terraform::SourceFiles;
 
 use super::terragrunt;
 
+/// The limit leaves room for generated configurations. A larger file is ignored.
 const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The directory of a root module.

@@ -15,7 +15,7 @@ use crate::error::CommandError;
 
 const MARKER_DIRECTORY: &str = "key-counts/";
 const MARKER_SUFFIX: &str = ".count";
-/// Maximum number of objects that one command downloads to count their keys.
+/// Maximum number of objects that one command downloads to count their keys. Each takes two requests.
 const MAX_DOWNLOADS: usize = 100;
 
 fn marker_name(file: &str, contents: BackupContents) -> String {

@@ -18,7 +18,8 @@ use tokio::sync::oneshot;
 
 use super::plugin::SsmTunnel;
 
-/// Connections that are relayed at once. Further ones wait in the listener's backlog.
+/// Connections that are relayed at once. Further ones wait in the listener's backlog. Each relayed connection takes two
+/// sockets.
 const MAX_CONNECTIONS: usize = 256;
 /// How long a new connection's first request may get no response. A plugin that has lost its session may still listen.
 const SILENCE_LIMIT: Duration = Duration::from_secs(20);

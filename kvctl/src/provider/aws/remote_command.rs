@@ -16,7 +16,8 @@ const BODY: &str = include_str!("node.sh");
 pub(super) const LEASE_PATH: &str = "/v1/admin/lease";
 /// Characters per chunk: SSM's output limit, minus room for the length prefix.
 pub(super) const CHUNK_CHARS: usize = infra::provider::aws::MAX_OUTPUT - 100;
-/// Maximum output in characters: several times a hundred-node cluster view plus one node's metrics.
+/// Maximum output in characters: several times a hundred-node cluster view plus one node's metrics. Each chunk takes a
+/// command of its own.
 pub(super) const MAX_OUTPUT_CHARS: usize = 2 * 1024 * 1024;
 
 /// A request to the API of the instance's own node.

@@ -12,7 +12,8 @@ use tracing::field::display;
 use super::headers::RequestIds;
 use crate::metrics::Operation;
 
-/// The minimum time between two slow-request log lines, in milliseconds.
+/// The minimum time between two slow-request log lines, in milliseconds. A slow node is slow for all requests, so the
+/// next line only counts the others.
 const LINE_INTERVAL_MILLIS: u64 = 1000;
 
 /// The rate-limited log of slow requests.

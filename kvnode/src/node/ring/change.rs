@@ -26,7 +26,7 @@ use crate::runtime::safeguard::Safeguard;
 
 /// Document that holds what this node promised about the next epoch.
 const ACCEPTOR_DOCUMENT: &str = "next-ring-acceptor";
-/// How long one round of messages may take.
+/// How long one round of messages may take. This leaves time for a few syncs.
 pub(super) const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest random pause before another attempt.
 const MAX_BACKOFF_MS: u64 = 200;

@@ -23,7 +23,7 @@ use crate::storage::ReadError;
 const STALE_DOCUMENT: &str = "stale-partitions";
 /// How often to check whether the ring has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Records removed in one batch.
+/// Records removed in one batch. The limit bounds the batch's memory.
 const BATCH_RECORDS: usize = 500;
 
 /// Cleans up once for each stable epoch, until shutdown.

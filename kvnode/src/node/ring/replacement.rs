@@ -21,7 +21,7 @@ use crate::runtime::clock;
 
 /// How often to look for nodes that came back without their data.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How much longer each node in line waits than the one before it.
+/// How much longer each node in line waits than the one before it. This leaves a proposer time for a few syncs.
 const PROPOSER_STAGGER: Duration = Duration::from_secs(3);
 /// Maximum number of a replaced node's hints to drop per iteration.
 const HINT_DROP_BATCH: usize = 1000;

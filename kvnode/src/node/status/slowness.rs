@@ -12,6 +12,7 @@ use protocol::id::NodeId;
 
 /// A reply that is delayed this much is late. It is just below TCP's shortest retransmission timeout.
 const LATE_REPLY: Duration = Duration::from_millis(150);
+/// A sample of the disk is bad if its syncs take at least this long.
 const SLOW_SYNC: Duration = Duration::from_millis(250);
 /// A slow peer is late at least this many times as often as the typical other one.
 const OUTLIER_FACTOR: u32 = 4;

@@ -19,7 +19,8 @@ use crate::storage::engine::engine_dir::sync_dir;
 
 /// The quarantine subdirectory of the data directory.
 const QUARANTINE_DIR: &str = "put-aside";
-/// Maximum number of quarantined stores: enough for another fault while the first is investigated.
+/// Maximum number of quarantined stores: enough for another fault while the first is investigated. The limit keeps a
+/// crash loop from filling the disk.
 const MAX_QUARANTINED_STORES: usize = 3;
 /// File extension of a quarantine note until its store has been moved.
 const PENDING: &str = "pending";

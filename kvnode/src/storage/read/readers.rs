@@ -20,6 +20,7 @@ use crate::storage::ReadError;
 use crate::storage::commit::committer::FailOnPanic;
 use crate::storage::shared::SharedStore;
 
+/// Reads return to the event loop after this many cache hits in a row. The next miss then blocks the loop once.
 const HITS_BEFORE_INLINE_READS: u32 = 4096;
 /// Faster reads are not worth a system call to find out why they took so long.
 const SLOW_READ_THRESHOLD: Duration = Duration::from_micros(50);

@@ -55,7 +55,8 @@ pub(super) fn read<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
     Some(group)
 }
 
-/// EKS opens SSH, or RDP on Windows, to everyone if a node group has a key and no source groups.
+/// EKS opens SSH, or RDP on Windows, to everyone if a node group has a key and no source groups. The EKS API reference
+/// documents this under `RemoteAccessConfig`.
 fn node_group_rule<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Option<ImplicitRule> {
     const SOURCES: &str = "source_security_group_ids";
     let port = if item.text("ami_type").is_some_and(|image| image.starts_with("WINDOWS")) { RDP } else { SSH };

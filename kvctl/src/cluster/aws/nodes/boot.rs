@@ -26,7 +26,7 @@ use crate::ui::progress::ProgressTask;
 /// Time between two reads of the boot logs. A read takes up to 20 s more, which keeps a failure's report within a
 /// minute.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// Longest wait for a new instance to serve.
+/// Longest wait for a new instance to serve. It matches the user data's own limit.
 pub(crate) const FIRST_BOOT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of boot logs quoted in an error. A common cause fails all nodes in the same way.
 const MAX_QUOTED_LOGS: usize = 3;

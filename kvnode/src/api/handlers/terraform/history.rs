@@ -22,11 +22,11 @@ use crate::node::operation::{CasCondition, ListQuery};
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
-/// Number of Terraform state versions kept besides the current one.
+/// Number of Terraform state versions kept besides the current one. The limit bounds their disk space.
 const KEPT_VERSIONS: usize = 20;
 /// Keys in a page of the listing. A restore can bring pruned versions back, so there may be more than are kept.
 const PAGE_KEYS: usize = 100;
-/// The maximum number of pages read when listing versions.
+/// The maximum number of pages read when listing versions. The limit bounds the work of a write.
 const MAX_PAGES: usize = 16;
 /// Failures after which no further number is tried. With half of the partitions down, 1 in 65 000 saves gets that far.
 const MAX_FAILED_NUMBERS: usize = 16;

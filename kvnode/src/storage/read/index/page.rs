@@ -32,7 +32,8 @@ const VISITS_PER_RANGE: usize = 16;
 const MAX_SKIPPED_EXPIRED: usize = 20_000;
 /// Microseconds for which a value must be expired before it is moved, because estimates of the time vary a little.
 pub(super) const CLOCK_MARGIN_MICROS: u64 = 1_000_000;
-/// Limits of a nonblocking page: its number of values, none of which may be chunked, and its key bytes.
+/// Limits of a nonblocking page: its number of values, none of which may be chunked, and its key bytes. Such a page is
+/// read on the event loop, where other requests wait for it.
 const MAX_NONBLOCKING_VALUES: usize = 32;
 const MAX_NONBLOCKING_KEY_BYTES: usize = 128 << 10;
 

@@ -25,6 +25,7 @@ const COMMAND: &str = "kvctl cluster up --engine terraform";
 pub(super) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
 /// The provider tags this resource and at once revokes its rules, which the policy allows only with that tag.
 const DEFAULT_GROUP_TYPE: &str = "aws_default_security_group";
+/// IAM may see a tag on an existing resource late. EC2 promises immediate effect only for tags set at creation.
 const TAG_PROPAGATION: Duration = Duration::from_secs(30);
 
 /// Terraform's plan, and the steps that kvctl takes before it.
