@@ -65,15 +65,16 @@ impl LayoutOptions {
     /// # Errors
     /// `--zones` is neither a number nor names.
     pub(crate) fn apply(&self, mut draft: LocalSpec) -> Result<LocalSpec, CommandError> {
-        let nodes = self.nodes_per_zone;
         if let Some(zones) = &self.zones {
-            let nodes = nodes.or_else(|| draft.zones.first().map(|zone| zone.nodes)).unwrap_or(1);
+            // The new zones are as large as the first old one, unless `--nodes-per-zone` overrides that below.
+            let nodes = draft.zones.first().map_or(1, |zone| zone.nodes);
             let names = parse_zone_names(zones)?;
             draft.zones = names.into_iter().map(|name| LocalZoneSpec { name, nodes }).collect();
         }
         for zone in &mut draft.zones {
-            zone.nodes = nodes.unwrap_or(zone.nodes);
+            zone.nodes = self.nodes_per_zone.unwrap_or(zone.nodes);
         }
+
         draft.replicas = self.replicas.unwrap_or(draft.replicas);
         draft.partitions = self.partitions.unwrap_or(draft.partitions);
         draft.ports.api = self.api_port.unwrap_or(draft.ports.api);

@@ -21,15 +21,18 @@ pub(crate) struct LogOptions {
 }
 
 impl LogOptions {
-    /// Whether a line passes the `--audit` filter. The daemon logs JSON, or text with the target after time and level.
+    /// Whether a line passes the `--audit` filter.
     pub(crate) fn matches(&self, line: &LogLine) -> bool {
-        let is_audit = || match serde_json::from_str::<Value>(&line.text) {
-            Ok(value) => value["target"] == audit::TARGET,
-            Err(_) => {
-                line.text.split_whitespace().nth(2).and_then(|word| word.strip_suffix(':')) == Some(audit::TARGET)
-            }
-        };
-        !self.audit || is_audit()
+        if !self.audit {
+            return true;
+        }
+        if let Ok(json) = serde_json::from_str::<Value>(&line.text) {
+            return json["target"] == audit::TARGET;
+        }
+
+        // A line in the text format reads `TIME LEVEL TARGET: MESSAGE`.
+        let target = line.text.split_whitespace().nth(2).and_then(|word| word.strip_suffix(':'));
+        target == Some(audit::TARGET)
     }
 }
 

@@ -120,7 +120,7 @@ impl TerraformOptions {
         UpOptions { tools, ..UpOptions::default() }
     }
 
-    /// Like [`Self::as_up`], for `cluster down`.
+    /// Returns the options of `cluster down --engine terraform`. The caller overrides those that its flags set.
     pub(crate) fn as_down(&self) -> DownOptions {
         DownOptions {
             tools: self.as_up().tools,
@@ -182,7 +182,7 @@ pub(crate) enum AffectedCredentials {
 }
 
 impl AffectedCredentials {
-    /// Returns the certificates of a plan, together with `others`.
+    /// Combines `others` with the certificates that `plan` issues: the nodes', and the load balancer's if there is one.
     pub(crate) fn of_plan(plan: &CertificatePlan<'_>, others: &[Self]) -> Self {
         let nodes = Self::Certificates(plan.nodes.iter().map(|planned| planned.node.clone()).collect());
         let mut affected = others.to_vec();

@@ -149,6 +149,7 @@ fn show(
             seed,
             runs,
         }),
+        // The runner has already printed each run as it finished.
         OutputMode::Jsonl => Ok(()),
         OutputMode::Table => session.ui.line(report::render(runs)),
     }

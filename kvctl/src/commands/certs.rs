@@ -65,7 +65,9 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
     match command {
         Command::Show => {
             let cluster = ClusterHandle::find(session, target)?;
-            show(session, &cluster.certificates()).inspect(|_| cluster.warn_of_conditions(session))
+            let exit = show(session, &cluster.certificates())?;
+            cluster.warn_of_conditions(session);
+            Ok(exit)
         }
         Command::Renew(renew) => renewal::run(session, target, &renew.node, renew.dry_run).await.map(|()| Exit::Ok),
         Command::RotateCa { finish, dry_run } => {

@@ -101,10 +101,11 @@ pub async fn complete(session: &Session, complete: &CompleteArgs) -> Result<Exit
 
 async fn completion_candidates(session: &Session, kind: CompletionKind) -> Result<BTreeSet<String>, CommandError> {
     let contexts = Contexts::load(&session.settings.state_dir)?;
+    let clusters_without_context = contexts.others;
     Ok(match kind {
-        CompletionKind::Context => contexts.contexts.into_keys().chain(contexts.others).collect(),
+        CompletionKind::Context => contexts.contexts.into_keys().chain(clusters_without_context).collect(),
         CompletionKind::Cluster => {
-            contexts.contexts.into_values().map(|context| context.cluster).chain(contexts.others).collect()
+            contexts.contexts.into_values().map(|context| context.cluster).chain(clusters_without_context).collect()
         }
         CompletionKind::Check => explanations().iter().map(|check| check.id.to_owned()).collect(),
         CompletionKind::Token => {
@@ -121,7 +122,9 @@ async fn completion_candidates(session: &Session, kind: CompletionKind) -> Resul
 
 /// Returns the selected cluster's nodes and their zones, from local state or else from the cluster's API.
 async fn list_nodes_with_zones(session: &Session) -> Result<Vec<(String, String)>, CommandError> {
-    if session.api_only(None)?.is_some() {
+    let named_cluster = None;
+    let is_known_only_by_api = session.api_only(named_cluster)?.is_some();
+    if is_known_only_by_api {
         let nodes = session.client(LOOKUP_TIMEOUT)?.nodes().await?;
         return Ok(nodes.into_iter().map(|node| (node.name, node.zone)).collect());
     }

@@ -34,7 +34,8 @@ pub(crate) async fn run_on(
     dashboard: &DashboardArgs,
 ) -> Result<Exit, CommandError> {
     if dashboard.prometheus {
-        return dispatch::open_prometheus(session, target, dashboard.port.unwrap_or(0)).await;
+        let any_free_port = 0;
+        return dispatch::open_prometheus(session, target, dashboard.port.unwrap_or(any_free_port)).await;
     }
     let (name, context) = target.context(session)?;
     dashboard::run(session, name, context, dashboard.port, |cluster, link| {

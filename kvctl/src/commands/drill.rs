@@ -95,7 +95,9 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
     show(session, &report, connections)?;
     Ok(match report.verdict {
         DrillVerdict::Survived => Exit::Ok,
+        // The cluster did not get back in sync before the timeout.
         DrillVerdict::Behind => Exit::TimedOut,
+        // Clients of the other nodes were affected, or an acknowledged write was lost.
         DrillVerdict::Noticed | DrillVerdict::Lost => Exit::Findings,
     })
 }
@@ -116,14 +118,15 @@ struct DrillJson<'a> {
 }
 
 fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), CommandError> {
-    let DrillResult { what, nodes, done, phases, moments, verdict, reasons, pause } = report;
-    let until_in_sync = moments.in_sync.map(|in_sync| in_sync.saturating_sub(moments.repaired).as_secs_f64());
+    let DrillResult { what: fault, nodes, done: fault_method, phases, moments: timeline, verdict, reasons, pause } =
+        report;
+    let until_in_sync = timeline.in_sync.map(|in_sync| in_sync.saturating_sub(timeline.repaired).as_secs_f64());
     if session.is_machine_readable() {
         return session.ui.json(&DrillJson {
             verdict: *verdict,
-            drill: what,
+            drill: fault,
             nodes: nodes.iter().map(ToString::to_string).collect(),
-            done,
+            done: fault_method,
             reasons,
             seconds_until_in_sync: until_in_sync,
             clients,
@@ -137,15 +140,15 @@ fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), C
         true => "clients of the other nodes were not affected".to_owned(),
         false => reasons.join("; "),
     };
-    session.ui.line(format!("{}  {what}: {why}", session.ui.paint(tone, verdict.word())))?;
+    session.ui.line(format!("{}  {fault}: {why}", session.ui.paint(tone, verdict.word())))?;
 
-    let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(row);
+    let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(phase_row);
     let headings = ["", "requests", "failed at affected nodes", "failed elsewhere", "p99 ms", "longest stall ms"];
     session.ui.line(pause.as_ref().map_or_else(|| draw_table(headings, &rows), pause_table))?;
 
     let in_sync =
         until_in_sync.map_or("not back in sync yet".to_owned(), |seconds| format!("back in sync after {seconds:.1} s"));
-    session.ui.line(format!("{done}; {in_sync}"))
+    session.ui.line(format!("{fault_method}; {in_sync}"))
 }
 
 fn pause_table(PauseReport { bound_millis, kinds, counters }: &PauseReport) -> String {
@@ -163,14 +166,18 @@ fn pause_table(PauseReport { bound_millis, kinds, counters }: &PauseReport) -> S
     )
 }
 
-fn row((when, phase): (&str, &PhaseStats)) -> [String; 6] {
+/// Returns the table row for the phase before, during or after the fault.
+fn phase_row((label, phase): (&str, &PhaseStats)) -> [String; 6] {
+    let failed_at_affected_nodes: usize = phase.failed_at_hit.values().sum();
+    let failed_elsewhere: usize = phase.failed_elsewhere.values().sum();
+    let longest_stall_millis = phase.silence_millis;
     [
-        when.to_owned(),
+        label.to_owned(),
         phase.requests.to_string(),
-        phase.failed_at_hit.values().sum::<usize>().to_string(),
-        phase.failed_elsewhere.values().sum::<usize>().to_string(),
+        failed_at_affected_nodes.to_string(),
+        failed_elsewhere.to_string(),
         format!("{:.1}", phase.p99_millis),
-        format!("{:.0}", phase.silence_millis),
+        format!("{longest_stall_millis:.0}"),
     ]
 }
 

@@ -58,6 +58,7 @@ fn list_checks(session: &Session, checks: &[Explanation]) -> Result<(), CommandE
             };
             let rows: Vec<[String; 4]> = checks.iter().map(row).collect();
             let headings = ["id", "severity", "topic", "what it checks"];
+            // These are indexes into `headings`: a narrow terminal drops the topic first, and then the severity.
             let columns_by_priority = [0, 3, 1, 2];
             session.ui.line(draw_ranked_table(headings, columns_by_priority, &rows))
         }

@@ -45,28 +45,33 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Hos
             .hint("name the hosts of each zone in cluster.yaml"));
     }
 
-    let hosts = match request.specification() {
+    let specified = match request.specification() {
         Some(Specification::Hosts(hosts)) => (**hosts).clone(),
         _ => load_saved(session, request)?,
     };
-    let draft = apply_layout(layout, hosts.draft().clone());
+    let draft = apply_layout(layout, specified.draft().clone());
     let parse =
-        |draft| Hosts::parse_with(draft, hosts.setup().clone()).map_err(|problems| invalid_spec_error(&problems));
-    let hosts = parse(draft.clone())?;
+        |draft| Hosts::parse_with(draft, specified.setup().clone()).map_err(|problems| invalid_spec_error(&problems));
+    let requested = parse(draft.clone())?;
 
-    session.ui.caller.set_cluster(hosts.cluster().as_str());
-    let dir = cluster_state::cluster_dir(&session.settings.state_dir, hosts.cluster());
+    session.ui.caller.set_cluster(requested.cluster().as_str());
+    let dir = cluster_state::cluster_dir(&session.settings.state_dir, requested.cluster());
     let state = HostsState::load(&dir)?;
+    let no_saved_logins = None;
     if !state.formed {
-        let hosts = logins::complete(session, &hosts, None)?;
+        let hosts = logins::complete(session, &requested, no_saved_logins)?;
         return Ok(HostsTarget { dir, state, desired: hosts.clone(), hosts });
     }
 
-    let formed = logins::complete(session, &read(&cluster_state::specification_file(&dir))?, None)?;
-    let desired = logins::complete(session, &parse(draft.after(&formed))?, Some(&formed))?;
-    refuse_immutable_changes(&formed, &desired)?;
-    let leaving = formed.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
-    let hosts = desired.with_hosts_of(&formed, leaving).map_err(|problems| invalid_spec_error(&problems))?;
+    // Hosts that are already in the cluster keep their node names and SSH logins, unless the request sets them.
+    let saved = read(&cluster_state::specification_file(&dir))?;
+    let current = logins::complete(session, &saved, no_saved_logins)?;
+    let with_current_names = parse(draft.after(&current))?;
+    let desired = logins::complete(session, &with_current_names, Some(&current))?;
+    refuse_immutable_changes(&current, &desired)?;
+
+    let leaving = current.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
+    let hosts = desired.with_hosts_of(&current, leaving).map_err(|problems| invalid_spec_error(&problems))?;
     Ok(HostsTarget { dir, state, hosts, desired })
 }
 
@@ -85,6 +90,8 @@ fn load_saved(session: &Session, request: &ClusterRequest) -> Result<Hosts, Comm
     session.ui.caller.set_cluster(&request.label);
     let name = request.cluster_name()?;
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, &name);
+
+    // The target file exists only while an `up` is unfinished. It takes precedence, so that the change resumes.
     let paths = [cluster_state::target_spec_file(&dir), cluster_state::specification_file(&dir)];
     if let Some(path) = paths.iter().find(|path| path.exists()) {
         return read(path);

@@ -40,6 +40,7 @@ use crate::ui::progress::ProgressDisplay;
 
 /// How long the nodes get to serve requests while a host is absent. Without a quorum they never do.
 const DEGRADED_TIMEOUT: Duration = Duration::from_secs(30);
+const UNCHANGED_HINT: &str = "nothing was changed";
 
 pub(super) struct HostsUpOptions<'a> {
     pub(super) request: &'a ClusterRequest,
@@ -64,6 +65,8 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let change = observe_all(session, &target, &ssh, options).await?;
     let reached = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
+
+    // The steps below query the nodes, some of which may be reachable only through an SSH tunnel.
     access::open(session, &target).await?;
     if target.state.formed {
         credentials::warn_of_other_tokens(session, &target).await;
@@ -72,20 +75,21 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let resize_plan = change.preview_resize(target.state.formed).await;
     resize_plan.show_and_confirm(session, target.name().as_str())?;
 
-    // `make_secrets` overwrites the saved specification, so the comparison must come first.
+    // `save_state_and_secrets` overwrites the saved specification, so the comparison must come first.
     if target.state.formed {
         warn_if_api_certificate_toggled(session, &target);
     }
 
     store_binary(session, &mut target, options.binary)?;
-    make_secrets(&target)?;
+    save_state_and_secrets(&target)?;
     certificates::renew_due(session, &target.dir, target.hosts.topology())?;
 
     let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
     let run =
         HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, deadline, timeout: options.timeout };
     if !change.absent.is_empty() {
-        return Err(run.start_reachable_nodes(&target).await?);
+        let absent_hosts_error = run.start_reachable_nodes(&target).await?;
+        return Err(absent_hosts_error);
     }
 
     let was_formed = target.state.formed;
@@ -123,7 +127,8 @@ async fn observe_all(
 
     let (change, staying) = HostChange::begin(target, observations)?;
     let managed = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
-    task.done(&format!("{} reached", target.hosts.hosts().len() - change.lost.len() - change.absent.all().len()));
+    let unreached = change.lost.len() + change.absent.all().len();
+    task.done(&format!("{} reached", target.hosts.hosts().len() - unreached));
 
     let binary = select_binary(session, target, options.binary)?;
     observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
@@ -164,6 +169,7 @@ fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path
         }
     }
 
+    // A formed cluster whose stored copy is missing may get it back, but only from an identical binary.
     let binary = launch::find_binary(given, &session.settings.search_path)?;
     let digest = cluster_state::store_binary(&target.dir, &binary)?;
     let previous_digest = target.state.program.replace(digest.clone());
@@ -174,7 +180,7 @@ fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path
     Ok(())
 }
 
-fn make_secrets(target: &HostsTarget) -> Result<(), CommandError> {
+fn save_state_and_secrets(target: &HostsTarget) -> Result<(), CommandError> {
     // Save the desired hosts first, so that an interrupted run resumes towards them.
     if target.state.formed {
         cluster_state::save_target_spec(&target.dir, &target.desired)?;
@@ -199,7 +205,7 @@ struct HostsUpRun<'a> {
 impl HostsUpRun<'_> {
     /// Brings all hosts to their desired state. Returns whether Ansible changed anything.
     async fn apply(&self, target: &mut HostsTarget) -> Result<bool, CommandError> {
-        let workspace = self.workspace(target, &target.hosts, "nothing was changed")?;
+        let workspace = self.workspace(target, &target.hosts, UNCHANGED_HINT)?;
         let mut changed = self.set_up(&workspace, self.change.queryable.hosts()).await?.changed();
 
         let progress = self.session.ui.progress();
@@ -222,11 +228,13 @@ impl HostsUpRun<'_> {
         Ok(changed)
     }
 
-    /// Sets up and starts the nodes of the hosts that are there. Returns the error that reports the absent ones.
+    /// Sets up and starts the nodes of the reachable hosts. `up` must still fail while hosts are absent, so `Ok` holds
+    /// the error that reports them. `Err` means that the reachable nodes could not be started either.
     async fn start_reachable_nodes(&self, target: &HostsTarget) -> Result<CommandError, CommandError> {
         let HostChange { absent, queryable, .. } = self.change;
         let reached = absent.exclude_from(queryable.hosts());
-        self.set_up(&self.workspace(target, &target.hosts, "nothing was changed")?, &reached).await?;
+        let workspace = self.workspace(target, &target.hosts, UNCHANGED_HINT)?;
+        self.set_up(&workspace, &reached).await?;
         access::require_apis(self.session, self.ssh, queryable, &reached, &self.inspections).await?;
 
         let service = if self.probe_ring_members(target, &reached).await? {
@@ -245,18 +253,21 @@ impl HostsUpRun<'_> {
 
     /// Returns whether a write and a read succeed through each ring member among the `reached` hosts.
     async fn probe_ring_members(&self, target: &HostsTarget, reached: &[Host]) -> Result<bool, CommandError> {
-        // A host that is still to join has no part in serving.
         let all_clients = NodeClients::new(&target.dir, self.change.queryable.topology())?;
         let mut members = Vec::new();
         for host in reached {
             let Some(client) = all_clients.of(&host.node.name) else { continue };
-            if !client.cluster().await.is_ok_and(|view| is_outside_ring(&view.nodes, host)) {
+            // A node that has yet to join serves no requests. One that does not respond may be a member, so it is
+            // probed.
+            let has_yet_to_join = client.cluster().await.is_ok_and(|view| is_outside_ring(&view.nodes, host));
+            if !has_yet_to_join {
                 members.push((host.node.name.clone(), client.clone()));
             }
         }
 
         let task = self.session.ui.progress().task("probe");
-        let deadline = UpDeadline::new(clock::monotonic_now(), None, DEGRADED_TIMEOUT);
+        let explicit_timeout = None;
+        let deadline = UpDeadline::new(clock::monotonic_now(), explicit_timeout, DEGRADED_TIMEOUT);
         let has_members = !members.is_empty();
         let serves = has_members && deadline.wait_remote(&task).probe(&members.into_iter().collect()).await.is_ok();
         if serves {
@@ -314,6 +325,7 @@ impl HostsUpRun<'_> {
             self.await_membership(progress, &clients).await?;
             startup.replace_lost_ring(self.session, dir, &clients).await?;
             resizer.converge().await?;
+            // Moving data may have taken long, so the default timeout starts again for the remaining steps.
             self.deadline.renew(clock::monotonic_now());
         }
 
@@ -368,8 +380,8 @@ fn print_report(
         session.ui.note(format!("{} still run the old binary; to switch: kvctl rolling-restart", stale.join(", ")));
     }
     if session.is_machine_readable() {
-        let node = |node| UpNodeReport::new(node, None);
-        let nodes = target.hosts.topology().nodes().iter().map(node).collect();
+        let local_pid = None;
+        let nodes = target.hosts.topology().nodes().iter().map(|node| UpNodeReport::new(node, local_pid)).collect();
         session.ui.json(&UpReport::new(context, changed, began, nodes))?;
         return Ok(Exit::Ok);
     }

@@ -77,10 +77,13 @@ impl<'a> KubernetesApi<'a> {
         Ok(list["items"].as_array().cloned().unwrap_or_default())
     }
 
+    /// Reads a Secret, if it exists. Values that are not text are left out.
     pub(super) async fn find_secret(&self, name: &str) -> Result<Option<Secret>, CommandError> {
         let Some(secret) = self.send(Method::GET, &format!("secrets/{name}"), None).await? else { return Ok(None) };
         let decode = |(key, value): (&String, &Value)| {
-            Some((key.clone(), String::from_utf8(STANDARD.decode(value.as_str()?).ok()?).ok()?))
+            let bytes = STANDARD.decode(value.as_str()?).ok()?;
+            let text = String::from_utf8(bytes).ok()?;
+            Some((key.clone(), text))
         };
         let data = secret["data"].as_object().into_iter().flatten().filter_map(decode).collect();
         Ok(Some(Secret { name: name.to_owned(), data }))
@@ -116,8 +119,10 @@ impl<'a> KubernetesApi<'a> {
         Ok(())
     }
 
-    /// Fails if an object has an invalid field. Kubernetes validates a new object before it notices that the name is taken.
-    /// Quotas and admission policies do not count, because they may treat Helm's update differently from this dry run.
+    /// Fails if an object has an invalid field, which a dry run of its creation shows. That works for an existing
+    /// object too, because Kubernetes validates the fields before it notices that the name is taken.
+    ///
+    /// Other refusals are ignored: quotas and admission policies may treat Helm's update differently from this dry run.
     pub(super) async fn validate(&self, resource: &str, object: &Value) -> Result<(), CommandError> {
         let path = format!("{resource}?dryRun=All");
         let Reply { status, document } = self.exchange(&Method::POST, &path, Some(object)).await?;

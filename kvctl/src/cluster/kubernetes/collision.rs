@@ -60,7 +60,8 @@ fn find_collision(manifest: &str, namespace: &str) -> Option<String> {
 
         let description = format!("{kind} {name}");
         let is_ours = metadata["labels"]["app.kubernetes.io/name"] == "kvstore";
-        if is_ours_by_object.insert(description.clone(), is_ours).is_some_and(|was_ours| was_ours || is_ours) {
+        let Some(duplicate_is_ours) = is_ours_by_object.insert(description.clone(), is_ours) else { continue };
+        if is_ours || duplicate_is_ours {
             return Some(description);
         }
     }

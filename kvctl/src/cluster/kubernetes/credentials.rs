@@ -27,22 +27,34 @@ pub(super) async fn ensure(api: &KubernetesApi<'_>, formed: bool) -> Result<(), 
 
     generate_tokens(api).await?;
     let mut tokens = TokenSecrets::read(api).await;
-    // A parent chart creates or corrects its Secrets only after this Job. The rollout Job then checks them.
-    if api.release.dependency.is_none() {
-        api.secret(&gossip.secret).await?.text("keyring")?;
+    // The keyring and the tokens must be usable by now, except in a subchart: its parent creates or corrects the
+    // Secrets only after this Job, so the rollout Job checks them.
+    let is_subchart = api.release.dependency.is_some();
+    if !is_subchart {
+        require_keyring(api).await?;
         if let Some(problem) = tokens.problem.take() {
             return Err(problem);
         }
     }
 
-    // Bad limits must fail before the certificate is replaced.
-    token_file::next_entries(&api.release.tokens, &tokens, &[], 0)?;
+    // A trial run of the token file rejects invalid token settings before the certificate is replaced.
+    let no_stored_entries = &[];
+    let any_time = 0;
+    token_file::next_entries(&api.release.tokens, &tokens, no_stored_entries, any_time)?;
+
     if api.release.tls.generate {
         ensure_certificate(api, formed).await?;
     }
     TokenFileWriter::default().update(api, &tokens).await
 }
 
+/// Fails unless the gossip Secret exists and holds a keyring.
+pub(super) async fn require_keyring(api: &KubernetesApi<'_>) -> Result<(), CommandError> {
+    api.secret(&api.release.gossip.secret).await?.text("keyring")?;
+    Ok(())
+}
+
+/// Refuses to create a missing Secret anew once the cluster is `formed`.
 /// A node that restarted with a new CA or gossip key would be cut off from the others.
 fn refuse_replacement(release: &Release, secret: &str, formed: bool) -> Result<(), CommandError> {
     if !formed {
@@ -55,6 +67,8 @@ fn refuse_replacement(release: &Release, secret: &str, formed: bool) -> Result<(
     )))
 }
 
+/// Creates the CA if it is missing, and issues the nodes' certificate unless the existing one is still current.
+/// `formed` means that a cluster already depends on the CA.
 async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(), CommandError> {
     let Release { ca_secret, hosts, tls, .. } = api.release;
     let unusable = |error: certificates::Error| {
@@ -71,6 +85,7 @@ async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(),
     let ca = api.secret(ca_secret).await?;
     let bundle = ca.text("tls.crt")?;
     let key = ca.text("tls.key")?;
+    // This fingerprint is stored with the certificate, so that a later run notices a changed CA or host name.
     let inputs = fingerprint(&format!("{bundle}{key}{}", hosts.join(",")));
     if api.find_secret(&tls.secret).await?.is_some_and(|secret| is_current(&secret, &inputs)) {
         return Ok(());

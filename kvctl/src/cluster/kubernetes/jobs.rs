@@ -37,6 +37,7 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     let mut cancels_growth = false;
     repeat(session, release, async || {
         let previous = record::load(&api).await?;
+        // The flag must survive a retry, which may read a record that this Job has already overwritten.
         cancels_growth |= steps::cancels_growth(release, &previous);
         preflight::check(session, &api, &previous).await?;
         credentials::ensure(&api, previous.ring.is_some()).await?;
@@ -45,7 +46,8 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     .await?;
 
     if cancels_growth {
-        // The old Job checks the record before each ring change, but may just have passed that check.
+        // The previous revision's Job may be adding nodes that this revision omits. It stops when it reads the new
+        // record, but may already have sent a ring change.
         session.ui.note("waiting: the previous revision may still be adding nodes");
         clock::sleep(RING_CHANGE_TIMEOUT).await;
     }
@@ -68,9 +70,14 @@ async fn shrink(executor: &mut StepExecutor<'_>) -> Result<Outcome, CommandError
     // cert-manager or a parent chart may create these Secrets after this Job, which needs them only to remove nodes.
     let can_connect = api.has_secret_key(&release.tls.secret, "ca.crt").await?
         && api.has_secret_key(&release.admin_secret, "token").await?;
-    if !can_connect && record::load(api).await?.ring.is_none_or(|ring| ring.nodes.is_subset(&release.nodes)) {
-        return Ok(Outcome::Done);
+    if !can_connect {
+        let recorded_ring = record::load(api).await?.ring;
+        let keeps_all_nodes = recorded_ring.is_none_or(|ring| ring.nodes.is_subset(&release.nodes));
+        if keeps_all_nodes {
+            return Ok(Outcome::Done);
+        }
     }
+
     let nodes = NodeConnector::load(api).await?;
     let observed = observe::observe(api, &nodes).await?;
     executor.execute(steps::next_shrink_step(release, &observed)?, &nodes, &observed).await
@@ -82,13 +89,16 @@ pub(crate) async fn roll_out(session: &Session, release: &Release) -> Result<(),
     let mut executor = StepExecutor::new(&api);
     let mut token_file = TokenFileWriter::default();
     repeat(session, release, async || {
-        // The prepare Job may still be running under `kubectl apply`, and only it can create the token file.
+        // This read fails, and is retried, until the prepare Job has created the token file. Under `kubectl apply`,
+        // both Jobs run at the same time.
         api.secret(&release.token_file_secret).await?;
+        // The Jobs of a chart without a reconciler (0.4.0) lack the permissions to update the file.
         if release.has_reconciler {
             token_file.refresh(&api).await?;
         }
-        // An evicted pod would not start again without it.
-        api.secret(&release.gossip.secret).await?.text("keyring")?;
+        // An evicted pod would not start again without the keyring.
+        credentials::require_keyring(&api).await?;
+
         let nodes = NodeConnector::load(&api).await?;
         let observed = observe::observe(&api, &nodes).await?;
         match steps::next_rollout_step(release, &observed)? {
@@ -143,13 +153,13 @@ pub(super) fn describe_failure(error: &CommandError) -> String {
 pub(super) struct StepExecutor<'a> {
     api: &'a KubernetesApi<'a>,
     /// Since when an eviction has been safe without interruption.
-    safe_since: Option<Instant>,
+    eviction_safe_since: Option<Instant>,
     has_changed_ring: bool,
 }
 
 impl<'a> StepExecutor<'a> {
     pub(super) fn new(api: &'a KubernetesApi<'a>) -> Self {
-        Self { api, safe_since: None, has_changed_ring: false }
+        Self { api, eviction_safe_since: None, has_changed_ring: false }
     }
 
     pub(super) async fn execute(
@@ -159,8 +169,9 @@ impl<'a> StepExecutor<'a> {
         observed: &ObservedRelease,
     ) -> Result<Outcome, CommandError> {
         let release = self.api.release;
+        // An eviction must be safe for the whole soak time without a break, so any other step restarts that time.
         if !matches!(step, Step::Evict(_)) {
-            self.safe_since = None;
+            self.eviction_safe_since = None;
         }
 
         let line = match step {
@@ -181,7 +192,8 @@ impl<'a> StepExecutor<'a> {
             }
             Step::ForgetRing => {
                 record::forget_ring(self.api).await?;
-                format!("an empty cluster replaces cluster {}", release.start_empty)
+                let lost_cluster_id = &release.start_empty;
+                format!("an empty cluster replaces cluster {lost_cluster_id}")
             }
             Step::ChangeRing { add, remove } => {
                 let accept_risk = release.accept_zone_outage;
@@ -197,9 +209,11 @@ impl<'a> StepExecutor<'a> {
         Ok(Outcome::Advanced(line))
     }
 
+    /// Evicts `pod` once that has been safe for the whole soak time.
     async fn evict(&mut self, pod: &ObservedPod) -> Result<Outcome, CommandError> {
         let soak = self.api.release.soak_seconds;
-        if self.safe_since.get_or_insert_with(clock::monotonic_now).elapsed().as_secs() < soak {
+        let safe_since = *self.eviction_safe_since.get_or_insert_with(clock::monotonic_now);
+        if safe_since.elapsed().as_secs() < soak {
             return Ok(Outcome::Waiting(format!("the peers of {} must stay healthy for {soak} s", pod.name)));
         }
         let eviction = json!({
@@ -220,7 +234,8 @@ impl<'a> StepExecutor<'a> {
         observed: &ObservedRelease,
     ) -> Result<String, CommandError> {
         let (pod, ring) = observed.newest_ring().ok_or_else(|| CommandError::failed("no node reports the ring"))?;
-        // `steps` waits while a rebalance runs, so an unfinished change after this Job's own was aborted.
+        // This step is never chosen while a rebalance runs. If the change that this Job started is still unfinished
+        // here, someone must have aborted it.
         if self.has_changed_ring && ring.change.is_some() {
             return Err(CommandError::new(Exit::Refused, "an operator aborted the rebalance")
                 .hint("repeat helm upgrade to resume it, or run helm rollback"));
@@ -230,7 +245,8 @@ impl<'a> StepExecutor<'a> {
         let request = RingChangeRequest { epoch: Some(ring.epoch), ..request };
         let preview = client.change_ring(&RingChangeRequest { dry_run: true, ..request.clone() }).await;
         let preview = preview.map_err(|error| retryable(&error))?;
-        let obstacles = receivers::find_obstacles(&preview, &client.health().await.map_err(|error| retryable(&error))?);
+        let health = client.health().await.map_err(|error| retryable(&error))?;
+        let obstacles = receivers::find_obstacles(&preview, &health);
         if !obstacles.is_empty() {
             return Err(CommandError::failed(receivers::describe(&obstacles)));
         }

@@ -81,10 +81,13 @@ impl NodeConnector {
         let endpoints = vec![format!("https://{host}:{}", self.port)];
         let client = Client::new(&Config { endpoints, timeout, names: vec![(host, ip)], ..self.config.clone() })
             .map_err(|error| CommandError::usage("cannot use ca.crt or the admin token").because(&error))?;
-        Ok(client.each_endpoint().pop().unwrap_or(client))
+
+        // The Jobs retry by themselves, so they use the client from `each_endpoint`, which makes one attempt per call.
+        let single_attempt_client = client.each_endpoint().pop();
+        Ok(single_attempt_client.unwrap_or(client))
     }
 
-    async fn fetch_ring(&self, pod: &mut ObservedPod) -> Result<(), CommandError> {
+    async fn fill_in_ring(&self, pod: &mut ObservedPod) -> Result<(), CommandError> {
         match self.client(pod, QUERY_TIMEOUT)?.ring().await {
             Ok(ring) => pod.ring = Some(ring),
             Err(error) => pod.problem = Some(error.to_string()),
@@ -99,15 +102,17 @@ pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> R
     let is_reconciled = sets.iter().all(|set| set["status"]["observedGeneration"] == set["metadata"]["generation"]);
     let mut pods = list_pods(api, &sets).await?;
     let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
-    join_all(running.map(|pod| nodes.fetch_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
+    join_all(running.map(|pod| nodes.fill_in_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
 
-    // Nodes that were asked just before the reconciler formed and recorded their ring would seem to have lost it.
+    // The reconciler may have formed and recorded the ring after the nodes were asked. Their answers would then look
+    // like a lost ring, so the caller must observe again.
     if record != record::load(api).await? {
         return Err(CommandError::failed(format!("the ConfigMap {} has just changed", api.release.record)));
     }
 
     let mut observed = ObservedRelease { record, pods, is_reconciled, conditions: None, is_copying: false };
     if let Some((pod, _)) = observed.newest_ring() {
+        // If the query fails, `conditions` stays `None`, which means that the cluster's health is unknown.
         let health = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok();
         observed.is_copying = health.iter().flat_map(|health| &health.transfers).any(|transfer| !transfer.stalled);
         observed.conditions = health.map(|health| health.conditions);
@@ -134,28 +139,32 @@ fn find_by<'a>(list: &'a Value, key: &str, value: &str) -> &'a Value {
     list.as_array().into_iter().flatten().find(|item| item[key] == value).unwrap_or(&Value::Null)
 }
 
-fn parse_pod(pod: &Value, sets: &[Value]) -> ObservedPod {
+fn parse_pod(pod: &Value, stateful_sets: &[Value]) -> ObservedPod {
     let metadata = &pod["metadata"];
     let status = &pod["status"];
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let condition = |kind| find_by(&status["conditions"], "type", kind);
-    let state = &find_by(&status["containerStatuses"], "name", "kvnode")["state"];
-    let owner = &find_by(&metadata["ownerReferences"], "kind", "StatefulSet")["uid"];
+    let container_state = &find_by(&status["containerStatuses"], "name", "kvnode")["state"];
+
+    let owner_uid = &find_by(&metadata["ownerReferences"], "kind", "StatefulSet")["uid"];
     let revision = &metadata["labels"]["controller-revision-hash"];
+    let is_outdated = stateful_sets
+        .iter()
+        .filter(|set| set["metadata"]["uid"] == *owner_uid)
+        .any(|owner| owner["status"]["updateRevision"] != *revision);
     let is_terminating = !metadata["deletionTimestamp"].is_null();
+
     ObservedPod {
         name: text(&metadata["name"]).unwrap_or_default(),
         uid: text(&metadata["uid"]).unwrap_or_default(),
         resource_version: text(&metadata["resourceVersion"]).unwrap_or_default(),
         ip: status["podIP"].as_str().and_then(|ip| ip.parse().ok()),
-        is_running: !state["running"].is_null(),
+        is_running: !container_state["running"].is_null(),
         is_ready: condition("Ready")["status"] == "True" && !is_terminating,
         is_terminating,
-        is_outdated: sets
-            .iter()
-            .any(|set| set["metadata"]["uid"] == *owner && set["status"]["updateRevision"] != *revision),
+        is_outdated,
         ring: None,
-        problem: text(&state["waiting"]["reason"]).or_else(|| text(&condition("PodScheduled")["message"])),
+        problem: text(&container_state["waiting"]["reason"]).or_else(|| text(&condition("PodScheduled")["message"])),
     }
 }
 
@@ -167,7 +176,8 @@ pub(super) async fn find_stale_credentials(
 ) -> Result<Option<String>, CommandError> {
     let release = api.release;
     let tls = api.secret(&release.tls.secret).await?;
-    let tokens = Tokens::parse(api.secret(&release.token_file_secret).await?.text("tokens")?).unwrap_or_default();
+    let token_file = api.secret(&release.token_file_secret).await?;
+    let tokens = Tokens::parse(token_file.text("tokens")?).unwrap_or_default();
     let expected = [
         (CA, fingerprint(tls.text("ca.crt")?)),
         (CERTIFICATE, fingerprint(tls.text("tls.crt")?)),
@@ -176,6 +186,8 @@ pub(super) async fn find_stale_credentials(
     ];
 
     for pod in pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
+        // A node's metrics list the fingerprints of the files that it has loaded. One that does not respond counts as
+        // stale.
         let metrics = nodes.client(pod, QUERY_TIMEOUT)?.metrics().await.unwrap_or_default();
         let stale = expected.iter().find(|(file, digest)| loaded_fingerprint(&metrics, file) != Some(digest.as_str()));
         if let Some((file, _)) = stale {

@@ -24,9 +24,10 @@ pub(super) async fn check(
             format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
         steps::check_values(release, ring).map_err(|error| error.hint(afresh))?;
     } else {
-        let pods = observe::list_pods(api, &[]).await?;
+        let no_stateful_sets = &[];
+        let pods = observe::list_pods(api, no_stateful_sets).await?;
         steps::check_first_installation(release, &pods)?;
-        // A store that has pods can no longer take another name.
+        // The remedy for a name collision is to rename the store, which is possible only before it has pods.
         if pods.is_empty() {
             collision::check(session, api).await?;
         }
@@ -44,8 +45,10 @@ pub(super) async fn check(
 
 /// Refuses a change of the claim template in any of the existing StatefulSets `sets` that the revision keeps.
 pub(super) fn check_volumes(release: &Release, sets: &[Value]) -> Result<(), CommandError> {
-    let Some(wanted) = release.objects.get("statefulsets").and_then(|sets| sets.first()) else { return Ok(()) };
-    let wanted = ClaimTemplate::of(wanted);
+    // The chart passes one of the revision's StatefulSets, which stands for all of them.
+    let Some(new_set) = release.objects.get("statefulsets").and_then(|objects| objects.first()) else { return Ok(()) };
+    let wanted = ClaimTemplate::of(new_set);
+
     // The revision keeps a StatefulSet if its first pod is still a desired node.
     let kept = sets.iter().filter(|set| release.nodes.contains(&format!("{}-0", name_of(set))));
     let changed: Vec<&Value> = kept.filter(|set| !ClaimTemplate::of(set).matches(&wanted)).collect();
@@ -87,12 +90,16 @@ impl<'a> ClaimTemplate<'a> {
 /// Returns a quantity in thousandths. Kubernetes rewrites `1.5Gi` as `1536Mi`, and `1.1Gi` as `1181116006400m`.
 fn parse_quantity(text: &str) -> Option<u128> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let power_among = |units: &[&str]| u32::try_from(units.iter().position(|known| *known == unit)?).ok();
-    let thousandths_per_unit = match power_among(&["", "Ki", "Mi", "Gi", "Ti", "Pi"]) {
-        Some(power) => 1000 * 1024u128.pow(power),
-        None => 1000u128.pow(power_among(&["m", "", "k", "M", "G", "T", "P"])?),
+    // In both lists, a unit's position is its exponent. The decimal list starts at "m", which is one thousandth.
+    let binary_units = ["", "Ki", "Mi", "Gi", "Ti", "Pi"];
+    let decimal_units = ["m", "", "k", "M", "G", "T", "P"];
+    let exponent_in = |units: &[&str]| u32::try_from(units.iter().position(|known| *known == unit)?).ok();
+    let thousandths_per_unit = match exponent_in(&binary_units) {
+        Some(exponent) => 1000 * 1024u128.pow(exponent),
+        None => 1000u128.pow(exponent_in(&decimal_units)?),
     };
 
+    // The arithmetic stays in integers to be exact: 1.5 is read as 15, and the product is divided by 10.
     let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: u128 = format!("{integer}{fraction}").parse().ok()?;
     let decimal_places = u32::try_from(fraction.len()).ok()?;

@@ -27,18 +27,22 @@ pub(crate) async fn run(session: &Session, release: &Release) -> Result<(), Comm
     Ok(())
 }
 
+/// Keeps the token file in step with the tokens' Secrets, and makes the kubelets deliver it promptly.
 async fn follow_tokens(session: &Session, api: &KubernetesApi<'_>) {
     let mut writer = TokenFileWriter::default();
-    let mut announced = None;
+    let mut annotated_fingerprint = None;
     repeat_until_done(session, async || {
-        let delivered = writer.written.as_deref().map(token_fingerprint);
+        let previous_fingerprint = writer.written.as_deref().map(token_fingerprint);
         let refreshed = writer.refresh(api).await;
-        // A kubelet updates a pod's files when the pod changes, and otherwise about once a minute. The annotation is one
-        // iteration behind the Secret, so that the kubelet's cache already has that.
-        if announced != delivered {
-            api.patch_node_pods(json!({"annotations": {"kvstore/tokens": delivered}})).await?;
-            announced = delivered;
+
+        // Changing a pod's annotation makes the kubelet update its files at once, instead of within about a minute. The
+        // annotation follows one iteration after the write, so that the kubelet's cache has the new Secret by then.
+        if annotated_fingerprint != previous_fingerprint {
+            api.patch_node_pods(json!({"annotations": {"kvstore/tokens": previous_fingerprint}})).await?;
+            annotated_fingerprint = previous_fingerprint;
         }
+
+        // The error is returned only now, so that one unusable Secret does not delay the other tokens.
         refreshed?;
         let current = token_fingerprint(writer.written.as_deref().unwrap_or_default());
         Ok(Outcome::Advanced(format!("the token file {current} matches the Secrets")))
@@ -46,9 +50,11 @@ async fn follow_tokens(session: &Session, api: &KubernetesApi<'_>) {
     .await;
 }
 
-/// Ends once the cluster serves. In a later outage, it could give healthy pods the template of a failed upgrade.
+/// Takes one step towards starting the cluster, and is done for good once the cluster serves. If it acted in a later
+/// outage, it could recreate healthy pods from the template of a failed upgrade.
 async fn start_cluster(api: &KubernetesApi<'_>) -> Result<Outcome, CommandError> {
-    let is_serving = observe::list_pods(api, &[]).await?.iter().any(|pod| pod.is_ready);
+    let no_stateful_sets = &[];
+    let is_serving = observe::list_pods(api, no_stateful_sets).await?.iter().any(|pod| pod.is_ready);
     if is_serving && record::load(api).await?.ring.is_some() {
         return Ok(Outcome::Done);
     }

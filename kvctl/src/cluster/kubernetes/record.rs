@@ -44,6 +44,7 @@ impl From<&RingDocument> for RecordedRing {
 pub(super) async fn load(api: &KubernetesApi<'_>) -> Result<ReleaseRecord, CommandError> {
     let name = &api.release.record;
     let map = api.send(Method::GET, &format!("configmaps/{name}"), None).await?.unwrap_or_default();
+    // A missing ConfigMap or key is read as the JSON `null`, which parses as `None`.
     let text = |key: &str| map["data"][key].as_str().unwrap_or("null");
     let malformed = |error: serde_json::Error| {
         CommandError::usage(format!("the ConfigMap {name} is malformed"))

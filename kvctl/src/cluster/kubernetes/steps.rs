@@ -59,7 +59,8 @@ pub(super) fn check_values(release: &Release, ring: &RecordedRing) -> Result<(),
     Ok(())
 }
 
-/// Checks the name of a store without a record. A renamed one would replace its running cluster with an empty one.
+/// Refuses what looks like a first installation while a pod outside the desired nodes is serving. The store was then
+/// probably renamed, and the revision would replace its running cluster with an empty one.
 pub(super) fn check_first_installation(release: &Release, pods: &[ObservedPod]) -> Result<(), CommandError> {
     let Some(pod) = pods.iter().find(|pod| pod.is_ready && !release.nodes.contains(&pod.name)) else { return Ok(()) };
     Err(refusal(format!(
@@ -102,10 +103,12 @@ pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRele
         return Ok(transfer_step(observed, ring).unwrap_or(Step::ChangeRing { add: Vec::new(), remove }));
     }
 
-    // A removed pod that is still ready would count towards the smaller budget.
+    // Every ready pod must have caught up with the removal. A removed pod that is still ready would count towards the
+    // revision's smaller disruption budget.
+    let is_removed = |name: &String| !release.nodes.contains(name);
     let lags = |pod: &&ObservedPod| {
-        let mut members = pod.ring.iter().flat_map(|ring| &ring.nodes).map(|node| &node.name).chain([&pod.name]);
-        pod.is_ready && members.any(|name| !release.nodes.contains(name))
+        let has_removed_member = pod.ring.iter().flat_map(|ring| &ring.nodes).any(|node| is_removed(&node.name));
+        pod.is_ready && (has_removed_member || is_removed(&pod.name))
     };
     let lagging = observed.pods.iter().find(lags);
     Ok(lagging.map_or(Step::Done, |pod| Step::Wait(format!("{} has not finished the removal of nodes", pod.name))))
@@ -145,7 +148,9 @@ pub(super) fn next_rollout_step<'a>(
     // A node that an aborted rebalance was removing is added again, because this revision keeps it.
     let mut add = difference(&release.nodes, &members);
     add.extend(ring.change.iter().flat_map(|change| change.leaving.clone()));
-    if !add.is_empty() || ring.change.is_some() {
+    // `transfer_step` has handled a running change, so one that remains was aborted. Even an empty request resumes it.
+    let has_aborted_change = ring.change.is_some();
+    if !add.is_empty() || has_aborted_change {
         if let Some(reason) = add.iter().find_map(|name| responding_pod(observed, name).err()) {
             return Ok(Step::Wait(reason));
         }
@@ -172,10 +177,11 @@ fn omitted_nodes_error(nodes: &[String]) -> CommandError {
 }
 
 fn check_single_cluster(release: &Release, observed: &ObservedRelease) -> Result<(), CommandError> {
-    let mut expected = observed.record.ring.as_ref().and_then(|ring| ring.cluster.as_ref());
+    // All volumes must belong to the recorded cluster or, without a record, to the first cluster that a pod reports.
+    let mut cluster_id = observed.record.ring.as_ref().and_then(|ring| ring.cluster.as_ref());
     for pod in observed.pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
         let Some(found) = pod.ring.as_ref().and_then(|ring| ring.cluster.as_ref()) else { continue };
-        let expected = *expected.get_or_insert(found);
+        let expected = *cluster_id.get_or_insert(found);
         if found != expected {
             return Err(refusal(format!("the volume of {} belongs to cluster {found}, not {expected}", pod.name))
                 .hint("give the pod the right volume, or an empty one"));
@@ -207,6 +213,7 @@ fn responding_pod<'a>(observed: &'a ObservedRelease, name: &str) -> Result<&'a O
     }
 }
 
+/// The next step if no node has a current ring: form one when all nodes respond, unless the release had one before.
 fn bootstrap_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Result<Step<'a>, CommandError> {
     let pods: Result<Vec<_>, _> = release.nodes.iter().map(|name| responding_pod(observed, name)).collect();
     let pods = match pods {
@@ -219,6 +226,7 @@ fn bootstrap_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Resul
 
     let all_volumes_empty = pods.iter().flat_map(|pod| &pod.ring).all(|ring| ring.epoch == 0);
     match &recorded.cluster {
+        // The operator accepts the loss of the data by setting `startEmpty` to the lost cluster's id.
         Some(id) if all_volumes_empty && *id == release.start_empty => Ok(Step::ForgetRing),
         Some(id) if all_volumes_empty => Err(lost_data_error(release, id)),
         _ => {
@@ -255,7 +263,13 @@ fn record_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'
 
 /// Returns the wait for a running rebalance or rebuild, if there is one.
 fn transfer_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
-    let change = ring.change.as_ref().filter(|change| !change.held || !change.rebuilding.is_empty())?;
+    let change = ring.change.as_ref()?;
+    let is_aborted = change.held;
+    if is_aborted && change.rebuilding.is_empty() {
+        return None;
+    }
+
+    // `Wait` counts against the Job's progress deadline, so it is chosen only if no transfer advances.
     let stall = find_condition(observed, |condition| condition.kind == ConditionKind::Stalled);
     let advice = if change.moving.is_empty() { "" } else { "; before a rollback, run: kvctl ring abort" };
     match stall {
@@ -270,7 +284,8 @@ fn find_condition(observed: &ObservedRelease, matches: impl Fn(&Condition) -> bo
     conditions.iter().find(|condition| matches(condition)).map(|condition| condition.summary.clone())
 }
 
-/// Chooses an outdated pod whose peers are all healthy. If one node is not, that can only be its own pod.
+/// Evicts an outdated pod if all other nodes are healthy; the pod itself need not be. Without such a pod, the rollout
+/// waits until every node is healthy.
 fn eviction_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Step<'a> {
     let has_healthy_peers = |pod: &&ObservedPod| find_unhealthy(release, observed, &pod.name).is_none();
     if let Some(pod) = outdated_pods(release, observed).find(has_healthy_peers) {

@@ -83,6 +83,8 @@ impl TokenFileWriter {
             return Ok(());
         }
 
+        // Without a reconciler (chart 0.4.0), the Jobs may not update the file in place. It is then built from scratch,
+        // like a missing or malformed file.
         let file = if release.has_reconciler { api.find_secret(&release.token_file_secret).await? } else { None };
         let stored = file.and_then(|file| Tokens::parse(file.text("tokens").ok()?).ok()).unwrap_or_default();
         let entries = next_entries(&release.tokens, secrets, stored.entries(), now)?;
@@ -110,8 +112,9 @@ pub(super) fn next_entries(
             Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
         };
 
-        let generations = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
-        let mut replaced = generations.filter(|old| !is_in_a_secret(old)).peekable();
+        // These are the token's stored hashes that no Secret holds any more, newest first.
+        let stored_versions = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
+        let mut replaced = stored_versions.filter(|old| !is_in_a_secret(old)).peekable();
         if let Some(hash) = secrets.hashes.get(name) {
             entries.push(entry(name, *hash, expiry));
         } else if let Some(last_known) = replaced.next_if(|old| old.owner() == name) {
@@ -119,12 +122,14 @@ pub(super) fn next_entries(
             entries.push(entry(name, last_known.hash, expiry));
         }
 
-        // An old token keeps its stored end if that is earlier, so a rewrite never extends its grace period.
+        // Replaced hashes become `NAME.previous`, `NAME.previous.previous` and so on. Each expires at the earliest of
+        // its limits, so a rewrite never extends its grace period.
         let grace_end = now.saturating_add(spec.grace_seconds);
         let mut owner = name.clone();
         for old in replaced {
             let end = [expiry, old.terms().expires_at].into_iter().flatten().fold(grace_end, u64::min);
-            if end > now && owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME {
+            let name_fits = owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME;
+            if end > now && name_fits {
                 owner.push_str(PREVIOUS_SUFFIX);
                 entries.push(entry(&owner, old.hash, Some(end)));
             }

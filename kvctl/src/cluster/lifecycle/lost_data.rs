@@ -44,13 +44,16 @@ impl LostData {
         session.ui.warn(format!("warning: {}{remedy}", self.summary));
     }
 
+    /// Returns the hints for the operator: what is known of a backup, how to restore it, and how to start empty.
     fn choices(&self, now: u64) -> [String; 3] {
         let (found, source) = match &self.backup {
             None => ("kvctl knows of no backup; to look for one: kvctl backup --list SOURCE".to_owned(), None),
             Some(BackupNote { location, taken }) => {
                 let path = Path::new(location);
                 let age = format_age(now.saturating_sub(*taken));
-                if path.is_absolute() && !path.exists() {
+                // A location such as an S3 URL cannot be checked here, so it is assumed to exist.
+                let is_local_file = path.is_absolute();
+                if is_local_file && !path.exists() {
                     (format!("the newest known backup, {age} old, is no longer at {}", quote_path(path)), None)
                 } else {
                     (format!("the newest known backup is {age} old"), Some(quote_path(path)))

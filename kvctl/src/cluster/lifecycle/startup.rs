@@ -59,11 +59,13 @@ impl ClusterStartup<'_> {
         started: &mut [StartedNode],
         task: &ProgressTask,
     ) -> Result<(), CommandError> {
-        while self.deadline.wait(started, task).ready_or_rebuilding(self.clients).await? == ReadinessOutcome::Rebuilding
-        {
+        loop {
+            let outcome = self.deadline.wait(started, task).ready_or_rebuilding(self.clients).await?;
+            if outcome != ReadinessOutcome::Rebuilding {
+                return Ok(());
+            }
             self.deadline.renew(clock::monotonic_now());
         }
-        Ok(())
     }
 
     /// Forms the ring of a cluster again if all of `nodes` have lost it, and the operator has asked for that.
@@ -76,12 +78,15 @@ impl ClusterStartup<'_> {
         nodes: &NodeClients,
     ) -> Result<(), CommandError> {
         let views = join_all(nodes.all().map(|(_, client)| client.cluster())).await;
-        if !views.iter().all(|view| view.as_ref().is_ok_and(|view| view.epoch == 0)) {
+        // A node without a ring reports epoch 0. A node that does not respond may still have the ring.
+        let is_ring_lost = views.iter().all(|view| view.as_ref().is_ok_and(|view| view.epoch == 0));
+        if !is_ring_lost {
             return Ok(());
         }
         LostData::new(dir, "every node is running with an empty store, and refuses requests")
             .require_consent(session)?;
-        self.form_ring(&mut []).await
+        let no_child_processes: &mut [StartedNode] = &mut [];
+        self.form_ring(no_child_processes).await
     }
 
     async fn form_ring(&self, started: &mut [StartedNode]) -> Result<(), CommandError> {

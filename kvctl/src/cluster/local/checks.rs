@@ -62,7 +62,8 @@ fn state_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
 /// Checks the certificate that expires first, or one that cannot be read.
 fn check_certificates(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
     let rows = certificates::read_expiries(dir, topology.nodes().iter().map(|node| &node.name));
-    let most_urgent = rows.iter().min_by_key(|row| row.days_left.unwrap_or(i64::MIN));
+    // An unreadable certificate has no `days_left`, and `None` sorts before every number.
+    let most_urgent = rows.iter().min_by_key(|row| row.days_left);
     let check = match most_urgent.map(|row| (row, row.days_left)) {
         Some((row, Some(days))) => {
             let grade = match days {

@@ -117,7 +117,7 @@ pub(super) async fn stop(
         Err(error) => return Err(error.into()),
     };
 
-    // Delete the process record, or the node would be reported as crashed.
+    // A leftover record would make the node look crashed. The node has stopped either way, so a failure is ignored.
     drop(std::fs::remove_file(dir.process_file(&node.name)));
     Ok(outcome)
 }

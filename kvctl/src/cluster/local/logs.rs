@@ -47,8 +47,9 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     let (dir, _, topology) = load_existing(session, request)?;
     let nodes = selected_nodes(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
-    // Audit lines are rare, so both files of a log are searched in full.
-    let window = if logs.audit { 2 * log_file::MAX_LOG_BYTES + TAIL_BYTES } else { TAIL_BYTES };
+    // Audit lines are rare, so the search covers all of the current and the rotated file, with a margin.
+    let whole_log_bytes = 2 * log_file::MAX_LOG_BYTES + TAIL_BYTES;
+    let window = if logs.audit { whole_log_bytes } else { TAIL_BYTES };
     let mut sources: Vec<LogTail> = nodes.iter().map(|name| LogTail::new(name, dir.log_file(name), window)).collect();
 
     let mut read = || read_all(&mut sources).into_iter().filter(|line| logs.matches(line)).collect::<Vec<LogLine>>();
@@ -56,6 +57,7 @@ pub(crate) async fn run(
     lines.drain(..lines.len().saturating_sub(logs.tail));
 
     if logs.follow {
+        // Ctrl-C is the normal way to stop following, so it prints no message.
         session.interruption.end_quietly();
     }
     loop {

@@ -23,13 +23,19 @@ pub(super) async fn find(
     saved: Option<&LocalClusterState>,
     topology: &Topology,
 ) -> Result<Option<LostData>, CommandError> {
-    let mut stores =
-        topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|engine| dir.data_dir(&node.name).join(engine)));
-    // A directory that cannot be read may hold a store.
-    if !saved.is_some_and(|saved| saved.formed) || stores.any(|store| store.try_exists().unwrap_or(true)) {
+    let has_served = saved.is_some_and(|saved| saved.formed);
+    if !has_served {
         return Ok(None);
     }
 
+    let mut stores =
+        topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|engine| dir.data_dir(&node.name).join(engine)));
+    // A directory that cannot be read may hold a store.
+    if stores.any(|store| store.try_exists().unwrap_or(true)) {
+        return Ok(None);
+    }
+
+    // No store is on disk. A running node that still has a ring, and so an epoch above 0, still has its data.
     let clients = NodeClients::new(dir, topology)?;
     let responses = join_all(clients.all().map(|(_, client)| client.health())).await;
     let Some(health) = responses.into_iter().flatten().find(|health| health.epoch > 0) else {

@@ -36,6 +36,8 @@ pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Resul
     } else {
         assessment.draw(session)?;
     }
+
+    // The warning only supplements the status, so a failure of this check must not change the exit code.
     if let Ok(Some(lost)) = lost_data::find(&dir, Some(&saved), &topology).await {
         lost.warn(session);
     }

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use infra::processes::{LocalObservation, ProcessAction, ProcessBlocker, ProcessPlan as Decided};
+use infra::processes::{LocalObservation, ProcessAction, ProcessBlocker, ProcessPlan};
 use serde::Serialize;
 
 use super::lost_data;
@@ -53,7 +53,9 @@ pub(super) async fn preview(session: &Session, target: &LocalTarget) -> Result<E
     let mut process_plan = make_plan(target).await;
     if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
         lost.warn(session);
-        if lost.require_consent(session).is_err() {
+        // `up` starts no node unless the operator has accepted the loss, so every step is shown as blocked.
+        let up_would_refuse = lost.require_consent(session).is_err();
+        if up_would_refuse {
             let blocked = process_plan.steps.drain(..).map(|step| ProcessBlocker::Lost { node: step.node });
             process_plan.blockers.extend(blocked);
         }
@@ -62,14 +64,14 @@ pub(super) async fn preview(session: &Session, target: &LocalTarget) -> Result<E
 }
 
 /// Observes the cluster's processes and plans the changes.
-pub(super) async fn make_plan(target: &LocalTarget) -> Decided {
+pub(super) async fn make_plan(target: &LocalTarget) -> ProcessPlan {
     let observation = match &target.saved {
         Some(saved) => {
             observe::observe_nodes(&target.dir, saved, &target.topology, launch::MachineResources::observe()).await
         }
         None => unstarted_cluster_observation(target),
     };
-    Decided::between(&target.topology, &observation)
+    ProcessPlan::between(&target.topology, &observation)
 }
 
 fn unstarted_cluster_observation(target: &LocalTarget) -> LocalObservation {
@@ -81,7 +83,7 @@ fn unstarted_cluster_observation(target: &LocalTarget) -> LocalObservation {
 fn show(
     session: &Session,
     target: &LocalTarget,
-    process_plan: &Decided,
+    process_plan: &ProcessPlan,
     resize_plan: &ResizePlan,
 ) -> Result<Exit, CommandError> {
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(&target.topology));
@@ -99,17 +101,7 @@ fn show(
             ring: if resize_plan.is_empty() { None } else { Some(resize_plan) },
         })?;
     } else {
-        let text = process_plan.to_string();
-        let removal = format!("{} of {} nodes to remove", resize_plan.stop.len(), process_plan.steps.len());
-        let only_ring_changes = process_plan.is_empty() && !resize_plan.is_empty();
-        let (verdict, details) = if !only_ring_changes {
-            // The plan's text begins with its verdict and two spaces.
-            text.split_once("  ").unwrap_or((&text, ""))
-        } else if resize_plan.stop.is_empty() {
-            ("CHANGES", "the ring will be changed")
-        } else {
-            ("CHANGES", removal.as_str())
-        };
+        let (verdict, details) = verdict_and_details(process_plan, resize_plan);
 
         let tone = if unchanged {
             Tone::Good
@@ -118,13 +110,30 @@ fn show(
         } else {
             Tone::Bad
         };
-        session.ui.line(format!("{}  {}: {details}", session.ui.paint(tone, verdict), target.dir.cluster()))?;
+        session.ui.line(format!("{}  {}: {details}", session.ui.paint(tone, &verdict), target.dir.cluster()))?;
         for line in ports_taken.iter().map(String::as_str).chain(resize_plan.to_string().lines()) {
             session.ui.line(format!("  {line}"))?;
         }
     }
 
     Ok(if unchanged { Exit::Ok } else { Exit::Findings })
+}
+
+/// Returns the verdict on both plans, and the text that follows it.
+fn verdict_and_details(process_plan: &ProcessPlan, resize_plan: &ResizePlan) -> (String, String) {
+    let only_ring_changes = process_plan.is_empty() && !resize_plan.is_empty();
+    if only_ring_changes {
+        let details = match resize_plan.stop.len() {
+            0 => "the ring will be changed".to_owned(),
+            leaving => format!("{leaving} of {} nodes to remove", process_plan.steps.len()),
+        };
+        return ("CHANGES".to_owned(), details);
+    }
+
+    // The process plan's text begins with its verdict and two spaces.
+    let text = process_plan.to_string();
+    let (verdict, details) = text.split_once("  ").unwrap_or((&text, ""));
+    (verdict.to_owned(), details.to_owned())
 }
 
 fn step_document(step: &infra::processes::ProcessStep) -> LocalPlanStep<'_> {
@@ -138,13 +147,14 @@ fn step_document(step: &infra::processes::ProcessStep) -> LocalPlanStep<'_> {
 }
 
 /// Returns the port conflicts of nodes to be started or restarted, ignoring ports that a node already holds itself.
-pub(super) fn port_conflicts(target: &LocalTarget, process_plan: &Decided) -> Vec<ports::PortConflict> {
+pub(super) fn port_conflicts(target: &LocalTarget, process_plan: &ProcessPlan) -> Vec<ports::PortConflict> {
     let mut needed = Vec::new();
     for step in &process_plan.steps {
         let Some(node) = target.topology.node(&step.node) else { continue };
         match step.action {
             ProcessAction::Start => needed.extend(ports::node_addresses(node)),
             ProcessAction::Restart { .. } => {
+                // The node holds the addresses on its command line. If that is unknown, all its addresses are checked.
                 let record = ProcessRecord::load(&target.dir.process_file(&node.name)).ok().flatten();
                 let running_arguments = record.map(|record| record.arguments).unwrap_or_default();
                 needed.extend(

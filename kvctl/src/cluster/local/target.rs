@@ -40,6 +40,7 @@ pub(super) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Loc
     let saved = dir.load()?;
     let base = match (request.specification(), &saved) {
         (Some(Specification::Local(topology)), _) => topology.draft().clone(),
+        // `next` is the target of an unfinished resize, which this run resumes.
         (_, Some(saved)) => saved.next.as_ref().unwrap_or(&saved.draft).clone(),
         (_, None) => LocalSpec { cluster: dir.cluster().to_string(), ..LocalSpec::default() },
     };
@@ -49,10 +50,12 @@ pub(super) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Loc
         let topology = parse(draft)?;
         return Ok(LocalTarget { dir, saved, desired: topology.clone(), topology });
     };
+
+    // Existing zones keep their addresses in the desired layout.
     let desired = parse(draft.after(formed))?;
     refuse_immutable_changes(dir.cluster(), formed, desired.draft())?;
-    let topology = parse(formed.with(desired.draft()))?;
-    let target = LocalTarget { dir, saved, topology, desired };
+    let current_and_desired = parse(formed.with(desired.draft()))?;
+    let target = LocalTarget { dir, saved, topology: current_and_desired, desired };
     refuse_empty_file(request, &target)?;
     Ok(target)
 }
@@ -143,7 +146,8 @@ fn refuse_immutable_changes(
     }
 }
 
-/// The number of running nodes, and of all nodes.
+/// Returns the number of running nodes, and of all nodes. Both are 0 if the saved layout is missing or invalid, so that
+/// such a cluster can still be listed.
 pub(crate) fn count_nodes(dir: &ClusterDir) -> Result<(usize, usize), CommandError> {
     let draft = dir.load()?.map(|saved| saved.draft);
     let Some(Ok(topology)) = draft.map(Topology::parse) else { return Ok((0, 0)) };

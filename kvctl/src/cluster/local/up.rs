@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use infra::processes::{ProcessAction, ProcessPlan as Decided, ProcessStep};
+use infra::processes::{ProcessAction, ProcessPlan, ProcessStep};
 use infra::topology::TopologyNode;
 use kvnode_api::credentials::CERTIFICATE;
 use kvnode_runtime::clock;
@@ -65,7 +65,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
         lost.require_consent(session)?;
     }
 
-    let is_renewed = renew_certificates(session, &target).await?;
+    let certificates_changed = renew_certificates(session, &target).await?;
     let process_plan = plan::make_plan(&target).await;
     refuse_blocked(&process_plan)?;
     let resize_plan = target.preview_resize().await;
@@ -75,7 +75,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     if process_plan.is_empty() && resize_plan.is_empty() {
         save_settings_without_restart(&target)?;
         save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
-        return report::print_up_report(session, &target, is_renewed, began);
+        return report::print_up_report(session, &target, certificates_changed, began);
     }
 
     let binary = find_binary(session, &target, request, up)?;
@@ -99,13 +99,15 @@ fn save_settings_without_restart(target: &LocalTarget) -> Result<(), CommandErro
     let Some(mut saved) = target.saved.clone() else { return Ok(()) };
     let desired = target.desired.draft();
     if saved.draft.engine != desired.engine || saved.draft.certificate_days != desired.certificate_days {
+        // `reshape` replaces the whole saved specification, which includes these two settings.
         saved.reshape(target.topology.draft(), desired);
         target.dir.save(&saved)?;
     }
     Ok(())
 }
 
-/// Renews the certificates that are due before the nodes are observed, since one with an expired certificate looks hung.
+/// Renews the certificates that are due, has the running nodes reload them, and returns whether any were due. It must
+/// run before the nodes are observed, because a node with an expired certificate looks hung.
 async fn renew_certificates(
     session: &Session,
     LocalTarget { dir, topology, .. }: &LocalTarget,
@@ -116,11 +118,13 @@ async fn renew_certificates(
     let running = launch::reload(dir, topology);
     let clients = NodeClients::new(dir, topology)?;
     let expected = ExpectedCredentials { dir, files: &[CERTIFICATE], running: &running, is_rotation: false };
-    // The plan handles a node that still does not respond.
-    expected.wait(async || Ok(fetch_metrics(clients.all()).await)).await.map(|_unconfirmed| true)
+    // A node that does not confirm the reload is not an error here: the plan that is made next deals with it.
+    let fetch = async || Ok::<_, CommandError>(fetch_metrics(clients.all()).await);
+    let _unconfirmed = expected.wait(fetch).await?;
+    Ok(true)
 }
 
-fn refuse_blocked(process_plan: &Decided) -> Result<(), CommandError> {
+fn refuse_blocked(process_plan: &ProcessPlan) -> Result<(), CommandError> {
     if process_plan.blockers.is_empty() {
         return Ok(());
     }
@@ -136,20 +140,19 @@ fn find_binary(
     up: &UpOptions,
 ) -> Result<PathBuf, CommandError> {
     plan::find_binary(session, target, up.kvnode.as_deref()).map_err(|error| match error {
-        launch::Error::NoProgram { .. } => CommandError::failed(error.to_string())
-            .hint(format!("nothing was changed; name it: {} --kvnode PATH", retry_command(request, None, None))),
+        launch::Error::NoProgram { .. } => {
+            let no_port_overrides = &[];
+            let command = retry_command(request, no_port_overrides);
+            CommandError::failed(error.to_string())
+                .hint(format!("nothing was changed; name it: {command} --kvnode PATH"))
+        }
         other => other.into(),
     })
 }
 
 /// Rebuilds the `cluster up` command line for a hint, optionally with other ports.
-fn retry_command(
-    request: &ClusterRequest,
-    other_ports: Option<&[(&'static str, u16)]>,
-    kvnode: Option<&Path>,
-) -> String {
-    let kvnode = kvnode.map(|path| format!("--kvnode {}", crate::advice::quote_path(path)));
-    let args = request.to_args(other_ports.unwrap_or_default()).into_iter().chain(kvnode);
+fn retry_command(request: &ClusterRequest, port_overrides: &[(&'static str, u16)]) -> String {
+    let args = request.to_args(port_overrides);
     std::iter::once("kvctl cluster up".to_owned()).chain(args).collect::<Vec<_>>().join(" ")
 }
 
@@ -164,12 +167,13 @@ fn refuse_taken_ports(
     }
     let lines: Vec<String> = conflicts.iter().map(ToString::to_string).collect();
     let error = CommandError::failed(lines.join("\n")).hint("nothing was changed");
-    Err(match ports::suggest_ports(target.topology.nodes(), conflicts) {
-        Some(other_ports) => {
-            error.hint(format!("other ports: {}", retry_command(request, Some(&other_ports), up.kvnode.as_deref())))
-        }
-        None => error,
-    })
+    let Some(other_ports) = ports::suggest_ports(target.topology.nodes(), conflicts) else { return Err(error) };
+
+    let mut command = retry_command(request, &other_ports);
+    if let Some(path) = &up.kvnode {
+        command.push_str(&format!(" --kvnode {}", crate::advice::quote_path(path)));
+    }
+    Err(error.hint(format!("other ports: {command}")))
 }
 
 /// The state of one `cluster up` run.
@@ -189,7 +193,7 @@ struct LaunchSettings<'a> {
 impl LocalUpRun<'_> {
     async fn apply(
         &self,
-        process_plan: &Decided,
+        process_plan: &ProcessPlan,
         binary: &Path,
         given_binary: Option<&PathBuf>,
         _lock: &ClusterLock,
@@ -199,6 +203,7 @@ impl LocalUpRun<'_> {
         let mut saved =
             previous_state.cloned().unwrap_or_else(|| LocalClusterState::new(topology.draft().clone(), None));
         saved.reshape(topology.draft(), self.target.desired.draft());
+        // Only a binary that the user named with `--kvnode` is remembered for later runs.
         if given_binary.is_some() {
             saved.set_program(binary.to_owned());
         }
@@ -263,6 +268,7 @@ impl LocalUpRun<'_> {
             self.remove_node(node, saved).await?;
         }
 
+        // The resize is complete, so the desired layout is saved as both the current one and the target.
         saved.reshape(desired.draft(), desired.draft());
         Ok(dir.save(saved)?)
     }
@@ -275,6 +281,8 @@ impl LocalUpRun<'_> {
         }
         dir.remove_node(&node.name)?;
         secrets::remove_node_certificate(dir, &node.name)?;
+
+        // The saved layout has only a node count for each zone, and a zone always loses its highest-numbered nodes.
         saved.forget_last_of(node.zone.as_str());
         Ok(dir.save(saved)?)
     }
@@ -293,7 +301,8 @@ impl LocalUpRun<'_> {
         self.progress.task(format!("zone {}  {}  {}", node.zone, node.name, configured_endpoint(node)))
     }
 
-    /// Starts, adopts or awaits one node until it responds. Stops no process.
+    /// Starts, adopts or awaits one node until it responds. Returns the process if it started one. Restarts are left to
+    /// [`Self::restart`].
     async fn apply_step(
         &self,
         action: &ProcessAction,
@@ -324,7 +333,8 @@ impl LocalUpRun<'_> {
         let begun = clock::monotonic_now();
         let mut started = Vec::new();
         if let Some(record) = &awaited {
-            // A node that exits by itself, as one with a corrupt store does, would never respond.
+            // The process may exit instead of responding, as one with a corrupt store does. It is then started again
+            // below.
             let responding = Box::pin(self.await_response(node, clients, &mut started, &task, begun));
             tokio::select! {
                 biased;
@@ -333,8 +343,8 @@ impl LocalUpRun<'_> {
             }
         }
 
-        // An awaited node gets here only if it has exited.
-        if starts_process(action) || awaited.is_some() {
+        let awaited_process_exited = awaited.is_some();
+        if starts_process(action) || awaited_process_exited {
             started.push(self.start(node, settings)?);
         }
         self.await_response(node, clients, &mut started, &task, begun).await?;

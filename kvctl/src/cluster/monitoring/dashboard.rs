@@ -75,11 +75,13 @@ pub(super) fn grafana_json() -> Value {
         let row = index / CHARTS_IN_A_ROW;
         let x = index % CHARTS_IN_A_ROW * width;
         let y = STAT_HEIGHT + row * CHART_HEIGHT;
+        // Grafana replaces `{{label}}` with the label's value.
+        let legend_template = format!("{{{{{label}}}}}");
         json!({
             "type": "timeseries",
             "title": title,
             "gridPos": { "x": x, "y": y, "w": width, "h": CHART_HEIGHT },
-            "targets": [{ "refId": "A", "expr": query, "legendFormat": format!("{{{{{label}}}}}") }],
+            "targets": [{ "refId": "A", "expr": query, "legendFormat": legend_template }],
             "fieldConfig": { "defaults": { "unit": unit, "min": 0 } },
         })
     });

@@ -42,7 +42,8 @@ pub(crate) fn write(session: &Session, target: &Target, directory: &Path) -> Res
     let ca_file = secrets::ca_file(cluster.dir());
     let ca = text_file::read(&ca_file, MAX_CA_BYTES).map_err(io_error("read", ca_file.clone()))?;
     // The nodes of a local cluster share one machine, and nothing there installs an exporter.
-    let configuration = render_prometheus_config(&cluster.nodes(), cluster.has_machines());
+    let has_exporters = cluster.has_machines();
+    let configuration = render_prometheus_config(&cluster.nodes(), has_exporters);
     let dashboard = format!("{:#}\n", dashboard::grafana_json());
 
     std::fs::create_dir_all(directory).map_err(io_error("make", directory.to_owned()))?;

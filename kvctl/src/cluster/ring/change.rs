@@ -56,19 +56,20 @@ impl RingChangeMonitor<'_> {
         }
     }
 
-    /// Waits until the ring is stable, and returns it.
+    /// Waits until the ring is stable, and returns it. `begun` is the change that the caller has just started, if any.
     ///
     /// # Errors
     /// The deadline passed, the rebalance was aborted or has long been stalled, or a receiving node is down.
     pub(crate) async fn await_stable(&self, begun: Option<&RingChangeResponse>) -> Result<RingDocument, CommandError> {
         let task = self.progress.task("moving");
+        let min_epoch = begun.map_or(0, |begun| begun.epoch);
         let mut receiver_down_since: Option<Instant> = None;
         let mut transfers = TransferWatch::new(clock::monotonic_now());
         loop {
             let now = clock::monotonic_now();
             // A failed poll does not end the wait.
             let awaited = match self.client.ring().await {
-                Ok(ring) if ring.epoch < begun.map_or(0, |begun| begun.epoch) => "a node to adopt the epoch".to_owned(),
+                Ok(ring) if ring.epoch < min_epoch => "a node to adopt the epoch".to_owned(),
                 Ok(ring) => match &ring.change {
                     None => {
                         task.done(&format!("rebalance finished, epoch {}", ring.epoch));
@@ -95,7 +96,9 @@ impl RingChangeMonitor<'_> {
                 Err(error) => error.to_string(),
             };
 
-            if now >= self.deadline.unwrap_or(transfers.progressed_at + STALL_TIMEOUT) {
+            // Without an explicit deadline, the wait lasts as long as the transfers make progress.
+            let deadline = self.deadline.unwrap_or(transfers.progressed_at + STALL_TIMEOUT);
+            if now >= deadline {
                 task.failed("still running");
                 let message = format!("timed out; still waiting: {awaited}");
                 return Err(CommandError::new(Exit::TimedOut, message).hint(
@@ -125,6 +128,8 @@ impl TransferWatch {
         if now < self.asked_at + PROGRESS_POLL_INTERVAL {
             return;
         }
+
+        // Only a reported stall may end the wait, so a failed query counts as an empty report.
         let (conditions, transfers) =
             client.health().await.map(|health| (health.conditions, health.transfers)).unwrap_or_default();
         let stall = conditions.into_iter().find(|condition| condition.kind == ConditionKind::Stalled);
@@ -133,7 +138,10 @@ impl TransferWatch {
 
     fn record(&mut self, stall: Option<String>, transfers: &[Transfer], now: Instant) {
         self.asked_at = now;
-        if stall.is_none() || transfers.iter().any(|transfer| !transfer.stalled) {
+
+        // The change as a whole still progresses while one transfer is stalled and another one runs.
+        let is_stalled = stall.is_some() && transfers.iter().all(|transfer| transfer.stalled);
+        if !is_stalled {
             self.progressed_at = now;
         }
 
@@ -159,12 +167,12 @@ fn describe_progress(ring: &RingDocument, begun: Option<&RingChangeResponse>) ->
         return format!("{moving} replicas are moving");
     };
 
-    // Count the replicas that each node has yet to receive.
-    let lacking = |(name, share): (&String, &kvnode_api::types::ShareDocument)| {
-        let held = ring.nodes.iter().find(|node| node.name == *name).map_or(0, |node| node.partitions);
-        share.then.saturating_sub(held)
+    let yet_to_receive = |(name, share): (&String, &kvnode_api::types::ShareDocument)| {
+        let current_replicas = ring.nodes.iter().find(|node| node.name == *name).map_or(0, |node| node.partitions);
+        let final_replicas = share.then;
+        final_replicas.saturating_sub(current_replicas)
     };
-    let remaining: usize = begun.nodes.iter().map(lacking).sum();
+    let remaining: usize = begun.nodes.iter().map(yet_to_receive).sum();
     format!("{} of {} replicas have moved", begun.moves.saturating_sub(remaining), begun.moves)
 }
 
@@ -267,12 +275,12 @@ pub(crate) fn describe_change(change: &RingChangeResponse, obstacles: &[Receiver
 pub(crate) async fn abort(client: &Client) -> Result<(RingDocument, String), CommandError> {
     let before = client.ring().await?;
     let is_moving = |ring: &RingDocument| ring.change.as_ref().is_some_and(|change| !change.moving.is_empty());
-    let was_moving = is_moving(&before);
-    if was_moving {
+    if is_moving(&before) {
         let request = RingChangeRequest { abort: true, ..RingChangeRequest::default() };
         if let Err(error) = client.change_ring(&request).await {
-            // The rebalance may have finished in the meantime.
-            if client.ring().await.as_ref().map_or(true, is_moving) {
+            // The failure does not matter if the moves have ended in the meantime.
+            let has_stopped = client.ring().await.is_ok_and(|ring| !is_moving(&ring));
+            if !has_stopped {
                 return Err(refusal_error(error));
             }
         }
@@ -280,9 +288,10 @@ pub(crate) async fn abort(client: &Client) -> Result<(RingDocument, String), Com
     Ok((client.ring().await?, undo_command(&before)))
 }
 
-/// Returns the command that undoes the change. A replacement by a dead node needs the opposite replacement, because
-/// neither half is possible alone.
+/// Returns the command that undoes the change.
 fn undo_command(ring: &RingDocument) -> String {
+    // One leaving node and a single receiver make a replacement. If that receiver is down, only the opposite
+    // replacement undoes it: neither adding the old node nor removing the new one works alone.
     if let Some(change) = &ring.change
         && let [leaving] = &change.leaving[..]
         && let Some(first) = change.moving.first()

@@ -55,7 +55,7 @@ pub(crate) async fn run(
     }
 
     let before = try_join_all(clients.iter().map(|(_, client)| fetch_tombstone_status(client))).await?;
-    let Some((_, first)) = clients.first() else {
+    let Some((_, first_client)) = clients.first() else {
         return Err(CommandError::new(Exit::Findings, "no node is in the ring yet").hint("kvctl cluster status"));
     };
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
@@ -64,7 +64,8 @@ pub(crate) async fn run(
     let reclaimed_before_gc =
         if reclaims { reclaim_full_nodes(session, &clients, deadline).await? } else { vec![None; clients.len()] };
 
-    let up_to_micros = first.compact().await?.up_to_micros;
+    // One request starts GC in the whole cluster.
+    let up_to_micros = first_client.compact().await?.up_to_micros;
     let after = await_gc(&clients, up_to_micros, deadline, &session.ui.progress().task("tombstone GC")).await?;
 
     let mut nodes = Vec::new();
@@ -73,9 +74,11 @@ pub(crate) async fn run(
         let mut reclaimed = reclaimed_before_gc[index];
         if reclaims {
             match reclaim::run(session, &clients, node, deadline).await? {
-                Ok(last) => {
-                    let bytes_before = reclaimed.unwrap_or(last).bytes_before;
-                    reclaimed = Some(ReclaimedSpace { bytes_before, bytes: last.bytes });
+                Ok(after_gc) => {
+                    // A node that reclaimed twice is reported with its size before the first time.
+                    let first_reclaim = reclaimed.unwrap_or(after_gc);
+                    reclaimed =
+                        Some(ReclaimedSpace { bytes_before: first_reclaim.bytes_before, bytes: after_gc.bytes });
                 }
                 Err(reason) if reclaimed.is_none() => failures.push(reason),
                 // The node has already reclaimed space before GC.
@@ -108,7 +111,7 @@ async fn reclaim_full_nodes(
         }
         match reclaim::run(session, clients, node, deadline).await? {
             Ok(space) => reclaimed[index] = Some(space),
-            // A store full of tombstones may fit after GC.
+            // The node's own failure is only noted: the caller tries again after GC, when there is less to rewrite.
             Err(reason) => session.ui.note(reason),
         }
     }
@@ -127,7 +130,7 @@ async fn fetch_tombstone_status(client: &Client) -> Result<DeletesDocument, Comm
     })
 }
 
-/// Waits until every node has dropped its tombstones. A node that restarts meanwhile does so afterwards.
+/// Waits until every node has dropped its tombstones up to the time `up_to_micros`. Returns each node's last status.
 async fn await_gc(
     clients: &[(String, Client)],
     up_to_micros: u64,
@@ -140,13 +143,15 @@ async fn await_gc(
     loop {
         let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
         let mut blocking = Vec::new();
-        for (((name, _), report), status) in clients.iter().zip(reports).zip(&mut statuses) {
+        for (index, report) in reports.into_iter().enumerate() {
+            let (name, _) = &clients[index];
+            // A node that does not respond may be restarting, and then drops its tombstones afterwards.
             let Ok(node) = report.map(|report| report.this_node) else { continue };
             let is_repairing = node.repair.as_ref().is_some_and(|repair| repair.running);
-            if *status != node.deletes || is_repairing {
+            if statuses[index] != node.deletes || is_repairing {
                 progressed_at = clock::monotonic_now();
             }
-            *status = node.deletes;
+            statuses[index] = node.deletes;
 
             let unrepaired = node.repair.as_ref().map_or(0, |repair| repair.unread);
             if is_full(&node) && is_stuck(unrepaired, began.elapsed(), progressed_at.elapsed()) {
@@ -165,7 +170,7 @@ async fn await_gc(
             let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
             return Err(CommandError::new(Exit::Findings, reason).hint(hint));
         }
-        let name = &clients[first_unfinished].0;
+        let (name, _) = &clients[first_unfinished];
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
             let reason = format!("{name} is still removing tombstones and continues in the background");
             return Err(CommandError::new(Exit::TimedOut, reason).hint("to keep waiting: kvctl compact"));

@@ -30,16 +30,19 @@ pub(super) struct RingMembers {
 pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str) -> Result<Client, CommandError> {
     let client = session.client_of_nodes(timeout, what)?;
     if client.endpoints().len() == 1 {
+        // There is no other endpoint to choose, but this one can relay requests to a member of the ring.
         return Ok(relay::prefer_ring_member(client).await?);
     }
-    if client.ring().await?.epoch > 0 {
+    let has_ring = client.ring().await?.epoch > 0;
+    if has_ring {
         return Ok(client);
     }
 
     let endpoint_clients = session.client_of_nodes(REPORT_TIMEOUT, what)?.each_endpoint();
     let rings = join_all(endpoint_clients.iter().map(Client::ring)).await.into_iter().enumerate();
-    let latest = rings.filter_map(|(index, ring)| Some((ring.ok()?.epoch, index))).max();
-    Ok(client.preferring(latest.map_or(0, |(_, index)| index)))
+    let epochs = rings.filter_map(|(index, ring)| Some((ring.ok()?.epoch, index)));
+    let endpoint_with_newest_ring = epochs.max().map_or(0, |(_, index)| index);
+    Ok(client.preferring(endpoint_with_newest_ring))
 }
 
 /// Returns the ring's nodes, for an operation that each must run itself. `what` names it in errors.
@@ -78,7 +81,8 @@ fn relaying_client(
 /// A client that reaches only this member.
 fn member_client(session: &Session, member: &NodeDocument, timeout: Duration) -> Result<Client, CommandError> {
     let client = client_for_address(session, &member.api, timeout)?;
-    if session.context()?.1.aws.is_none() {
+    let (_, context) = session.context()?;
+    if context.aws.is_none() {
         return Ok(client);
     }
     // In AWS a client has all tunnels as its endpoints, and each host name starts with the name of its node.
@@ -114,6 +118,7 @@ pub(crate) async fn stop_draining(session: &Session, client: &Client, name: &str
         Some(relay_client) => vec![relay_client.relayed_to(name)],
         None => client_for_address(session, &member.api, REPORT_TIMEOUT)?.each_endpoint(),
     };
+    // In AWS the candidates are the tunnels to all nodes, so each is asked which node it reaches.
     for candidate in candidates {
         if candidate.cluster().await.is_ok_and(|view| view.this_node.id == member.id) {
             candidate.set_draining(false).await?;

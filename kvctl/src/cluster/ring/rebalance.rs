@@ -49,6 +49,7 @@ pub(crate) async fn run(
         Err(error) => return Err(refusal_error_with_ring(client, error).await),
     };
     let ring = client.ring().await?;
+    // A `held` change was aborted, and moves nothing until it is resumed.
     let is_moving = ring.change.as_ref().is_some_and(|change| !change.held);
     let obstacles = fetch_receiver_obstacles(client, &preview).await?;
     let text = describe_change(&preview, &obstacles);
@@ -61,14 +62,15 @@ pub(crate) async fn run(
         return Err(obstacles_error(&obstacles, &ring));
     }
 
-    // Repeating the command is no general advice: `node replace` would look for another spare node.
+    // The hint after Ctrl-C must not suggest repeating the command: `node replace` would look for another spare node.
     session.interruption.set_abort_hint("the nodes finish a ring change by themselves; to follow it: kvctl ring show");
     session.ui.note(text);
 
     let progress = session.ui.progress();
     let deadline = options.timeout.map(|timeout| clock::monotonic_now() + timeout);
     let monitor = RingChangeMonitor { client, progress: &progress, deadline };
-    // The preview holds only for its epoch. If the same change is already in progress, nothing new starts.
+    // Given an epoch, the nodes refuse the request if the ring has changed since the preview. A change that is already
+    // running advances the epoch itself, and requesting it again starts nothing new.
     let epoch = if is_moving { None } else { Some(preview.epoch) };
     let begun = monitor.begin(&RingChangeRequest { epoch, ..request }).await?;
 
@@ -87,7 +89,8 @@ async fn fetch_receiver_obstacles(
     if preview.moves == 0 {
         return Ok(Vec::new());
     }
-    // The endpoint that has just responded is enough, and another one may hang for the client's whole timeout.
+
+    // A survey asks every endpoint, and one of them may hang for the whole timeout. It is therefore only the fallback.
     let health = match client.health().await {
         Ok(health) => health,
         Err(_) => health::survey(client).await?.health,
@@ -98,6 +101,7 @@ async fn fetch_receiver_obstacles(
 fn obstacles_error(obstacles: &[ReceiverObstacle], ring: &RingDocument) -> CommandError {
     let leaving_nodes = ring.change.as_ref().map(|change| &change.leaving[..]);
     let remedy = |obstacle: &ReceiverObstacle| match (obstacle, leaving_nodes) {
+        // If exactly one node is leaving, it can take its data back from the receiver that is down.
         (ReceiverObstacle::Down { node, .. }, Some([leaving])) => {
             format!("start {node}, or give its place back: kvctl node replace {node} --by {leaving}")
         }

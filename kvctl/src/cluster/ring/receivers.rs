@@ -85,10 +85,11 @@ fn down_receivers(change: &RingChangeResponse, health: &HealthDocument) -> Vec<R
 }
 
 /// The receivers that lack disk space. Keys are hashed, so all replicas are taken to be of the average size. A node
-/// that reports no free space is not checked.
+/// whose free space is unknown is not checked.
 fn undersized_receivers(change: &RingChangeResponse, health: &HealthDocument) -> Vec<ReceiverObstacle> {
     let spaces = health.nodes.iter().filter_map(|node| {
         let report = node.report.as_ref()?;
+        // A node refuses writes once less than `floor_bytes` is free, so that reserve does not count as room.
         let room = report.disk.map(|disk| disk.free_bytes.saturating_sub(disk.floor_bytes));
         Some((node.name.clone(), NodeSpace { store: report.store_bytes, room }))
     });

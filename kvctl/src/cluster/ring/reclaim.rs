@@ -52,17 +52,20 @@ pub(super) async fn run(
     deadline: Option<Instant>,
 ) -> Result<Result<ReclaimedSpace, String>, CommandError> {
     let task = session.ui.progress().task("reclaim disk space");
-    for ((name, client), is_running) in clients.iter().zip(running_reclaims(clients).await?) {
+    let running = running_reclaims(clients).await?;
+    for ((member, member_client), is_running) in clients.iter().zip(running) {
         if is_running {
-            await_reclaim(name, client, deadline, &task).await?;
+            await_reclaim(member, member_client, deadline, &task).await?;
         }
     }
 
     client.reclaim().await?;
     let ReclaimDocument { bytes_before, bytes_after, error, .. } = await_reclaim(name, client, deadline, &task).await?;
-    Ok(bytes_after.map(|bytes| ReclaimedSpace { bytes_before, bytes }).ok_or_else(|| {
-        format!("{name} did not reclaim its disk space: {}", error.as_deref().unwrap_or("it restarted meanwhile"))
-    }))
+    let Some(bytes) = bytes_after else {
+        let reason = error.as_deref().unwrap_or("it restarted meanwhile");
+        return Ok(Err(format!("{name} did not reclaim its disk space: {reason}")));
+    };
+    Ok(Ok(ReclaimedSpace { bytes_before, bytes }))
 }
 
 async fn await_reclaim(

@@ -28,7 +28,9 @@ pub(crate) async fn force(
 ) -> Result<RecoveryResponse, CommandError> {
     let forced = client.force_recovery(lost).await.map_err(change::refusal_error)?;
     session.ui.warn(format!("forced epoch {}; never start the lost nodes from their old disks again", forced.epoch));
+
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
+    // The monitor needs only the epoch to wait for. A recovery plans no moves, so the other fields are empty.
     let begun = RingChangeResponse { epoch: forced.epoch, moves: 0, nodes: [].into(), loses: None };
     RingChangeMonitor { client, progress: &session.ui.progress(), deadline }.await_stable(Some(&begun)).await?;
     Ok(forced)

@@ -42,20 +42,22 @@ pub(crate) struct NodeRepair {
 }
 
 pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<ClusterRepairReport, CommandError> {
-    let RingMembers { clients, down: away } = ring_members(session, "a repair", REQUEST_TIMEOUT).await?;
+    let RingMembers { clients, down } = ring_members(session, "a repair", REQUEST_TIMEOUT).await?;
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
     let task = session.ui.progress().task("repair");
     let results =
         try_join_all(clients.iter().map(|(name, client)| repair_node(session, name, client, deadline, &task))).await?;
     if results.iter().any(Option::is_none) {
-        // If no endpoint responds any more, nothing shows that the nodes are down.
+        // This call fails if kvctl has lost its own connection to the cluster, so that the nodes are not reported as
+        // down.
         ring_client(session, REQUEST_TIMEOUT, "a repair").await?;
     }
 
     let silent = clients.iter().zip(&results).filter(|(_, result)| result.is_none()).map(|((name, _), _)| name.clone());
-    let away: Vec<String> = away.into_iter().chain(silent).collect();
+    let away: Vec<String> = down.into_iter().chain(silent).collect();
     let nodes: Vec<NodeRepair> = results.into_iter().flatten().collect();
-    let complete = away.is_empty() && nodes.iter().all(|node| node.repair.unread == 0);
+    let all_replicas_read = nodes.iter().all(|node| node.repair.unread == 0);
+    let complete = away.is_empty() && all_replicas_read;
     Ok(ClusterRepairReport { complete, nodes, away })
 }
 
@@ -67,8 +69,12 @@ async fn repair_node(
     deadline: Option<Instant>,
     task: &ProgressTask,
 ) -> Result<Option<NodeRepair>, CommandError> {
-    let start = async { Ok::<_, kvclient::Error>((client.cluster().await?.this_node, client.repair().await?.number)) };
-    let (before, requested_number) = match start.await {
+    let start_repair = async {
+        let before = client.cluster().await?.this_node;
+        let requested = client.repair().await?;
+        Ok::<_, kvclient::Error>((before, requested.number))
+    };
+    let (before, requested_number) = match start_repair.await {
         Err(error) if is_unreachable(&error) => {
             session.ui.note(format!("cannot reach {name}: {error}"));
             return Ok(None);
@@ -87,9 +93,10 @@ async fn repair_node(
         };
         last_response = clock::monotonic_now();
 
-        // In a container the process id is always 1, and old releases report no start time.
-        if cluster.this_node.started != before.started || cluster.this_node.pid != before.pid {
-            // The node restarted and lost the repair request.
+        // A restart loses the repair request. Neither field detects it alone: old releases report no start time, and in
+        // a container the process id is always 1.
+        let has_restarted = cluster.this_node.started != before.started || cluster.this_node.pid != before.pid;
+        if has_restarted {
             return Ok(None);
         }
 

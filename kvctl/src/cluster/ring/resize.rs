@@ -83,6 +83,11 @@ impl<'a> DesiredRing<'a> {
         Self { accept_risk: session.accepts_risk, ..self }
     }
 
+    /// Returns a client per node, for queries that a node answers by itself.
+    fn query_clients(&self) -> Result<NodeClients, CommandError> {
+        self.clients(None)
+    }
+
     /// Returns a client per node. Without `timeout` the timeout suits only requests that a node serves locally.
     fn clients(&self, timeout: Option<Duration>) -> Result<NodeClients, CommandError> {
         Ok(match (&self.access, timeout) {
@@ -157,7 +162,7 @@ impl ResizePlan {
 
     /// Plans the change from the nodes' reports. Returns `None` if no node reports the ring.
     pub(crate) async fn try_observe(desired_ring: &DesiredRing<'_>) -> Option<Self> {
-        let clients = desired_ring.clients(None).ok()?;
+        let clients = desired_ring.query_clients().ok()?;
         let (ring, partitions) = fetch_newest_ring(&clients).await?;
         let mut plan = Self::between(&desired_ring.desired, desired_ring.leaving_names(), &ring, &partitions);
         if let Some(change) = &plan.change
@@ -180,6 +185,7 @@ impl ResizePlan {
     ) -> Self {
         let leaves = |name: &str| ring.change.iter().flat_map(|change| &change.leaving).any(|leaving| leaving == name);
         let stays = |name: &str| ring.nodes.iter().any(|node| node.name == name) && !leaves(name);
+        // A desired node that is on its way out of the ring must be added again, like a new one.
         let add = desired.iter().filter(|(name, _)| !stays(name.as_str()));
         let remove = ring.nodes.iter().map(|node| &node.name).filter(|name| stop.contains(name));
         let options = ForecastOptions {
@@ -187,10 +193,12 @@ impl ResizePlan {
             remove: remove.cloned().collect(),
         };
 
+        // An aborted (`held`) rebalance is unfinished too, even if nothing is moving.
         let under_way = ring.change.as_ref().is_some_and(|change| change.held || !change.moving.is_empty());
         let mut change = None;
         let mut impossible = None;
-        if options != ForecastOptions::default() {
+        let changes_members = !options.add.is_empty() || !options.remove.is_empty();
+        if changes_members {
             match predict_ring_change(ring, partitions, &options) {
                 Ok(predicted) => change = Some(predicted),
                 Err(reason) => impossible = Some(reason),
@@ -302,8 +310,9 @@ fn predicted_obstacles(
 async fn refuse_unfit_receivers(change: &RingChangeResponse, clients: &NodeClients) -> Result<(), CommandError> {
     let deadline = clock::monotonic_now() + PEER_CONNECT_TIMEOUT;
     loop {
-        let obstacles =
-            fetch_health(clients).await.map(|health| receivers::find_obstacles(change, &health)).unwrap_or_default();
+        // Only a known obstacle blocks the change, so it proceeds if no node reports the cluster's health.
+        let Some(health) = fetch_health(clients).await else { return Ok(()) };
+        let obstacles = receivers::find_obstacles(change, &health);
         if obstacles.is_empty() {
             return Ok(());
         }
@@ -353,8 +362,10 @@ impl RingResizer<'_> {
             let client = self.live_member_client(&clients, &ring)?;
             let monitor = RingChangeMonitor { client, progress: self.progress, deadline: self.deadline };
 
-            // First wait for a running rebuild, or for a change that another command started.
-            if ring.change.as_ref().is_some_and(|change| !change.held) {
+            // A rebuild, or a change that another command started, must finish first. An aborted (`held`) change does
+            // not run until the request below resumes it.
+            let is_change_running = ring.change.as_ref().is_some_and(|change| !change.held);
+            if is_change_running {
                 monitor.await_stable(None).await?;
                 continue;
             }
@@ -370,9 +381,14 @@ impl RingResizer<'_> {
                 refuse_unfit_receivers(change, &clients).await?;
             }
 
-            // To the nodes, `accept_risk` means a ring that cannot survive the loss of a zone.
-            let accept_risk = accept_risk || accept_zone_outage;
-            let request = RingChangeRequest { add, remove, accept_risk, ..RingChangeRequest::default() };
+            // The only risk that the nodes check is a ring that cannot survive the loss of a zone. Either option
+            // accepts it.
+            let request = RingChangeRequest {
+                add,
+                remove,
+                accept_risk: accept_risk || accept_zone_outage,
+                ..RingChangeRequest::default()
+            };
             let begun = monitor.begin(&request).await?;
             monitor.await_stable(Some(&begun)).await?;
         }
@@ -386,18 +402,19 @@ impl RingResizer<'_> {
     ) -> Result<&'b Client, CommandError> {
         use kvnode_api::types::NodeState::{Alive, Draining};
         let alive = ring.nodes.iter().filter(|node| matches!(node.state, Alive | Draining));
-        let mut alive: Vec<NodeName> = alive.filter_map(|node| node.name.parse().ok()).collect();
+        let names = alive.filter_map(|node| node.name.parse::<NodeName>().ok());
         let stays = |name: &NodeName| self.desired_ring.desired.iter().any(|(desired, _)| desired == name);
-        alive.sort_by_key(|name| !stays(name));
-        alive
+        let (staying, others): (Vec<NodeName>, Vec<NodeName>) = names.partition(stays);
+        staying
             .iter()
+            .chain(&others)
             .find_map(|name| clients.of(name))
             .ok_or_else(|| CommandError::failed("no node of the ring is alive"))
     }
 
     /// Waits until a node can be stopped: it is in no remaining node's ring, and has had time to deliver its hints.
     pub(crate) async fn await_safe_to_stop(&self, node: &NodeName) -> Result<(), CommandError> {
-        let clients = self.desired_ring.clients(None)?;
+        let clients = self.desired_ring.query_clients()?;
         self.await_removal(node, &clients).await?;
         if let Some(client) = clients.of(node) {
             await_hint_delivery(client, &self.progress.task(format!("hinted handoff from {node}"))).await;
@@ -433,6 +450,8 @@ impl RingResizer<'_> {
 }
 
 /// Waits up to [`HINT_DELIVERY_TIMEOUT`] for a node to deliver its hints.
+///
+/// A timeout or an unreachable node is not an error, because each hinted write already has a quorum without this node.
 async fn await_hint_delivery(client: &Client, task: &ProgressTask) {
     let deadline = clock::monotonic_now() + HINT_DELIVERY_TIMEOUT;
     while clock::monotonic_now() < deadline {

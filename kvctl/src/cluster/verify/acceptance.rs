@@ -76,23 +76,27 @@ impl AcceptanceRules {
         Ok(EvaluatedReport { document, notes })
     }
 
+    /// Marks the findings that a waiver or the baseline accepts. `notes` gets the expired and unused entries.
     fn accept(
         &self,
         mut report: VerifyReport,
         subject: &VerifySubject,
         notes: &mut Vec<String>,
     ) -> Result<VerifyReport, CommandError> {
-        // `waive::apply` makes an expired waiver a finding. In a check of a plan's changes it is only a note.
         let now = now_rfc3339();
         let mut waivers = subject.waivers().to_vec();
-        let is_expired =
-            |waiver: &mut Waiver| self.only_changes && Day::parse(&now).is_some_and(|day| day > waiver.until);
-        for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
-            notes.push(format!("the waiver of {check} for {} expired on {until}", resource.as_deref().unwrap_or("*")));
+        if self.only_changes {
+            // `waive::apply` would report an expired waiver as a finding. It is not one of the plan's changes, so it
+            // only gets a note.
+            let is_expired = |waiver: &mut Waiver| Day::parse(&now).is_some_and(|today| today > waiver.until);
+            for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
+                let resource = resource.as_deref().unwrap_or("*");
+                notes.push(format!("the waiver of {check} for {resource} expired on {until}"));
+            }
         }
 
         // Most waivers and baseline entries match none of a plan's changes, so the notes on unused ones are dropped.
-        let notes = if self.only_changes { &mut Vec::new() } else { notes };
+        let reports_unused = !self.only_changes;
         if !waivers.is_empty() {
             let waived = waive::apply(report, &waivers, &now).map_err(|error| {
                 CommandError::usage(error.to_string())
@@ -107,13 +111,17 @@ impl AcceptanceRules {
             } else {
                 "waivers in cluster.yaml"
             };
-            note_unused(notes, what, unused.collect());
+            if reports_unused {
+                note_unused(notes, what, unused.collect());
+            }
             report = waived.report;
         }
 
         if let Some(baseline) = &self.baseline {
             let compared = baseline::compare(report, baseline);
-            note_unused(notes, "the baseline's findings", compared.stale);
+            if reports_unused {
+                note_unused(notes, "the baseline's findings", compared.stale);
+            }
             report = compared.report;
         }
 
@@ -149,13 +157,16 @@ pub(super) fn findings_exit_code(document: &VerifyDocument, threshold: FailureTh
     }
 
     let unknown: Vec<&Finding> = unaccepted().filter(|finding| finding.status == FindingStatus::Unknown).collect();
+    // The verdict can be unknown without any such finding, as when no check was conclusive. No threshold excuses that.
     if document.verdict == VerifyVerdict::Unknown && unknown.is_empty() {
         return Exit::Undetermined;
     }
 
-    // An explicit threshold also excuses an unknown rule whose worst case is below it.
+    // An unknown finding about network traffic has the severity of its worst case, so an explicit threshold can excuse
+    // it.
     let is_harmless = |finding: &&Finding| {
-        threshold.is_explicit && finding.traffic.is_some() && finding.severity < threshold.severity
+        let has_worst_case = finding.traffic.is_some();
+        threshold.is_explicit && has_worst_case && finding.severity < threshold.severity
     };
     if unknown.iter().all(is_harmless) { Exit::Ok } else { Exit::Undetermined }
 }

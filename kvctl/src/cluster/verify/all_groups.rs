@@ -79,6 +79,8 @@ impl AllGroupsScope {
             warnings: Vec::new(),
             only_changes: verify.changes,
             source_dir: verify.source_dir.clone(),
+            // A Terraform block without instances, whose `count` cannot be evaluated, is either turned off or left out
+            // of a targeted plan. `--strict` allows for the latter.
             undecided_blocks: if verify.strict { UndecidedBlocks::MaybeLeftOut } else { UndecidedBlocks::TurnedOff },
             region: verify.region.clone(),
             profile: None,
@@ -108,6 +110,7 @@ impl AllGroupsScope {
             Input::TerraformPlan(path) => self.read_terraform(session, path, &SnapshotSource::TerraformPlan).await?,
             Input::TerraformState(path) => self.read_terraform(session, path, &SnapshotSource::TerraformState).await?,
             Input::DescribedGroups(path) => read_listing(path)?,
+            // Only `Live` gets here. The other inputs were refused with the options.
             Input::Live | Input::Snapshot(_) | Input::Local | Input::Specification => {
                 let taken = now_rfc3339();
                 let read = aws::all_groups(session, self.region.as_deref(), self.profile.as_deref()).await?;
@@ -123,7 +126,8 @@ impl AllGroupsScope {
         let count = observation.inventory.groups.iter().filter(|group| !group.is_unidentified).count();
         let unidentified_suffix =
             if count < observation.inventory.groups.len() { " and rules of unidentified groups" } else { "" };
-        observation.scope = format!("{}{unidentified_suffix}{}", pluralize(count, "security group"), observation.scope);
+        let account_suffix = &observation.scope;
+        observation.scope = format!("{}{unidentified_suffix}{account_suffix}", pluralize(count, "security group"));
         Ok(observation)
     }
 
@@ -134,7 +138,7 @@ impl AllGroupsScope {
         expected: &SnapshotSource,
     ) -> Result<GroupsObservation, CommandError> {
         let mut merged: Option<AllGroups> = None;
-        let mut has_any_source = false;
+        let mut any_unit_has_source = false;
         let mut input_notes = Vec::new();
         let units = input::read_units(session, path, self.source_dir.as_deref(), &mut input_notes).await?;
         if units.len() > 1 || path.is_dir() {
@@ -148,29 +152,31 @@ impl AllGroupsScope {
             let groups = read_unit(&unit.text, &unit.name, &candidates, self.undecided_blocks)
                 .map_err(|error| terraform_read_error(&unit.path, &error))?;
             check_source(&unit.path, &groups.source, expected)?;
-            has_any_source |= groups.has_source_files;
+            any_unit_has_source |= groups.has_source_files;
             merged = Some(match merged {
                 Some(all) => all.merge(groups),
                 None => groups,
             });
         }
 
-        let AllGroups { mut inventory, taken, has_source_files, mut notes, unparsed, .. } =
+        let AllGroups { mut inventory, taken, has_source_files: all_units_have_source, mut notes, unparsed, .. } =
             merged.expect("invariant: an input has at least one unit");
         notes.splice(..0, input_notes);
+        // Terragrunt's generated files are in no repository, so locations in them move to the file of their unit or
+        // stack.
         inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
 
         if let Some(dir) = &self.source_dir
-            && !has_any_source
+            && !any_unit_has_source
         {
             return Err(unusable_source_dir_error(dir, path, &unparsed));
         }
         notes.extend(unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")));
 
-        if !has_source_files
-            && unparsed.is_empty()
-            && inventory.groups.iter().any(|group| group.is_unidentified || !group.possible_rules.is_empty())
-        {
+        let is_source_missing = !all_units_have_source && unparsed.is_empty();
+        let has_unresolved_rules =
+            inventory.groups.iter().any(|group| group.is_unidentified || !group.possible_rules.is_empty());
+        if is_source_missing && has_unresolved_rules {
             notes.push("the .tf files were not found; with --source-dir DIR, more rules can be resolved".to_owned());
         }
         if inventory.groups.is_empty() {

@@ -29,6 +29,7 @@ pub(super) fn resources_for_snapshot(
     let inputs = DesiredInputs { account, artifact_sha256: binary.unwrap_or_default() };
 
     let mut desired = desired::resources(network, &inputs);
+    // Alarms that kvctl introduced after the cluster was deployed do not count as missing.
     desired::accept_earlier_alarms(&mut desired, snapshot.observed.found.iter().map(|found| &found.spec));
 
     // Another release of kvctl may have deployed the cluster, with another boot script and thus other user data.
@@ -37,12 +38,16 @@ pub(super) fn resources_for_snapshot(
         .observed
         .of(Kind::Object)
         .any(|found| matches!(&found.spec, Spec::Object(object) if object.path.contains(&boot_script)));
+
+    // The S3 keys of the support files (scripts and kvctl) depend on the release, and the daemon's key on its binary.
+    // An object whose key is unknown cannot be expected.
     desired.retain(|resource| match &resource.spec {
         Spec::Object(object) if object.is_support_file() => has_script,
         Spec::Object(_) => has_binary,
         _ => true,
     });
-    if !has_account || !has_binary || !has_script {
+    let can_predict_user_data = has_account && has_binary && has_script;
+    if !can_predict_user_data {
         ignore_user_data(&mut desired, &snapshot.observed);
     }
 
@@ -54,13 +59,14 @@ pub(super) fn resources_without_snapshot(network: &Network) -> Vec<DesiredResour
     desired::resources(network, &DesiredInputs { account: NO_ACCOUNT.to_owned(), artifact_sha256: String::new() })
 }
 
+/// Copies the digest of each deployed instance's user data into `desired`, so that the comparison finds no difference.
 fn ignore_user_data(desired: &mut [DesiredResource], observed: &ObservedCluster) {
     for resource in desired {
         let role = &resource.key.role;
         let Spec::Instance(instance) = &mut resource.spec else { continue };
-        let found = observed.of(Kind::Instance).find(|found| found.tags.get(ROLE_TAG) == Some(role));
-        if let Some(Spec::Instance(found)) = found.map(|found| &found.spec) {
-            instance.user_data_digest.clone_from(&found.user_data_digest);
+        let with_same_role = observed.of(Kind::Instance).find(|found| found.tags.get(ROLE_TAG) == Some(role));
+        if let Some(Spec::Instance(deployed)) = with_same_role.map(|found| &found.spec) {
+            instance.user_data_digest.clone_from(&deployed.user_data_digest);
         }
     }
 }

@@ -34,7 +34,7 @@ const MAX_OBSERVATIONS: u32 = 4;
 /// The first delay between observations that confirm a regression. It doubles each time.
 const FIRST_OBSERVATION_DELAY: Duration = Duration::from_secs(1);
 /// Extra steps allowed beyond those shown, because a step may be repeated after a lost response.
-const SPARE_STEPS: usize = 4;
+const MAX_REPEATED_STEPS: usize = 4;
 
 /// One snapshot, with its findings and the repair that they need.
 struct FixEvaluation {
@@ -44,7 +44,7 @@ struct FixEvaluation {
     document: VerifyDocument,
     repair: RepairPlan,
     /// Whether the instances use other ports than the specification.
-    other_ports: bool,
+    has_port_mismatch: bool,
     /// Network access that is now blocked and that the repair would reopen.
     openings: Vec<NewPublicAccess>,
 }
@@ -85,7 +85,7 @@ async fn fix_findings(
     show(session, &initial);
 
     refuse_foreign(&initial.repair.plan)?;
-    if initial.other_ports {
+    if initial.has_port_mismatch {
         let message = "the nodes run with different ports than cluster.yaml specifies; security groups and network ACLs for the \
              new ports would cut them off";
         return Err(CommandError::new(Exit::Refused, message).hint(
@@ -128,6 +128,7 @@ async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<E
     }
 
     let snapshot = repairer.observe(now_rfc3339()).await?;
+    // This plan is never applied. It reveals resources of other owners, and supplies the current resource ids.
     let drift = infra::verify::plan_drift_repair(
         &desired::resources_for_snapshot(&target.network, recorded_account(target), &snapshot),
         &snapshot,
@@ -208,17 +209,20 @@ impl FixRun<'_> {
         let drift = infra::verify::plan_drift_repair(&desired, &snapshot);
 
         let rows = infra::verify::reachability_matrix(&self.target.network, &snapshot, &desired).into_iter();
-        let passing = rows.filter(|row| row.must_pass && row.stop.is_none());
-        let flows = passing.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
+        let required = rows.filter(|row| row.must_pass);
+        let unblocked = required.filter(|row| row.stop.is_none());
+        let flows = unblocked.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
 
         let document =
             self.rules.evaluate(self.subject, &VerifyObservation::from_snapshot(snapshot.clone(), desired))?.document;
         let unaccepted = document.findings.iter().filter(|finding| finding.accepted.is_none());
-        let repair = plan_repair(&drift, unaccepted, Risk::Disruptive);
+        let max_risk = Risk::Disruptive;
+        let repair = plan_repair(&drift, unaccepted, max_risk);
+
         let outage = drift.outage(self.target.network.replicas());
-        let other_ports = outage.is_some_and(|outage| outage.other_ports);
+        let has_port_mismatch = outage.is_some_and(|outage| outage.other_ports);
         let openings = repair.plan.openings(&drift);
-        Ok(FixEvaluation { snapshot, flows, document, repair, other_ports, openings })
+        Ok(FixEvaluation { snapshot, flows, document, repair, has_port_mismatch, openings })
     }
 
     /// Applies the steps that were shown, one at a time. A denied step stops only the steps that depend on it.
@@ -228,26 +232,26 @@ impl FixRun<'_> {
         let mut latest = initial;
         let mut denied: BTreeMap<String, CommandError> = BTreeMap::new();
 
-        for _ in 0..shown.len() + SPARE_STEPS {
-            // Each step is followed by a new plan, which may contain steps that the operator has not confirmed.
-            let next = latest
-                .repair
-                .plan
-                .without(|step| denied.contains_key(&step_identity(step)))
-                .first()
-                .filter(|plan| plan.steps.iter().all(|step| shown.contains(&step_identity(step))));
-            let Some(next) = next else { break };
+        for _ in 0..shown.len() + MAX_REPEATED_STEPS {
+            let permitted = latest.repair.plan.without(|step| denied.contains_key(&step_identity(step)));
+            let Some(single_step_plan) = permitted.first() else { break };
+            let step = &single_step_plan.steps[0];
+            // The repair is planned again after each step, so it may now have a step that the operator has not
+            // confirmed.
+            if !shown.contains(&step_identity(step)) {
+                break;
+            }
             if self.session.interruption.is_requested() {
                 return Err(stopped_error("interrupted; the step in progress was finished", undo_file));
             }
 
-            undo.records.extend(next.steps.iter().filter_map(|step| UndoRecord::of(step, &latest.snapshot.observed)));
+            undo.records.extend(UndoRecord::of(step, &latest.snapshot.observed));
             // Make the undo record durable before the step changes anything.
             let json = undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?;
             files::write(undo_file, &json)?;
-            match self.repairer.apply(&next).await {
+            match self.repairer.apply(&single_step_plan).await {
                 Err(error) if error.exit() == Exit::Credentials => {
-                    denied.insert(step_identity(&next.steps[0]), error);
+                    denied.insert(step_identity(step), error);
                 }
                 applied => applied?,
             }
@@ -271,7 +275,8 @@ impl FixRun<'_> {
         Err(stopped_error("more steps are needed than were shown", undo_file))
     }
 
-    /// Verifies the cluster after a step, and fails if a regression persists.
+    /// Verifies the cluster after a step, and fails if a regression persists. AWS may not show a change at once, so a
+    /// regression is observed several times before it counts.
     async fn evaluate_after_step(
         &self,
         before: &FixEvaluation,
@@ -294,6 +299,7 @@ impl FixRun<'_> {
     }
 }
 
+/// Identifies a step across successive plans, in which the creation of a resource may turn into an update or a wait.
 fn step_identity(step: &infra::plan::PlanStep) -> String {
     match &step.action {
         StepAction::Delete { found } => format!("delete {} {}", found.kind(), found.id),

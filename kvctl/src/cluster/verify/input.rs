@@ -15,7 +15,7 @@ use crate::error::CommandError;
 use crate::provider::saved_plan;
 use crate::session::Session;
 
-const LIMIT: u64 = MAX_BYTES as u64;
+const MAX_BYTES_U64: u64 = MAX_BYTES as u64;
 /// A binary plan is a zip archive.
 const ZIP_SIGNATURE: &[u8] = b"PK\x03\x04";
 const TERRAFORM_HINT: &str =
@@ -71,6 +71,7 @@ pub(super) async fn read_units(
         return read_plan_dir(session, path, root, notes).await;
     }
 
+    // `terragrunt plan -out FILE` writes into Terragrunt's cache, so a missing file is looked for there.
     let cached = if is_stdin(path) || path.exists() { None } else { terragrunt::cached_plan(path) };
     let path = cached.as_deref().unwrap_or(path);
     let dirs = configuration_dirs(path, source_dir);
@@ -136,15 +137,16 @@ fn split_documents(text: &str) -> Vec<&str> {
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
     let mut bytes = Vec::new();
+    // Reading one byte beyond the limit reveals an input that is too long.
     let read = match is_stdin(path) {
         true if io::stdin().is_terminal() => Err(io::Error::other("it is a terminal")),
-        true => io::stdin().take(LIMIT + 1).read_to_end(&mut bytes),
-        false => std::fs::File::open(path).and_then(|file| file.take(LIMIT + 1).read_to_end(&mut bytes)),
+        true => io::stdin().take(MAX_BYTES_U64 + 1).read_to_end(&mut bytes),
+        false => std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES_U64 + 1).read_to_end(&mut bytes)),
     };
     match read {
         Ok(0) => Err(CommandError::usage(format!("{} is empty", name(path)))),
         Ok(1..=MAX_BYTES) => Ok(bytes),
-        Ok(_) => Err(CommandError::usage(format!("{} is longer than {LIMIT} bytes", name(path)))),
+        Ok(_) => Err(CommandError::usage(format!("{} is longer than {MAX_BYTES} bytes", name(path)))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err(CommandError::usage(format!("there is no {}", name(path))))
         }
@@ -171,10 +173,13 @@ pub(super) async fn read_terraform(session: &Session, path: &Path, dirs: &[PathB
                 .hint("give its path")
                 .hint(hint));
         }
-        let dir = dirs.iter().find(|dir| dir.join(".terraform").is_dir()).or(dirs.last());
+
+        // If none is initialized, Terraform still runs, and its own error explains what is missing.
+        let initialized = dirs.iter().find(|dir| dir.join(".terraform").is_dir());
+        let dir = initialized.or(dirs.last()).map_or(Path::new("."), PathBuf::as_path);
         let settings = &session.settings;
-        let dir = dir.map_or(Path::new("."), PathBuf::as_path);
-        let shown = saved_plan::show_json(settings.terraform.as_deref(), &settings.search_path, dir, path, LIMIT).await;
+        let shown =
+            saved_plan::show_json(settings.terraform.as_deref(), &settings.search_path, dir, path, MAX_BYTES_U64).await;
         bytes = shown.map_err(|error| unusable(path).because(&error).hint(hint))?;
     }
     decode(path, &bytes).map_err(|error| error.hint(TERRAFORM_HINT))

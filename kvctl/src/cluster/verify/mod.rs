@@ -44,12 +44,14 @@ pub(super) async fn run(
         watch::check_format(session)?;
     }
 
-    // Report wrong options before AWS is called. The baseline may be a pipe, so it is read only here.
+    // Both calls come before AWS is contacted, so that wrong options are reported at once. The rules are read only
+    // once, because the baseline may be a pipe.
     let mut subject = source::resolve(session, request, verify, input.clone())?;
     let rules = acceptance::AcceptanceRules::read(verify)?;
     if input == Input::Live
         && let Some(cluster) = request
     {
+        // AWS may hold a newer specification than this machine, so the subject is resolved again after fetching it.
         super::aws::refresh_specification(session, cluster).await;
         subject = source::resolve(session, request, verify, input)?;
     }
@@ -89,7 +91,7 @@ async fn fix(
     _session: &Session,
     _verify: &VerifyOptions,
     _subject: &source::VerifySubject,
-    _consent: &acceptance::AcceptanceRules,
+    _rules: &acceptance::AcceptanceRules,
 ) -> Result<Exit, CommandError> {
     Err(super::aws::unavailable())
 }

@@ -109,8 +109,10 @@ pub(super) fn print_report(
         return output::print_report(session, document);
     };
 
-    // A script reads the verdict from the first line. On a terminal it must not scroll away.
-    if session.settings.width.is_some() && session.settings.form == OutputFormat::Table {
+    // The report begins with the verdict. It comes last on a terminal, so that the matrix does not scroll it away, and
+    // first otherwise, because scripts read the first line.
+    let is_terminal = session.settings.width.is_some();
+    if is_terminal && session.settings.form == OutputFormat::Table {
         session.ui.line(format!("{matrix}\n"))?;
         output::print_report(session, document)
     } else {

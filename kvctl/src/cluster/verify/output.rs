@@ -69,8 +69,9 @@ pub(super) fn render_text(session: &Session, document: &VerifyDocument) -> Strin
     let paint = highlight_painter(session);
     let Some(screen) = Stream::Stdout.screen() else { return render::render_table(document, &paint) };
 
-    let is_short = session.ui.is_short(Stream::Stdout);
-    let rows = if is_short { usize::from(screen.rows).saturating_sub(RESERVED_ROWS) } else { usize::MAX };
+    let may_summarize = session.ui.is_short(Stream::Stdout);
+    let rows = if may_summarize { usize::from(screen.rows).saturating_sub(RESERVED_ROWS) } else { usize::MAX };
+    // Suggested kvctl commands are printed with this invocation's options added, so they are measured that way too.
     let count_rows = |text: &str| screen.count_rows(&session.ui.caller.complete(text));
     render::render_screen(document, &paint, &ReportRoom { rows, count_rows: &count_rows })
 }

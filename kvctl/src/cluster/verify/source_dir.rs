@@ -32,7 +32,9 @@ impl SourceDir {
         let name = entry.file_name().into_string().ok()?;
         let path = entry.path();
         let has_extension = [".tf", ".tofu"].iter().any(|end| name.trim_end_matches(".json").ends_with(end));
-        if name.starts_with('.') || !has_extension || !path.is_file() {
+        let is_hidden = name.starts_with('.');
+        let is_source_file = has_extension && !is_hidden && path.is_file();
+        if !is_source_file {
             return None;
         }
         let text = text_file::read(&path, MAX_FILE_BYTES).ok()?;

@@ -56,12 +56,16 @@ pub(super) async fn run(
         return Err(CommandError::usage("--watch needs a live or local cluster and an interval of at least 1s"));
     }
 
+    // From here on, Ctrl-C ends the loop instead of the process, so that the last result decides the exit code.
     session.interruption.end_orderly();
     let mut last = rules.evaluate(subject, &subject.observe(session).await?)?.document;
     let mut exit = acceptance::findings_exit_code(&last, verify.fail_on);
     print_initial(session, &last)?;
 
-    while !session.ui.is_output_closed() && !is_interrupted_within(session, verify.interval).await {
+    while !session.ui.is_output_closed() {
+        if is_interrupted_within(session, verify.interval).await {
+            break;
+        }
         let observation = tokio::select! {
             observation = subject.observe(session) => observation,
             () = session.interruption.wait() => break,

@@ -37,8 +37,9 @@ pub struct InitArgs {
 pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, CommandError> {
     let name = init.name.as_deref();
     let layout = init.layout.layout();
-    let configured = dispatch::configured_region(&layout, init.vpc.is_some()).await;
-    let region = init.region.as_deref().or(configured.as_deref());
+    let in_existing_vpc = init.vpc.is_some();
+    let region_of_aws_config = dispatch::configured_region(&layout, in_existing_vpc).await;
+    let region = init.region.as_deref().or(region_of_aws_config.as_deref());
     let specification = match &init.vpc {
         Some(vpc) => Box::pin(dispatch::specification_in_vpc(session, name, region, layout, vpc)).await?,
         None => dispatch::initial_specification(name, region, &layout)?,
@@ -65,12 +66,16 @@ pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, Comm
     Ok(Exit::Ok)
 }
 
-/// `init` starts from the defaults, so its file would shrink an existing cluster of that name.
+/// Warns that `init` ignores `--file` and the settings of an existing cluster. It starts from the defaults, so applying
+/// its file could shrink that cluster.
 fn warn_of_unused_settings(session: &Session, init: &InitArgs, name: &str) {
     if init.layout.file.is_some() {
         session.ui.warn("warning: init does not use --file; to choose the file that it writes, use --to");
     }
-    if dispatch::list(session).is_ok_and(|known| known.iter().any(|row| row.name == name && row.provider != REMOTE)) {
+
+    let known_clusters = dispatch::list(session).unwrap_or_default();
+    let is_managed_here = known_clusters.iter().any(|cluster| cluster.name == name && cluster.provider != REMOTE);
+    if is_managed_here {
         session.ui.warn(format!(
             "warning: cluster {name} exists, and init does not use its settings; to print them: kvctl cluster spec {name}"
         ));

@@ -56,6 +56,7 @@ struct TopNodeJson<'a> {
 /// The cluster is unknown or unreachable from here, or no node responds to the first poll.
 pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError> {
     let count = match top.count {
+        // JSON output is a single document, so it defaults to one frame.
         None if session.settings.output == OutputMode::Json => Some(1),
         count => count,
     };
@@ -67,7 +68,7 @@ pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError>
             Err((cluster, error)) => {
                 let advice = "start the nodes: kvctl cluster up\nread their logs: kvctl logs";
                 let message = session.ui.caller.complete(&format!("{cluster}: no node responds: {error}\n{advice}"));
-                session.ui.picture(&session.ui.fitted(&message))?;
+                draw_frame(session, &message)?;
             }
         }
         session.ui.stop_if_output_closed()
@@ -94,16 +95,22 @@ fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &To
     }
 
     let load = rates.map_or_else(|| "no rates yet".to_owned(), format_rates);
-    let mut parts =
-        vec![format!("{}\n{load}", assessment.headline(session)), render_nodes(&nodes, ui.terminal_width())];
-    parts.push(ui.caller.complete(&assessment.condition_lines().join("\n")));
+    let header = format!("{}\n{load}", assessment.headline(session));
+    let node_table = render_nodes(&nodes, ui.terminal_width());
+    let conditions = ui.caller.complete(&assessment.condition_lines().join("\n"));
+    let mut parts = vec![header, node_table, conditions];
     if let Some((ring_summary, epochs)) = ring {
         let epochs: Vec<String> =
             epochs.iter().map(|entry| format!("{}  epoch {}: {}", entry.at, entry.epoch, entry.text)).collect();
         parts.extend([ring_summary.clone(), epochs.join("\n")]);
     }
     parts.retain(|part| !part.is_empty());
-    ui.picture(&ui.fitted(&parts.join("\n\n")))
+    draw_frame(session, &parts.join("\n\n"))
+}
+
+/// Draws `text` as the next frame, wrapped to the terminal's width.
+fn draw_frame(session: &Session, text: &str) -> Result<(), CommandError> {
+    session.ui.picture(&session.ui.fitted(text))
 }
 
 fn format_rates(rates: RequestRates) -> String {
@@ -135,7 +142,7 @@ fn render_nodes(nodes: &[TopNodeJson<'_>], width: usize) -> String {
     };
 
     let headings = ["zone", "node", "state", "ops/s", "failed/s", "p99", "data", "free", "hints", "since", "version"];
-    // A narrow terminal keeps the columns that show the impact on clients.
+    // These are indexes into `headings`. A narrow terminal keeps the node, its state and the rates that clients notice.
     let columns_by_priority = [1, 2, 3, 5, 4, 0, 7, 8, 6, 9, 10];
     draw_table_with_width(width, headings, columns_by_priority, &nodes.iter().map(cells).collect::<Vec<_>>())
 }

@@ -29,13 +29,15 @@ pub struct CountArgs {
 }
 
 pub(super) async fn run(session: &Session, args: &CountArgs) -> Result<Exit, CommandError> {
+    let prefix = args.prefix_flag.or(&args.prefix)?;
+    let request_flags = &args.carried;
     let query = ListQuery {
-        prefix: decode(args.prefix_flag.or(&args.prefix)?.as_bytes(), args.key_encoding)?,
-        consistency: Some(args.carried.consistency.into()),
-        timeout: Some(args.carried.timeout),
+        prefix: decode(prefix.as_bytes(), args.key_encoding)?,
+        consistency: Some(request_flags.consistency.into()),
+        timeout: Some(request_flags.timeout),
         ..ListQuery::default()
     };
-    let count = args.carried.client(session)?.count(&query).await?;
+    let count = request_flags.client(session)?.count(&query).await?;
     if session.is_machine_readable() {
         session.ui.json(&serde_json::json!({ "count": count }))?;
     } else {

@@ -57,11 +57,12 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
         return Ok(Exit::Ok);
     }
 
-    let client = delete.carried.client(session)?;
-    let options = delete.carried.options();
+    let request_flags = &delete.carried;
+    let client = request_flags.client(session)?;
+    let options = request_flags.options();
     let mode = match &delete.if_match {
         Some(etag) => deletion::DeleteMode::If(condition::from_if_match(etag)),
-        // JSON output does not say whether the key existed, so it needs no read.
+        // Neither JSON nor quiet output says whether the key existed, so it is deleted without reading it first.
         None if session.is_machine_readable() || session.settings.quiet => deletion::DeleteMode::Blind,
         None => deletion::DeleteMode::Checked,
     };
@@ -87,6 +88,8 @@ async fn delete_prefix(session: &Session, prefix: &[u8], delete: &DeleteArgs) ->
             return Ok(Exit::Ok);
         }
     };
+
+    // Text output needs nothing more, because the progress display has shown the number of deleted keys.
     if session.is_machine_readable() {
         let kept = (tally.kept > 0).then_some(tally.kept);
         session.ui.json(&DeletePrefixJson { prefix: key_text::encode(prefix), deleted: tally.done, kept })?;

@@ -30,14 +30,17 @@ pub struct ExportArgs {
 pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, CommandError> {
     let prefix = decode(export.prefix_flag.or(&export.prefix)?.as_bytes(), export.key_encoding)?;
     let query = ListQuery { prefix, form: Some(Form::Records), ..ListQuery::default() };
-    // `kv delete --prefix` removes the saved versions of Terraform states, so moving keys must carry them along.
-    let mut pages = PageCursor::new(bulk::client(session)?.listing_history(true), query);
+    // The export includes the saved versions of Terraform states. `kv delete --prefix` deletes them too, so they would
+    // otherwise be lost when keys are moved.
+    let client = bulk::client(session)?.listing_history(true);
+    let mut pages = PageCursor::new(client, query);
 
     let mut text = Vec::new();
     while let Some(items) = pages.next().await? {
         text.clear();
-        for line in items.into_iter().map(Line::of) {
-            line.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?.write(&mut text);
+        for item in items {
+            let line = Line::of(item).ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
+            line.write(&mut text);
         }
         session.ui.bytes(&text)?;
         session.ui.stop_if_output_closed()?;

@@ -45,8 +45,9 @@ struct GetJson {
 
 pub(super) async fn run(session: &Session, get: &GetArgs) -> Result<Exit, CommandError> {
     let key = get.key.bytes()?;
-    let client = get.carried.client(session)?;
-    let found = client.get(&key, get.carried.options()).await;
+    let request_flags = &get.carried;
+    let client = request_flags.client(session)?;
+    let found = client.get(&key, request_flags.options()).await;
     // Exit code 1 means that the key is missing, so a failed read must not use it.
     let Some(found) = found.map_err(|error| CommandError::from(error).or_undetermined())? else {
         return Err(CommandError::failed(format!("there is no key {}", key_text::encode(&key))));

@@ -30,8 +30,9 @@ pub struct IncrementArgs {
 
 pub(super) async fn run(session: &Session, args: &IncrementArgs) -> Result<Exit, CommandError> {
     let key = args.key.bytes()?;
-    let client = args.carried.client(session)?;
-    let sum = client.increment(&key, args.by, args.ttl, args.carried.options()).await?;
+    let request_flags = &args.carried;
+    let client = request_flags.client(session)?;
+    let sum = client.increment(&key, args.by, args.ttl, request_flags.options()).await?;
     if session.is_machine_readable() {
         session.ui.json(&serde_json::json!({ "key": key_text::encode(&key), "value": sum }))?;
     } else {

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::io::IsTerminal;
+use std::os::unix::ffi::OsStrExt;
 
 use kvclient::{Form, ListQuery};
 use kvnode_api::key_text;
@@ -54,8 +55,23 @@ pub struct KeyListArgs {
     pub carried: RequestArgs,
 }
 
+fn build_query(list: &KeyListArgs, encoding: KeyEncoding, with_details: bool) -> Result<ListQuery, CommandError> {
+    let decode_argument = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
+    let request_flags = &list.carried;
+    Ok(ListQuery {
+        prefix: decode_argument(list.prefix_flag.or(&list.prefix)?)?,
+        start: list.start.as_ref().map(decode_argument).transpose()?,
+        end: list.end.as_ref().map(decode_argument).transpose()?,
+        limit: list.limit,
+        values: list.values,
+        form: with_details.then_some(Form::Details),
+        consistency: Some(request_flags.consistency.into()),
+        timeout: Some(request_flags.timeout),
+        ..ListQuery::default()
+    })
+}
+
 pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, CommandError> {
-    use std::os::unix::ffi::OsStrExt;
     if list.values && !session.is_machine_readable() {
         return Err(
             CommandError::usage("values can be binary, so they cannot be shown in a table").hint("add -o jsonl")
@@ -63,20 +79,9 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     }
 
     let encoding = list.key_encoding.unwrap_or_default();
-    let decode_argument = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
     let is_terminal_table = session.settings.output == OutputMode::Table && std::io::stdout().is_terminal();
     let is_long = list.long || is_terminal_table;
-    let query = ListQuery {
-        prefix: decode_argument(list.prefix_flag.or(&list.prefix)?)?,
-        start: list.start.as_ref().map(decode_argument).transpose()?,
-        end: list.end.as_ref().map(decode_argument).transpose()?,
-        limit: list.limit,
-        values: list.values,
-        form: is_long.then_some(Form::Details),
-        consistency: Some(list.carried.consistency.into()),
-        timeout: Some(list.carried.timeout),
-        ..ListQuery::default()
-    };
+    let query = build_query(list, encoding, is_long)?;
     let client = list.carried.client(session)?;
 
     let mut entries = Vec::new();
@@ -87,10 +92,13 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
             &mut entry;
         if session.is_machine_readable()
             && let Some(requested) = list.key_encoding
-            && !reencode_key(key, requested)?
         {
-            unprintable += 1;
+            let fits_encoding = reencode_key(key, requested)?;
+            if !fits_encoding {
+                unprintable += 1;
+            }
         }
+
         match session.settings.output {
             OutputMode::Json => entries.push(entry),
             OutputMode::Jsonl => session.ui.json_line(&entry)?,
@@ -99,7 +107,8 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
                     session.ui.line(row("size", "expires", "key"))?;
                 }
                 is_first_row = false;
-                if !print_key(session, encoding, &entry, is_long)? {
+                let fits_encoding = print_key(session, encoding, &entry, is_long)?;
+                if !fits_encoding {
                     unprintable += 1;
                 }
             }
@@ -107,9 +116,13 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
         session.ui.stop_if_output_closed()
     };
 
-    match list.delimiter.as_ref().map(decode_argument).transpose()? {
-        Some(delimiter) => keys::list::run_delimited(&client, query, &delimiter, print).await?,
-        None => keys::list::run(&client, query, list.long, |item| print(DelimitedEntry::Key(item))).await?,
+    if let Some(delimiter) = &list.delimiter {
+        let delimiter = decode(delimiter.as_bytes(), encoding)?;
+        keys::list::run_delimited(&client, query, &delimiter, print).await?;
+    } else {
+        // A node of release 0.1.0 cannot send details, which is an error only if `--long` asked for them.
+        let requires_details = list.long;
+        keys::list::run(&client, query, requires_details, |item| print(DelimitedEntry::Key(item))).await?;
     }
 
     if session.settings.output == OutputMode::Json {
@@ -136,7 +149,8 @@ fn decode_listed_key(percent_encoded: &str) -> Result<Cow<'_, [u8]>, CommandErro
 /// Re-encodes a key for JSON output, so that `kv get` accepts it. Returns false if the encoding cannot represent it.
 fn reencode_key(key: &mut String, encoding: KeyEncoding) -> Result<bool, CommandError> {
     let bytes = decode_listed_key(key)?;
-    // JSON holds any text, line breaks too.
+    // `encode` refuses text with control characters such as line breaks. JSON can escape them, so any UTF-8 will do
+    // here.
     let text = match encoding {
         KeyEncoding::Text => std::str::from_utf8(&bytes).ok().map(str::to_owned),
         _ => encode(&bytes, encoding),
@@ -154,16 +168,18 @@ fn print_key(
     is_long: bool,
 ) -> Result<bool, CommandError> {
     let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) = entry;
-    let text = encode(&decode_listed_key(key)?, encoding);
-    let key = text.as_deref().unwrap_or(key);
+    // The server lists keys percent-encoded, so `key` itself is the fallback.
+    let reencoded = encode(&decode_listed_key(key)?, encoding);
+    let shown = reencoded.as_deref().unwrap_or(key);
+
     match entry {
         DelimitedEntry::Key(item @ ListItem { size: Some(size), .. }) => {
-            session.ui.line(row(&format_bytes(*size), &format_remaining_ttl(item, clock::wall_micros()), key))?;
+            session.ui.line(row(&format_bytes(*size), &format_remaining_ttl(item, clock::wall_micros()), shown))?;
         }
-        DelimitedEntry::Prefix(_) if is_long => session.ui.line(row("-", "-", key))?,
-        _ => session.ui.line(key)?,
+        DelimitedEntry::Prefix(_) if is_long => session.ui.line(row("-", "-", shown))?,
+        _ => session.ui.line(shown)?,
     }
-    Ok(text.is_some())
+    Ok(reencoded.is_some())
 }
 
 /// Whether the listing has columns. A node of release 0.1.0 sends no sizes even if they were asked for.

@@ -105,17 +105,18 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
         return Ok(Exit::Ok);
     }
 
-    let options = PutOptions { options: put.carried.options(), content_type: put.content_type.clone(), ttl: put.ttl };
-    let client = put.carried.client(session)?;
-    let receipt = match condition::from_flags(put.create, put.if_match.as_deref()) {
-        precondition if put.keep_ttl => {
-            let changed = client.put_keeping_ttl(&key, value, &options, precondition.as_ref()).await;
-            condition::require_receipt(changed?)?
-        }
-        None => client.put(&key, value, &options).await?,
-        Some(precondition) => {
-            condition::require_receipt(client.compare_and_set(&key, &precondition, Some(value), &options).await?)?
-        }
+    let request_flags = &put.carried;
+    let options = PutOptions { options: request_flags.options(), content_type: put.content_type.clone(), ttl: put.ttl };
+    let client = request_flags.client(session)?;
+    let precondition = condition::from_flags(put.create, put.if_match.as_deref());
+    let receipt = if put.keep_ttl {
+        let outcome = client.put_keeping_ttl(&key, value, &options, precondition.as_ref()).await?;
+        condition::require_receipt(outcome)?
+    } else if let Some(precondition) = &precondition {
+        let outcome = client.compare_and_set(&key, precondition, Some(value), &options).await?;
+        condition::require_receipt(outcome)?
+    } else {
+        client.put(&key, value, &options).await?
     };
 
     let document = WriteReceiptJson::new(&key, receipt);
@@ -128,7 +129,8 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
     Ok(Exit::Ok)
 }
 
-/// Warns of a value that looks like an option. It never asks, because a script that stores one may have a terminal.
+/// Warns of a value that looks like an option, unless `--` escapes it. It does not prompt, because that would block a
+/// script that stores such a value from a terminal.
 fn warn_of_mistyped_option(session: &Session, put: &PutArgs) {
     let value = put.value.as_deref().unwrap_or_default().to_string_lossy();
     if put.is_escaped || !looks_like_option(&value) {

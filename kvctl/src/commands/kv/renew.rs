@@ -40,10 +40,13 @@ pub(super) async fn run(session: &Session, renew: &KeyRenewArgs) -> Result<Exit,
     let key = key_text::encode(&bytes);
     let etag = match renew.if_match.as_deref().map(condition::from_if_match) {
         Some(Precondition::Is(etag)) => Some(etag),
+        // `--if-match '*'` needs no condition, because only an existing key can be renewed.
         _ => None,
     };
-    let client = renew.carried.client(session)?;
-    match client.renew_with_retries(&bytes, renew.ttl, etag.as_deref(), renew.carried.options()).await? {
+
+    let request_flags = &renew.carried;
+    let client = request_flags.client(session)?;
+    match client.renew_with_retries(&bytes, renew.ttl, etag.as_deref(), request_flags.options()).await? {
         Renewed::Done { etag } if session.is_machine_readable() => session.ui.json(&RenewJson { key, etag })?,
         Renewed::Done { etag } => session.ui.note(format!("renewed {key}; its new ETag is {etag}")),
         Renewed::Absent => return Err(CommandError::failed(format!("there is no key {key}"))),

@@ -69,7 +69,9 @@ pub(super) async fn run(session: &Session, watch: &WatchArgs) -> Result<Exit, Co
         print_event(session, watch.key_encoding, event)?;
         session.ui.stop_if_output_closed()
     };
-    match keys::watch::run(session, target, !watch.changes_only, on_event).await? {}
+    let with_current_values = !watch.changes_only;
+    // The watch returns only with an error, so its success type has no value to match.
+    match keys::watch::run(session, target, with_current_values, on_event).await? {}
 }
 
 fn print_event(session: &Session, encoding: KeyEncoding, event: &Event) -> Result<(), CommandError> {
@@ -103,6 +105,7 @@ fn format_change(name: &str, item: &ListItem, encoding: KeyEncoding) -> Result<S
     let key = key_text::decode(item.key.as_bytes()).map_err(|error| unreadable(&error))?;
     let key = encode(&key, encoding).unwrap_or_else(|| item.key.clone());
     let Some(value) = &item.value else {
+        // A change without a value is a deletion. It carries an expiry time only if the TTL caused it.
         let why = if item.expires_at.is_some() { "  (expired)" } else { "" };
         return Ok(format!("{name:<6}  {key}{why}"));
     };

@@ -36,6 +36,8 @@ impl LocalUpRun<'_> {
         started: &mut Vec<StartedNode>,
     ) -> Result<(), CommandError> {
         if !nodes.is_empty() {
+            // A running node whose files were deleted may hold the last copy of its data, which a restart would
+            // destroy.
             bootstrap::refuse_lost_files(clients).await?;
         }
 

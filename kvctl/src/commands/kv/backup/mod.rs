@@ -105,8 +105,8 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
         keep: backup.keep,
         warn_after: backup.warn_after,
     };
-    let needs_store = backup.keep.is_some() || backup.schedule.is_some();
-    let name_implies_compression = typos::check_extension(&session.ui, &options, needs_store)?;
+    let needs_directory = backup.keep.is_some() || backup.schedule.is_some();
+    let name_implies_compression = typos::check_extension(&session.ui, &options, needs_directory)?;
     if name_implies_compression && !options.compress {
         session.ui.note("note: compressing with zstd, as the file name implies");
         options.compress = true;
@@ -115,7 +115,10 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
     if let Some(calendar) = &backup.schedule {
         return schedule(session, backup, &options, calendar);
     }
-    if let Some(written) = backup::write(session, &options).await?
+
+    // A backup to a stream leaves no file to report.
+    let written_file = backup::write(session, &options).await?;
+    if let Some(written) = written_file
         && session.is_machine_readable()
     {
         session.ui.json(&written)?;
@@ -126,9 +129,11 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
 async fn list(session: &Session, backup: &BackupArgs) -> Result<(), CommandError> {
     let backups = backup::list::run(session, &backup.to, &backup.identity).await?;
     let row = |listed: &backup::list::ListedBackup| {
+        let file_name = listed.file.rsplit('/').next().unwrap_or_default();
+        let time_without_fraction = listed.begun.split('.').next().unwrap_or_default();
         [
-            listed.file.rsplit('/').next().unwrap_or_default().to_owned(),
-            format!("{}Z", listed.begun.split('.').next().unwrap_or_default()),
+            file_name.to_owned(),
+            format!("{time_without_fraction}Z"),
             listed.keys.map_or_else(|| "?".to_owned(), |keys| keys.to_string()),
             table::format_bytes(listed.bytes),
             listed.notes.join(", "),
@@ -142,6 +147,7 @@ async fn list(session: &Session, backup: &BackupArgs) -> Result<(), CommandError
         OutputMode::Table => {
             let rows: Vec<_> = backups.iter().map(row).collect();
             let headings = ["FILE", "TAKEN", "KEYS", "SIZE", "NOTES"];
+            // These are indexes into `headings`: a narrow terminal drops SIZE first, then TAKEN and NOTES.
             let columns_by_priority = [0, 2, 4, 1, 3];
             session.ui.line(table::draw_ranked_table(headings, columns_by_priority, &rows))
         }
