@@ -85,7 +85,8 @@ impl Session {
         let contexts = Contexts::load(&self.settings.state_dir)?;
         let named = self.settings.context.as_deref();
         let found = contexts.find(named);
-        if self.settings.reach.is_empty() {
+        let overrides = &self.settings.reach;
+        if overrides.is_empty() {
             let (name, context) = found?;
             self.ui.caller.set_cluster(name);
             return Ok((name.to_owned(), context.clone()));
@@ -93,13 +94,13 @@ impl Session {
 
         // The overrides may be complete without a context, but one that was named must exist.
         let base = if named.is_some() { Some(found?) } else { found.ok() };
-        // A separate CA means another cluster than the context's.
-        if self.settings.reach.ca_file.is_none()
+        // Suggested commands refer to the context's cluster, unless another CA shows that a different one is meant.
+        if overrides.ca_file.is_none()
             && let Some((name, _)) = base
         {
             self.ui.caller.set_cluster(name);
         }
-        self.settings.reach.apply_to(base)
+        overrides.apply_to(base)
     }
 
     /// Returns the target cluster's context if this machine knows the cluster only through its API. The target is
@@ -111,20 +112,21 @@ impl Session {
         self.api_only_among(&Contexts::load(&self.settings.state_dir)?, named)
     }
 
-    /// Like [`Self::api_only`], with contexts that are loaded already.
+    /// Returns the selected context if this machine knows its cluster only by its API. `named` is a cluster that the
+    /// command's arguments name.
     pub(crate) fn api_only_among(
         &self,
         contexts: &Contexts,
         named: Option<&str>,
     ) -> Result<Option<(String, ClusterContext)>, CommandError> {
-        let reach = &self.settings.reach;
-        match named {
-            Some(name) if reach.typed => {
-                let message = format!("both --endpoint and {name} select a cluster");
-                return Err(CommandError::usage(message).hint("leave one of them out"));
-            }
-            None if !reach.endpoints.is_empty() => return self.context().map(Some),
-            _ => {}
+        let overrides = &self.settings.reach;
+        let has_endpoint_flag = overrides.typed;
+        if has_endpoint_flag && let Some(name) = named {
+            let message = format!("both --endpoint and {name} select a cluster");
+            return Err(CommandError::usage(message).hint("leave one of them out"));
+        }
+        if named.is_none() && !overrides.endpoints.is_empty() {
+            return self.context().map(Some);
         }
 
         let chosen = named.or(self.settings.context.as_deref()).or(contexts.current.as_deref());
@@ -171,6 +173,7 @@ impl Session {
         let tunnels = if context.aws.is_some() { self.tunnel_endpoints.get() } else { None };
         let endpoints = tunnels.unwrap_or(&context.endpoints).iter().map(|endpoint| routes::resolve(endpoint));
         let mut config = kvclient::Config::new(endpoints.collect(), ca_pem, Some(token));
+        // A tunnel listens on this machine, so the host name in its endpoint must resolve to the loopback address.
         config.names = tunnels.into_iter().flatten().filter_map(|endpoint| loopback_mapping(endpoint)).collect();
         config.timeout = timeout;
         let client = Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))?;
@@ -212,11 +215,15 @@ pub fn read_secrets(context: &ClusterContext) -> Result<(Vec<u8>, String), Comma
         };
         CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy)
     };
+
     let trust = Trust::parse(&context.ca_file);
-    let ca_pem = trust.to_pem(&match trust.file() {
+    let ca_file_content = match trust.file() {
         Some(file) => read_bounded(file, MAX_SECRET_BYTES)?.ok_or_else(|| missing(file))?,
+        // The context trusts only the system's roots, which `to_pem` adds.
         None => Vec::new(),
-    });
+    };
+    let ca_pem = trust.to_pem(&ca_file_content);
+
     let token = read_bounded(&context.token_file, MAX_SECRET_BYTES)?.ok_or_else(|| missing(&context.token_file))?;
     Ok((ca_pem, String::from_utf8_lossy(&token).trim().to_owned()))
 }

@@ -18,6 +18,11 @@ use crate::advice::quote_path;
 use crate::error::CommandError;
 use crate::units;
 
+/// The speed-up factor at which waits for AWS take their real time.
+const NO_SPEEDUP: f64 = 1.0;
+/// Stands in for the state directory of a run that needs none.
+const PLACEHOLDER_STATE_DIR: &str = "/nonexistent/kvctl";
+
 /// Options of every command.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Global options")]
@@ -130,7 +135,7 @@ impl Default for AwsSettings {
             loopback_only: false,
             rate: None,
             call_timeout: None,
-            haste: 1.0,
+            haste: NO_SPEEDUP,
             terraform_provider: None,
         }
     }
@@ -213,29 +218,32 @@ impl Environment {
     #[must_use]
     pub fn of_process() -> Self {
         use std::io::IsTerminal;
-        let text = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let non_empty_var = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
+        let string_var = |name: &str| non_empty_var(name).and_then(|value| value.into_string().ok());
+        let path_var = |name: &str| non_empty_var(name).map(PathBuf::from);
+
         Self {
-            state_dir: text("KVCTL_STATE_DIR").map(PathBuf::from),
-            context: text("KVCTL_CONTEXT").and_then(|value| value.into_string().ok()),
+            state_dir: path_var("KVCTL_STATE_DIR"),
+            context: string_var("KVCTL_CONTEXT"),
             reach: endpoint::ConnectionEnv {
-                endpoint: text("KVCTL_ENDPOINT").and_then(|value| value.into_string().ok()),
-                ca_file: text("KVCTL_CA_FILE").map(PathBuf::from),
-                token_file: text("KVCTL_TOKEN_FILE").map(PathBuf::from),
+                endpoint: string_var("KVCTL_ENDPOINT"),
+                ca_file: path_var("KVCTL_CA_FILE"),
+                token_file: path_var("KVCTL_TOKEN_FILE"),
             },
-            data_home: text("XDG_DATA_HOME").map(PathBuf::from),
-            home: text("HOME").map(PathBuf::from),
-            no_color: text("NO_COLOR").is_some(),
-            dumb: text("TERM").is_some_and(|term| term == "dumb"),
-            path: text("PATH").map(|path| std::env::split_paths(&path).collect()).unwrap_or_default(),
-            aws_ca_bundle: text("AWS_CA_BUNDLE").map(PathBuf::from),
-            aws_endpoint: text("AWS_ENDPOINT_URL").and_then(|value| value.into_string().ok()),
-            terraform_provider: text("KVCTL_TERRAFORM_AWS_PROVIDER").and_then(|value| value.into_string().ok()),
-            terraform: text("KVCTL_TERRAFORM").map(PathBuf::from),
-            ansible: text("KVCTL_ANSIBLE").map(PathBuf::from),
-            aws_loopback_only: text("KVCTL_AWS_LOOPBACK_ONLY").is_some(),
-            aws_rate: text("KVCTL_AWS_RATE").and_then(|value| value.into_string().ok()),
-            aws_call_timeout: text("KVCTL_AWS_CALL_TIMEOUT").and_then(|value| value.into_string().ok()),
-            aws_haste: text("KVCTL_AWS_HASTE").and_then(|value| value.into_string().ok()),
+            data_home: path_var("XDG_DATA_HOME"),
+            home: path_var("HOME"),
+            no_color: non_empty_var("NO_COLOR").is_some(),
+            dumb: non_empty_var("TERM").is_some_and(|term| term == "dumb"),
+            path: non_empty_var("PATH").map(|path| std::env::split_paths(&path).collect()).unwrap_or_default(),
+            aws_ca_bundle: path_var("AWS_CA_BUNDLE"),
+            aws_endpoint: string_var("AWS_ENDPOINT_URL"),
+            terraform_provider: string_var("KVCTL_TERRAFORM_AWS_PROVIDER"),
+            terraform: path_var("KVCTL_TERRAFORM"),
+            ansible: path_var("KVCTL_ANSIBLE"),
+            aws_loopback_only: non_empty_var("KVCTL_AWS_LOOPBACK_ONLY").is_some(),
+            aws_rate: string_var("KVCTL_AWS_RATE"),
+            aws_call_timeout: string_var("KVCTL_AWS_CALL_TIMEOUT"),
+            aws_haste: string_var("KVCTL_AWS_HASTE"),
             terminals: [
                 std::io::stdin().is_terminal(),
                 std::io::stdout().is_terminal(),
@@ -253,14 +261,15 @@ impl Settings {
     /// There is neither a home directory nor an explicit state directory, or a variable is invalid.
     pub fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Self, CommandError> {
         let [stdin_is_terminal, stdout_is_terminal, stderr_is_terminal] = environment.terminals;
-        let reach = ConnectionOverrides::resolve(global, &environment.reach)?;
+        let overrides = ConnectionOverrides::resolve(global, &environment.reach)?;
 
         // A cron job or a container may have no home, and needs no state if it names everything about its cluster.
-        let is_complete = !reach.endpoints.is_empty() && reach.ca_file.is_some() && reach.token_file.is_some();
+        let needs_no_state =
+            !overrides.endpoints.is_empty() && overrides.ca_file.is_some() && overrides.token_file.is_some();
         let named_dir = global.state_dir.as_ref().or(environment.state_dir.as_ref());
         let state_dir = match named_dir.cloned().or_else(|| default_state_dir(environment)) {
             Some(dir) => dir,
-            None if is_complete => PathBuf::from("/nonexistent/kvctl"),
+            None if needs_no_state => PathBuf::from(PLACEHOLDER_STATE_DIR),
             None => {
                 return Err(CommandError::usage("cannot find a home directory for kvctl's state")
                     .hint("use --state-dir DIR, or set KVCTL_STATE_DIR"));
@@ -274,13 +283,15 @@ impl Settings {
         };
 
         let state_dir_flag = global.state_dir.as_ref().map(|dir| ("state-dir", quote_path(dir)));
+        let flags_for_suggested_commands =
+            state_dir_flag.into_iter().chain(endpoint::connection_flags(global)).collect();
         Ok(Self {
             // The path must be absolute, because daemons outlive this process and its working directory.
             state_dir: std::path::absolute(&state_dir).unwrap_or(state_dir),
-            repeated: state_dir_flag.into_iter().chain(endpoint::connection_flags(global)).collect(),
+            repeated: flags_for_suggested_commands,
             context: global.context.clone().or_else(|| environment.context.clone()),
             shell_context: environment.context.clone(),
-            reach,
+            reach: overrides,
             keep_context: false,
             lock_timeout: global.lock_timeout,
             width: if stdout_is_terminal { environment.width } else { None },
@@ -305,34 +316,37 @@ fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> 
         CommandError::usage(format!("{name}={value} is not valid")).hint(format!("for example {name}={example}"))
     };
 
-    let rate = environment.aws_rate.as_deref().map(|text| {
-        let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
-        rate.ok_or_else(|| invalid("KVCTL_AWS_RATE", text, "20"))
-    });
-    let call_timeout = environment
-        .aws_call_timeout
-        .as_deref()
-        .map(|text| units::parse_duration_arg(text).map_err(|_| invalid("KVCTL_AWS_CALL_TIMEOUT", text, "30s")));
+    let parse_speedup = |text: &str| {
+        let speedup = text.parse().ok().filter(|speedup: &f64| (1.0..=1000.0).contains(speedup));
+        speedup.ok_or_else(|| invalid("KVCTL_AWS_HASTE", text, "1"))
+    };
+    let speedup = environment.aws_haste.as_deref().map_or(Ok(NO_SPEEDUP), parse_speedup)?;
 
-    let time_scale = environment.aws_haste.as_deref().map(|text| {
-        let time_scale = text.parse().ok().filter(|time_scale| (1.0..=1000.0).contains(time_scale));
-        time_scale.ok_or_else(|| invalid("KVCTL_AWS_HASTE", text, "1"))
-    });
-    let time_scale = time_scale.transpose()?.unwrap_or(1.0);
-
-    let terraform_provider = environment.terraform_provider.as_deref().map(|text| {
+    let parse_version = |text: &str| {
         let is_version = text.split('.').count() == 3 && text.split('.').all(|number| number.parse::<u16>().is_ok());
         if is_version { Ok(text.to_owned()) } else { Err(invalid("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0")) }
-    });
+    };
+    let terraform_provider = environment.terraform_provider.as_deref().map(parse_version).transpose()?;
+
+    let parse_rate = |text: &str| {
+        let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
+        rate.ok_or_else(|| invalid("KVCTL_AWS_RATE", text, "20"))
+    };
+    let rate = environment.aws_rate.as_deref().map(parse_rate).transpose()?;
+
+    let parse_timeout =
+        |text: &str| units::parse_duration_arg(text).map_err(|_| invalid("KVCTL_AWS_CALL_TIMEOUT", text, "30s"));
+    let call_timeout = environment.aws_call_timeout.as_deref().map(parse_timeout).transpose()?;
 
     Ok(AwsSettings {
-        terraform_provider: terraform_provider.transpose()?,
-        haste: if environment.aws_loopback_only { time_scale } else { 1.0 },
+        terraform_provider,
+        // Only tests against a mock on this machine may shorten the waits for AWS.
+        haste: if environment.aws_loopback_only { speedup } else { NO_SPEEDUP },
         ca_bundle: environment.aws_ca_bundle.clone(),
         endpoint: environment.aws_endpoint.clone(),
         loopback_only: environment.aws_loopback_only,
-        rate: rate.transpose()?,
-        call_timeout: call_timeout.transpose()?,
+        rate,
+        call_timeout,
     })
 }
 

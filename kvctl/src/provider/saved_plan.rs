@@ -59,18 +59,23 @@ pub(crate) async fn show_json(
 }
 
 async fn show_with(program: &Path, dir: &Path, plan: &Path, limit: u64) -> Result<Vec<u8>, ShowPlanError> {
-    let mut command =
-        external_tool::build_command(&std::path::absolute(program)?, &["TF_CLI_ARGS", "TF_CLI_ARGS_show", "TF_LOG"]);
+    // These variables would add arguments to the command, or log lines to its errors.
+    let removed_variables = ["TF_CLI_ARGS", "TF_CLI_ARGS_show", "TF_LOG"];
+    let mut command = external_tool::build_command(&std::path::absolute(program)?, &removed_variables);
     command.current_dir(dir).env("CHECKPOINT_DISABLE", "1");
     command.args(["show", "-json", "-no-color"]).arg(std::path::absolute(plan)?);
-    let reason = match clock::until(clock::monotonic_now() + TIMEOUT, external_tool::capture(command, limit)).await {
-        Some(Ok(Some(output))) if output.status.success() => return Ok(output.stdout),
-        Some(Ok(Some(output))) => {
-            String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
-        }
-        Some(Ok(None)) => format!("the JSON is longer than {limit} bytes"),
-        Some(Err(error)) => return Err(error.source.into()),
-        None => format!("it did not finish in {} s", TIMEOUT.as_secs()),
+
+    let deadline = clock::monotonic_now() + TIMEOUT;
+    let Some(captured) = clock::until(deadline, external_tool::capture(command, limit)).await else {
+        return Err(ShowPlanError::Failed(format!("it did not finish in {} s", TIMEOUT.as_secs())));
     };
-    Err(ShowPlanError::Failed(reason))
+    let Some(output) = captured.map_err(|error| error.source)? else {
+        return Err(ShowPlanError::Failed(format!("the JSON is longer than {limit} bytes")));
+    };
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+
+    let stderr_on_one_line = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    Err(ShowPlanError::Failed(stderr_on_one_line))
 }

@@ -81,6 +81,7 @@ pub(super) fn drain_blocker(batch: &RestartBatch, observation: &ClusterObservati
     let reports = not_restarted.filter_map(|batch_node| observation.report(&batch_node.node));
     let blocker_of = |report: &RollNodeReport| match (&report.balancer, report.in_flight) {
         (Some(TargetState::InService), _) => Some(DrainBlocker::StillInService),
+        // An older release does not report its requests in flight, so the load balancer's drain is awaited instead.
         (Some(TargetState::Draining), None) => Some(DrainBlocker::Deregistering),
         (_, Some(requests @ 1..)) => Some(DrainBlocker::Requests(requests)),
         _ => None,
@@ -118,12 +119,13 @@ fn membership_mismatch(
     report: &RollNodeReport,
     observation: &ClusterObservation,
 ) -> Option<String> {
+    let (own_epoch, _) = report.epoch;
     for (peer, reported) in observation.reported_about(&batch_node.node) {
         let why = match reported {
             None => "does not know it".to_owned(),
             Some(member) if !member.alive => format!("sees it as {}", member.state),
             Some(member) if member.incarnation <= batch_node.incarnation => "has not heard of its restart".to_owned(),
-            Some(member) if member.epoch != report.epoch.0 => format!("knows it at epoch {}", member.epoch),
+            Some(member) if member.epoch != own_epoch => format!("knows it at epoch {}", member.epoch),
             Some(member) if !member.connected => "has no connection to it".to_owned(),
             Some(_) => continue,
         };
@@ -132,7 +134,8 @@ fn membership_mismatch(
 
     for (peer, peer_report) in observation.answering().filter(|(peer, _)| **peer != batch_node.node) {
         if peer_report.epoch != report.epoch {
-            return Some(format!("its ring is at epoch {}, that of {peer} at {}", report.epoch.0, peer_report.epoch.0));
+            let (peer_epoch, _) = peer_report.epoch;
+            return Some(format!("its ring is at epoch {own_epoch}, that of {peer} at {peer_epoch}"));
         }
         if !report.members.get(peer).is_some_and(|member| member.alive && member.connected) {
             return Some(format!("it cannot reach {peer}"));

@@ -36,21 +36,23 @@ pub struct QuorumImpact {
     pub missing: Vec<NodeName>,
 }
 
-/// Computes the effect on quorums of stopping the nodes in `taken`.
+/// Computes the effect on quorums of stopping the nodes in `stopped_nodes`.
 #[must_use]
 pub fn compute_quorum_impact(
     observation: &ClusterObservation,
-    taken: &[NodeName],
+    stopped_nodes: &[NodeName],
     health: &NodeHealthSets,
     consent: SafetyExceptions,
 ) -> QuorumImpact {
-    let mut impact = QuorumImpact { nodes: taken.to_vec(), ..QuorumImpact::default() };
+    let mut impact = QuorumImpact { nodes: stopped_nodes.to_vec(), ..QuorumImpact::default() };
     let Some(ring) = &observation.ring else { return impact };
 
+    // The health model refers to each replica holder by its index in this sorted list.
     let names: Vec<&NodeName> = ring.partitions.iter().flatten().collect::<BTreeSet<_>>().into_iter().collect();
     let facts = build_health_facts(ring, &names, health);
-    let stopped: Vec<usize> = taken.iter().filter_map(|node| names.binary_search(&node).ok()).collect();
-    let remainders = health::without(&facts, &stopped);
+    let stopped_indexes: Vec<usize> = stopped_nodes.iter().filter_map(|node| names.binary_search(&node).ok()).collect();
+    // Each affected partition has one remainder, which lists the replicas that survive the stop.
+    let remainders = health::without(&facts, &stopped_indexes);
 
     // With `--accept-outage`, all replicas but one always suffice.
     let max_needed = if consent.outage { facts.replicas.saturating_sub(1) } else { facts.replicas };
@@ -59,8 +61,9 @@ pub fn compute_quorum_impact(
     impact.partitions = remainders.len();
     impact.endangered = remainders.iter().filter(|remainder| is_endangered(remainder)).count();
 
-    // Prefer an endangered partition as the worst one.
-    if let Some(worst) = remainders.iter().min_by_key(|remainder| (!is_endangered(remainder), remainder.left.len())) {
+    let endangered_first_then_fewest_replicas =
+        |remainder: &&Remainder| (!is_endangered(remainder), remainder.left.len());
+    if let Some(worst) = remainders.iter().min_by_key(endangered_first_then_fewest_replicas) {
         let names_of = |members: &[usize]| members.iter().map(|member| names[*member].clone()).collect::<Vec<_>>();
         impact.left = names_of(&worst.left);
         impact.missing = names_of(&worst.missing);
@@ -89,15 +92,17 @@ fn build_health_facts(ring: &ObservedRing, names: &[&NodeName], health: &NodeHea
         leaving: false,
         rebuilding: !health.in_sync.contains(*name),
         clock: None,
+        // To the health model, `Unreported` is a node that is reachable but has sent no health report.
         contact: if health.serving.contains(*name) { Contact::Unreported } else { Contact::Silent },
     };
-    let row = |holders: &Vec<NodeName>| holders.iter().filter_map(|holder| names.binary_search(&holder).ok()).collect();
+    let member_indexes =
+        |holders: &Vec<NodeName>| holders.iter().filter_map(|holder| names.binary_search(&holder).ok()).collect();
 
     Facts {
         epoch: ring.epoch,
         replicas: ring.partitions.iter().map(Vec::len).max().unwrap_or(0),
         members: names.iter().map(member).collect(),
-        assignment: ring.partitions.iter().map(row).collect(),
+        assignment: ring.partitions.iter().map(member_indexes).collect(),
         ..Facts::default()
     }
 }

@@ -131,15 +131,24 @@ impl RestartBatch {
         self.nodes.iter().map(|batch_node| batch_node.node.clone()).collect()
     }
 
+    /// Whether the nodes were unhealthy before the roll, or became so and are being rolled back.
+    pub(super) const fn is_known_unhealthy(&self) -> bool {
+        self.bad || self.fault.is_some()
+    }
+
     /// Whether a node has restarted since its batch began.
     #[must_use]
     pub fn restarted(&self, batch_node: &BatchNode, report: Option<&RollNodeReport>) -> bool {
         let Some(report) = report else { return false };
-        match (&batch_node.process, self.stage) {
-            (_, BatchStage::Drain) => false,
-            (Some(before), _) => *before != report.process,
-            // With no earlier identity to compare, a response counts only once the restart action has succeeded.
-            (None, stage) => stage == BatchStage::Return,
+        if self.stage == BatchStage::Drain {
+            return false;
+        }
+
+        let restart_action_succeeded = self.stage == BatchStage::Return;
+        match &batch_node.process {
+            Some(old_process) => *old_process != report.process,
+            // The node did not respond before the restart, so there is no process to compare with.
+            None => restart_action_succeeded,
         }
     }
 }

@@ -86,19 +86,22 @@ impl RequestCounterSnapshot {
     }
 }
 
-/// Returns a latency quantile, interpolating linearly within its bucket.
+/// Returns a latency quantile, interpolating linearly within its bucket. `buckets` maps the `f64` bits of each upper
+/// bound to the number of requests in that bucket.
 #[expect(clippy::cast_precision_loss, reason = "exact far beyond the requests of a few seconds")]
 fn quantile(buckets: &BTreeMap<u64, u64>, fraction: f64) -> f64 {
     let rank = buckets.values().sum::<u64>() as f64 * fraction;
-    let mut below = 0.0;
+    let mut faster_requests = 0.0;
     let mut lower = 0.0;
-    for (bound, count) in buckets {
-        let upper = f64::from_bits(*bound);
+    for (bound_bits, count) in buckets {
+        let upper = f64::from_bits(*bound_bits);
         let count = *count as f64;
-        if count > 0.0 && below + count >= rank {
-            return if upper.is_finite() { lower + (upper - lower) * ((rank - below) / count) } else { lower };
+        if count > 0.0 && faster_requests + count >= rank {
+            let position_in_bucket = (rank - faster_requests) / count;
+            // The last bucket has no upper bound to interpolate towards.
+            return if upper.is_finite() { lower + (upper - lower) * position_in_bucket } else { lower };
         }
-        below += count;
+        faster_requests += count;
         lower = upper;
     }
     0.0
@@ -112,12 +115,17 @@ impl TrafficSummary {
         if self.requests < limits.requests_to_judge || before.requests < limits.requests_to_judge {
             return TrafficComparison::Unjudged;
         }
+
+        // The failure rate may double. The fixed margin allows a few failures even if the baseline had none.
         let failure_rate = |traffic: &Self| traffic.failed as f64 / traffic.requests as f64;
-        if failure_rate(self) > 2.0 * failure_rate(before) + limits.failures {
+        let max_failure_rate = 2.0 * failure_rate(before) + limits.failures;
+        if failure_rate(self) > max_failure_rate {
             return TrafficComparison::Failing(self.failed);
         }
+
+        let RollLimits { slower: max_ratio, unnoticed: always_accepted_p99, .. } = *limits;
         let ratio = self.p99 / before.p99.max(f64::MIN_POSITIVE);
-        if ratio > limits.slower && self.p99 > limits.unnoticed {
+        if ratio > max_ratio && self.p99 > always_accepted_p99 {
             return TrafficComparison::Slower(ratio);
         }
         TrafficComparison::Near(ratio)

@@ -59,12 +59,13 @@ impl LeaseTracker {
                 self.refused = None;
             }
             Err(refusal) => {
-                let since = self.refused.take().map_or(requested_at, |(since, _)| since);
+                let first_refused_at = self.refused.take().map_or(requested_at, |(since, _)| since);
+                // Only another holder voids our grant. If too few nodes responded, it is valid until it expires.
                 if matches!(refusal, LeaseRefused::Held { .. }) {
                     self.granted_at = None;
                     self.fresh = false;
                 }
-                self.refused = Some((since, refusal));
+                self.refused = Some((first_refused_at, refusal));
             }
         }
     }

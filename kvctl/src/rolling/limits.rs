@@ -85,18 +85,25 @@ pub(crate) enum SafetyRule {
 impl Default for RollLimits {
     fn default() -> Self {
         Self {
+            // Polling, retries and the lease.
             interval: Duration::from_millis(250),
+            attempts: 3,
+            lease: Duration::from_secs(60),
+
+            // The safety check before a node is taken down.
             settle: Duration::from_secs(10),
             confirmations: 3,
+            clocks: Duration::from_millis(500),
+
+            // The waits while a node drains, and then until it is back in service.
             notice: Duration::from_millis(500),
             requests: Duration::from_secs(10),
             deregistration: Duration::from_secs(330),
             back: Duration::from_secs(300),
+
+            // The soak, and the regression in latency and failure rate that it tolerates.
             soak: Duration::from_secs(3),
             observations: 3,
-            attempts: 3,
-            lease: Duration::from_secs(60),
-            clocks: Duration::from_millis(500),
             slower: 3.0,
             unnoticed: 0.05,
             failures: 0.001,
@@ -108,6 +115,11 @@ impl Default for RollLimits {
 }
 
 impl RollLimits {
+    /// Returns how long a restarted node may take to pass each gate.
+    pub(super) const fn gate_timeout(&self) -> Duration {
+        self.back
+    }
+
     /// Whether a test has disabled this rule.
     #[cfg(test)]
     pub(super) fn is_disabled(&self, rule: SafetyRule) -> bool {

@@ -105,12 +105,12 @@ impl RollMachine {
     #[must_use]
     pub fn new(journal: RollJournal, limits: RollLimits) -> Self {
         let resumed = journal.batch.is_some();
-        let taken = |batch: &RestartBatch| RollEvent {
+        let batch_started_event = |batch: &RestartBatch| RollEvent {
             at_ms: 0,
             nodes: batch.names(),
             news: RollEventKind::Taken { canary: batch.canary },
         };
-        let events = journal.batch.iter().map(taken).collect();
+        let events = journal.batch.iter().map(batch_started_event).collect();
 
         Self {
             journal,
@@ -204,7 +204,7 @@ impl RollMachine {
 
         self.attempts += 1;
         self.paused_until = now + self.limits.interval;
-        let is_unhealthy = self.journal.batch.as_ref().is_some_and(|batch| batch.bad || batch.fault.is_some());
+        let is_unhealthy = self.journal.batch.as_ref().is_some_and(RestartBatch::is_known_unhealthy);
         let was_last_attempt = self.attempts >= self.limits.attempts;
 
         match self.step {
@@ -214,7 +214,7 @@ impl RollMachine {
             RollStep::Undo => {}
             RollStep::Probe => {
                 self.tally.failed_probes += 1;
-                if now >= self.step_started + self.limits.back {
+                if now >= self.step_started + self.limits.gate_timeout() {
                     self.gate_timed_out(now, RollGate::Probe, error.reason.clone());
                 }
             }
@@ -224,15 +224,18 @@ impl RollMachine {
             }
             // The restart may have happened despite the error, so repeat the checks that precede it.
             RollStep::Restart => self.enter(RollStep::AwaitDrain, now),
+            // The step stays the same, so its action is retried after the pause.
             _ => {}
         }
     }
 
+    /// Moves on from the current step, whose actions have all succeeded.
     fn succeeded(&mut self, now: Duration) {
         self.attempts = 0;
         match self.step {
             RollStep::Drain => self.enter(RollStep::AwaitDrain, now),
             RollStep::Restart => {
+                // A restarted node may have forgotten the lease, so it must be renewed before the next disruption.
                 self.lease.mark_stale();
                 self.set_stage(BatchStage::Return);
                 self.enter(RollStep::Gate(RollGate::Restart), now);

@@ -59,27 +59,27 @@ pub fn sort_by_zone(observation: &ClusterObservation, mut chosen: Vec<NodeName>)
     chosen
 }
 
-/// Returns the next batch from one zone, unhealthy nodes first. `alone` limits it to one node.
+/// Returns the next batch from one zone, unhealthy nodes first. A canary batch has only one node.
 #[must_use]
 pub fn next_batch(
-    left: &[NodeName],
+    remaining: &[NodeName],
     observation: &ClusterObservation,
     health: &NodeHealthSets,
     budget: MaxUnavailable,
-    alone: bool,
+    is_canary: bool,
     limits: &RollLimits,
 ) -> Vec<NodeName> {
     let is_unhealthy = |node: &&NodeName| health.unwell.contains(*node) && !limits.is_disabled(SafetyRule::BadFirst);
-    // Restarting a node that serves nothing is free, so it comes before other unhealthy nodes.
-    let out_of_service = left.iter().find(|node| is_unhealthy(node) && !health.serving.contains(*node));
-    let first = out_of_service.or_else(|| left.iter().find(is_unhealthy)).or_else(|| left.first());
+    // Restarting a node that serves nothing costs no availability, so it comes before other unhealthy nodes.
+    let out_of_service = remaining.iter().find(|node| is_unhealthy(node) && !health.serving.contains(*node));
+    let first = out_of_service.or_else(|| remaining.iter().find(is_unhealthy)).or_else(|| remaining.first());
     let Some(first) = first else { return Vec::new() };
 
     let has_same_zone_and_health = |node: &&NodeName| {
         observation.zone(node) == observation.zone(first) && is_unhealthy(node) == is_unhealthy(&first)
     };
-    let max_nodes = if alone { 1 } else { budget.max_nodes() };
-    let rest = left.iter().filter(|node| *node != first && has_same_zone_and_health(node));
+    let max_nodes = if is_canary { 1 } else { budget.max_nodes() };
+    let rest = remaining.iter().filter(|node| *node != first && has_same_zone_and_health(node));
     std::iter::once(first).chain(rest).take(max_nodes).cloned().collect()
 }
 

@@ -38,26 +38,27 @@ impl NodeHealthSets {
     pub fn of(observation: &ClusterObservation) -> Self {
         let mut health = Self::default();
         for node in observation.nodes.keys() {
-            let views: Vec<bool> =
+            let peer_sees_alive: Vec<bool> =
                 observation.reported_about(node).map(|(_, reported)| reported.is_some_and(|peer| peer.alive)).collect();
-            let dead_votes = views.iter().filter(|alive| !**alive).count();
+            let alive_votes = peer_sees_alive.iter().filter(|alive| **alive).count();
+            let dead_votes = peer_sees_alive.len() - alive_votes;
             let report = observation.report(node);
 
-            let is_dead_to_majority = 2 * dead_votes > views.len();
-            if report.is_none_or(|report| not_ready_reason(report).is_some()) || is_dead_to_majority {
+            let is_silent_or_unready = report.is_none_or(|report| not_ready_reason(report).is_some());
+            if is_silent_or_unready || dead_votes > alive_votes {
                 health.unwell.insert(node.clone());
             }
 
-            if report.is_some_and(|report| serves_replicas(report) && in_ring(observation, report))
-                && dead_votes == 0
-                && is_in_sync(observation, node)
-            {
+            let serves_current_ring =
+                report.is_some_and(|report| serves_replicas(report) && in_ring(observation, report));
+            if serves_current_ring && dead_votes == 0 && is_in_sync(observation, node) {
                 health.in_sync.insert(node.clone());
             }
 
-            // Without peer views, a silent node is down if it is the only node. One of several may just be unreachable
-            // from here.
-            let may_be_alive = if views.is_empty() { observation.nodes.len() > 1 } else { dead_votes < views.len() };
+            // If no peer responds, kvctl may just be cut off from the cluster. Only a cluster's sole node is then
+            // presumed to be down.
+            let has_peers = observation.nodes.len() > 1;
+            let may_be_alive = if peer_sees_alive.is_empty() { has_peers } else { alive_votes > 0 };
             if report.is_some() || may_be_alive {
                 health.serving.insert(node.clone());
             }
@@ -107,23 +108,24 @@ fn is_in_sync(observation: &ClusterObservation, node: &NodeName) -> bool {
 #[must_use]
 pub fn blocking_reasons(
     observation: &ClusterObservation,
-    taken: &[NodeName],
+    batch: &[NodeName],
     already_unhealthy: bool,
     consent: SafetyExceptions,
     limits: &RollLimits,
 ) -> Vec<UnsafeReason> {
     let health = NodeHealthSets::of(observation);
-    let taken: BTreeSet<&NodeName> = taken.iter().collect();
+    let batch: BTreeSet<&NodeName> = batch.iter().collect();
     let mut reasons = Vec::new();
 
-    // A silent node may hold hints for others, so no serving node is stopped meanwhile, not even an unhealthy one.
-    let stops_serving_node = taken.iter().any(|node| health.serving.contains(*node));
-    let may_start_batch = already_unhealthy && consent.start_stopped;
-    if stops_serving_node || !may_start_batch {
-        let may_start = |node: &NodeName| may_start_batch && taken.contains(node);
-        reasons.extend(
-            unresponsive_nodes(observation, limits).into_iter().filter(|reason| !reason.node().is_some_and(may_start)),
-        );
+    let stops_serving_node = batch.iter().any(|node| health.serving.contains(*node));
+    let may_start_stopped_nodes = already_unhealthy && consent.start_stopped;
+    if !may_start_stopped_nodes {
+        reasons.extend(unresponsive_nodes(observation, limits));
+    } else if stops_serving_node {
+        // The batch's own nodes may be silent. Any other silent node may hold writes that the replicas lack, so no
+        // serving node is stopped meanwhile.
+        let concerns_batch = |reason: &UnsafeReason| reason.node().is_some_and(|node| batch.contains(node));
+        reasons.extend(unresponsive_nodes(observation, limits).into_iter().filter(|reason| !concerns_batch(reason)));
     }
     if observation.ring.is_none() && stops_serving_node {
         reasons.push(UnsafeReason::NoRing);
@@ -136,16 +138,18 @@ pub fn blocking_reasons(
         reasons.extend(conflicting_views(observation, limits));
     }
 
-    let excused = if already_unhealthy { taken.clone() } else { BTreeSet::new() };
-    // A moving replica needs both its old and its new node, so a second unhealthy node may already have cost any
-    // partition a replica.
-    let may_cure =
-        !excused.is_empty() && (!stops_serving_node || health.unwell.iter().all(|node| taken.contains(node)));
-    reasons.extend(ring_change_reasons(observation, &excused, may_cure, limits));
+    // A rebalance may be waiting for the unhealthy batch, which may therefore restart during it. But a moving replica
+    // needs both its old and its new node, so no serving node is stopped while another node is unhealthy too.
+    let unhealthy_batch = if already_unhealthy { batch.clone() } else { BTreeSet::new() };
+    let are_others_healthy = health.unwell.iter().all(|node| batch.contains(node));
+    let is_harmless_to_moves = are_others_healthy || !stops_serving_node;
+    let may_restart_during_rebalance = !unhealthy_batch.is_empty() && is_harmless_to_moves;
+    reasons.extend(ring_change_reasons(observation, &unhealthy_batch, may_restart_during_rebalance, limits));
     reasons.extend(skewed_clocks(observation, limits));
 
-    let taken: Vec<NodeName> = taken.into_iter().cloned().collect();
-    reasons.extend(quorum_violation(&compute_quorum_impact(observation, &taken, &health, consent), limits));
+    let batch: Vec<NodeName> = batch.into_iter().cloned().collect();
+    let impact = compute_quorum_impact(observation, &batch, &health, consent);
+    reasons.extend(quorum_violation(&impact, limits));
     reasons
 }
 
@@ -228,12 +232,12 @@ fn conflicting_views(observation: &ClusterObservation, limits: &RollLimits) -> V
     reasons
 }
 
-/// Reports moving partitions, or nodes that disagree on the ring. A moving replica counts only while both of its nodes
-/// are up, and a restart stalls the transfers to that node.
+/// Reports a rebalance, whose transfers a restart would stall, or nodes that disagree on the ring. The nodes in
+/// `unhealthy_batch` may disagree, because they are about to be restarted.
 fn ring_change_reasons(
     observation: &ClusterObservation,
-    excused: &BTreeSet<&NodeName>,
-    may_cure: bool,
+    unhealthy_batch: &BTreeSet<&NodeName>,
+    may_restart_during_rebalance: bool,
     limits: &RollLimits,
 ) -> Option<UnsafeReason> {
     if limits.is_disabled(SafetyRule::RingChange) {
@@ -241,13 +245,12 @@ fn ring_change_reasons(
     }
 
     let moving = observation.ring.as_ref().map_or(0, |ring| ring.moving);
-    // The rebalance may be waiting for the unhealthy node, so its restart is allowed.
-    if moving > 0 && !may_cure {
+    if moving > 0 && !may_restart_during_rebalance {
         return Some(UnsafeReason::Moving { partitions: moving });
     }
 
     let mut nodes_by_epoch: BTreeMap<&(u64, String), Vec<NodeName>> = BTreeMap::new();
-    for (node, report) in observation.answering().filter(|(node, _)| !excused.contains(node)) {
+    for (node, report) in observation.answering().filter(|(node, _)| !unhealthy_batch.contains(node)) {
         nodes_by_epoch.entry(&report.epoch).or_default().push(node.clone());
     }
     if nodes_by_epoch.len() <= 1 {

@@ -33,10 +33,10 @@ pub fn parse_endpoint(text: &str) -> Result<String, String> {
     let invalid = || format!("{text:?} is not a valid endpoint; expected a URL such as https://10.0.1.11:8080");
     let uri: http::Uri = url.parse().map_err(|_| invalid())?;
     // Without a scheme a port is required, because a bare word is ambiguous. With one, the port defaults to 443.
-    let has_port = uri.port().is_some() || text.contains("://");
+    let has_port_or_scheme = uri.port().is_some() || text.contains("://");
     let is_https_origin =
         uri.scheme_str() == Some("https") && uri.host().is_some() && uri.path() == "/" && uri.query().is_none();
-    if is_https_origin && has_port { Ok(url) } else { Err(invalid()) }
+    if is_https_origin && has_port_or_scheme { Ok(url) } else { Err(invalid()) }
 }
 
 impl ConnectionOverrides {
@@ -46,17 +46,20 @@ impl ConnectionOverrides {
     /// `KVCTL_ENDPOINT` is invalid.
     pub fn resolve(global: &GlobalArgs, env: &ConnectionEnv) -> Result<Self, CommandError> {
         let env = if global.context.is_some() { &ConnectionEnv::default() } else { env };
-        let from_env = env.endpoint.as_deref().unwrap_or_default();
-        let from_env = from_env.split([',', ' ']).filter(|text| !text.is_empty()).map(parse_endpoint);
-        let from_env = from_env
+        let env_list = env.endpoint.as_deref().unwrap_or_default();
+        let env_endpoints = env_list
+            .split([',', ' '])
+            .filter(|text| !text.is_empty())
+            .map(parse_endpoint)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| CommandError::usage(format!("KVCTL_ENDPOINT: {error}")))?;
-        let typed = !global.endpoint.is_empty();
+
+        let has_endpoint_flag = !global.endpoint.is_empty();
         Ok(Self {
-            endpoints: if typed { global.endpoint.clone() } else { from_env },
+            endpoints: if has_endpoint_flag { global.endpoint.clone() } else { env_endpoints },
             ca_file: global.ca_file.clone().or_else(|| env.ca_file.clone()),
             token_file: global.token_file.clone().or_else(|| env.token_file.clone()),
-            typed,
+            typed: has_endpoint_flag,
         })
     }
 
@@ -109,10 +112,11 @@ impl ConnectionOverrides {
         };
 
         match context {
-            // A separate CA would mean another cluster. This is the context's cluster with overrides.
+            // With the context's own CA this is still the context's cluster, so it keeps its name.
             Some((name, context)) if self.ca_file.is_none() => {
                 let mut merged = ClusterContext { cluster: context.cluster.clone(), ..remote };
                 if self.endpoints.is_empty() {
+                    // The provider's details apply only to the context's own endpoints.
                     merged.provider.clone_from(&context.provider);
                     merged.aws.clone_from(&context.aws);
                 }
@@ -128,10 +132,11 @@ impl ConnectionOverrides {
             return Err(CommandError::usage("--ca-file needs a matching token")
                 .hint("a context's token is never sent to another cluster; add --token-file FILE"));
         }
-        if let Some(context) = context
-            && !matches!(kvclient::Trust::parse(&context.ca_file), kvclient::Trust::File(_))
-            && self.endpoints.iter().any(|endpoint| !context.endpoints.contains(endpoint))
-        {
+
+        let Some(context) = context else { return Ok(()) };
+        let trusts_system_roots = !matches!(kvclient::Trust::parse(&context.ca_file), kvclient::Trust::File(_));
+        let has_foreign_endpoint = self.endpoints.iter().any(|endpoint| !context.endpoints.contains(endpoint));
+        if trusts_system_roots && has_foreign_endpoint {
             return Err(CommandError::usage("the context trusts the system's roots, which certify any public server")
                 .hint("its token is sent only to its own endpoints; add --token-file FILE"));
         }

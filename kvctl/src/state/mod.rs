@@ -223,7 +223,8 @@ impl ClusterDir {
     /// The directory cannot be created or written, is not private, holds foreign files, or is locked by another kvctl.
     pub fn prepare(&self) -> Result<ClusterLock, Error> {
         Self::ensure_dir(&self.root)?;
-        // Check first, so that not even a lock file is created in a foreign directory.
+        // The first check avoids creating a lock file in a foreign directory. It passes any directory that already has
+        // one, since another kvctl may be initialising it, so the check is repeated under the lock.
         self.refuse_unmanaged(LockStage::BeforeLocking)?;
         let lock = self.lock()?;
         self.refuse_unmanaged(LockStage::Locked)?;
@@ -372,11 +373,11 @@ pub fn read_bounded(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, Erro
     }
 }
 
-/// Checks that only the current user can access a path. A missing path passes.
+/// Checks that only the current user can access a path. A missing path passes. The error advises `suggested_mode`.
 ///
 /// # Errors
 /// The path belongs to another user, or is accessible to others.
-pub fn check_private(path: &Path, desired: u32) -> Result<(), Error> {
+pub fn check_private(path: &Path, suggested_mode: u32) -> Result<(), Error> {
     let metadata = match fs::metadata(path) {
         Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -387,8 +388,9 @@ pub fn check_private(path: &Path, desired: u32) -> Result<(), Error> {
         return Err(Error::OtherOwner { path: path.to_owned(), owner: metadata.uid(), user });
     }
     let mode = metadata.mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(Error::Open { path: path.to_owned(), mode, desired });
+    let is_open_to_group_or_others = mode & 0o077 != 0;
+    if is_open_to_group_or_others {
+        return Err(Error::Open { path: path.to_owned(), mode, desired: suggested_mode });
     }
     Ok(())
 }

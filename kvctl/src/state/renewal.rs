@@ -9,6 +9,10 @@ use super::certificate_plan::CertificatePlan;
 use super::secrets::{self, CertificatePaths};
 
 const DAY: i64 = 86_400;
+/// Expiry dates that differ by at most this many seconds count as equal.
+const EXPIRY_TOLERANCE: i64 = DAY;
+/// The load balancer's certificate expires with those of the first zone.
+const BALANCER_ZONE: usize = 0;
 
 /// Returns the part of `plan` to renew now, if any. Nodes that have no certificate yet are left out.
 pub(crate) fn find_due<'a>(dir: &ClusterDir, mut plan: CertificatePlan<'a>, now: i64) -> Option<CertificatePlan<'a>> {
@@ -20,21 +24,29 @@ pub(crate) fn find_due<'a>(dir: &ClusterDir, mut plan: CertificatePlan<'a>, now:
 
     plan.nodes.retain(|planned| secrets::node_files(dir, planned.node).certificate.exists());
     let is_due = |files: CertificatePaths, zone: usize| {
-        let Some(facts) = secrets::read_certificate(&files.certificate) else { return false };
         let renewed_expiry = now + staggered_validity(plan.lifetime(), zone, ca_expiry, now).as_secs().cast_signed();
-        // No certificate outlives its CA, so a new one may last no longer than the current one.
-        let renewal_helps = renewed_expiry > facts.not_after + DAY || facts.not_after < now;
-        let exceeds_configured_days = plan.days.is_some_and(|days| facts.not_after > now + (i64::from(days) + 1) * DAY);
-        // An interrupted renewal may have replaced only the key.
-        let key = secrets::read_text(&files.key).ok().flatten().unwrap_or_default();
-        let has_wrong_key = facts.matches_key(&key) == Some(false);
-        (facts.is_due(now) && renewal_helps) || exceeds_configured_days || has_wrong_key
+        needs_renewal(&files, &plan, renewed_expiry, now)
     };
 
-    // The load balancer has the expiry date of the first zone.
     let is_any_due = plan.nodes.iter().any(|planned| is_due(secrets::node_files(dir, planned.node), planned.zone))
-        || (plan.balancer.is_some() && is_due(secrets::balancer_files(dir), 0));
+        || (plan.balancer.is_some() && is_due(secrets::balancer_files(dir), BALANCER_ZONE));
     is_any_due.then_some(plan)
+}
+
+/// Whether to replace a certificate with one that expires at `renewed_expiry`. Times are seconds since 1970.
+fn needs_renewal(files: &CertificatePaths, plan: &CertificatePlan<'_>, renewed_expiry: i64, now: i64) -> bool {
+    let Some(certificate) = secrets::read_certificate(&files.certificate) else { return false };
+    let expiry = certificate.not_after;
+
+    // No certificate outlives its CA, so a renewal shortly before the CA expires may gain nothing.
+    let renewal_helps = renewed_expiry > expiry + EXPIRY_TOLERANCE || expiry < now;
+    let exceeds_configured_days = plan.days.is_some_and(|days| expiry > now + i64::from(days) * DAY + EXPIRY_TOLERANCE);
+
+    // An interrupted renewal may have replaced only the key.
+    let key = secrets::read_text(&files.key).ok().flatten().unwrap_or_default();
+    let has_wrong_key = certificate.matches_key(&key) == Some(false);
+
+    (certificate.is_due(now) && renewal_helps) || exceeds_configured_days || has_wrong_key
 }
 
 #[cfg(test)]

@@ -42,13 +42,14 @@ fn read_required(path: &Path) -> Result<String, Error> {
 
 pub(crate) fn ca_phase(dir: &ClusterDir) -> Result<CaPhase, Error> {
     let Some(next) = read_text(&next_ca_file(dir))? else { return Ok(CaPhase::Idle) };
-    Ok(if read_required(&ca_file(dir))? == next {
-        CaPhase::Retiring
-    } else if read_text(&ca_key_file(dir))? == Some(read_required(&next_key_file(dir))?) {
-        CaPhase::Reissuing
-    } else {
-        CaPhase::Trusting
-    })
+    let trusts_only_new_ca = read_required(&ca_file(dir))? == next;
+    if trusts_only_new_ca {
+        return Ok(CaPhase::Retiring);
+    }
+
+    let signing_key = read_text(&ca_key_file(dir))?;
+    let new_key = read_required(&next_key_file(dir))?;
+    if signing_key == Some(new_key) { Ok(CaPhase::Reissuing) } else { Ok(CaPhase::Trusting) }
 }
 
 /// Returns the file with only the CA that signs.
@@ -74,8 +75,9 @@ pub(crate) fn trust_new_ca(dir: &ClusterDir) -> Result<(), Error> {
         write_public(&previous_ca_file(dir), read_required(&ca_file(dir))?.as_bytes())?;
         secrets::create_ca(dir)?.issued().write(&next_ca_file(dir), &next_key_file(dir))?;
     }
-    let [_, both] = transitional_bundles(dir)?.ok_or_else(|| Error::Lost { path: next_ca_file(dir) })?;
-    Ok(write_public(&ca_file(dir), both.as_bytes())?)
+    let [_old_ca, old_and_new_ca] =
+        transitional_bundles(dir)?.ok_or_else(|| Error::Lost { path: next_ca_file(dir) })?;
+    Ok(write_public(&ca_file(dir), old_and_new_ca.as_bytes())?)
 }
 
 /// Replaces the old CA's key, so that the new CA signs from now on.

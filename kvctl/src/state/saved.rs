@@ -74,12 +74,13 @@ impl LocalClusterState {
     }
 
     /// Sets a node's binary and configuration. Once all nodes agree, they become the cluster's default.
-    pub fn set_start(&mut self, topology: &Topology, node: &NodeName, start: NodeStartConfig) {
-        self.nodes.insert(node.to_string(), start.clone());
-        if topology.nodes().iter().all(|node| self.start_of(&node.name) == start) {
+    pub fn set_start(&mut self, topology: &Topology, node: &NodeName, start_config: NodeStartConfig) {
+        self.nodes.insert(node.to_string(), start_config.clone());
+        let all_nodes_agree = topology.nodes().iter().all(|node| self.start_of(&node.name) == start_config);
+        if all_nodes_agree {
             self.nodes.clear();
-            self.program = start.program;
-            self.config = start.config;
+            self.program = start_config.program;
+            self.config = start_config.config;
         }
     }
 

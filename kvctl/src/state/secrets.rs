@@ -212,7 +212,7 @@ pub fn issue_balancer_certificate(dir: &ClusterDir, network: &Network, formed: b
     let mut names = vec![domain.clone(), network.balancer_names()];
     names.dedup();
     let ca = ensure_ca(dir, formed)?;
-    // AWS lists a certificate by its common name.
+    // The domain also becomes the common name, because AWS lists certificates by that name.
     let issued = ca
         .issue_server(domain, names, CertificatePlan::of_network(network).lifetime())
         .map_err(|source| Error::Certificate { whose: "the load balancer".to_owned(), source })?;
@@ -234,12 +234,14 @@ pub fn ensure_balancer_certificate(dir: &ClusterDir, network: &Network, formed: 
     let files = balancer_files(dir);
     check_private(&files.key, 0o600)?;
     let has_same_domain = read_text(&balancer_domain_file(dir))? == Some(network.domain());
-    // The file of a load balancer that had another certificate during a CA rotation is from the old CA.
-    let trusted = read_text(&ca_file(dir))?.unwrap_or_default();
+
+    let ca_bundle = read_text(&ca_file(dir))?.unwrap_or_default();
     let key = read_text(&files.key)?.unwrap_or_default();
     let is_valid = read_certificate(&files.certificate).is_some_and(|facts| {
-        let is_trusted = CertificateFacts::all(&trusted).any(|ca| facts.names_issuer(&ca));
-        facts.not_after >= until && is_trusted && facts.matches_key(&key) != Some(false)
+        // A certificate that was not in use during a CA rotation is still signed by the old CA.
+        let is_trusted = CertificateFacts::all(&ca_bundle).any(|ca| facts.names_issuer(&ca));
+        let has_wrong_key = facts.matches_key(&key) == Some(false);
+        facts.not_after >= until && is_trusted && !has_wrong_key
     });
     if has_same_domain && is_valid && files.key.exists() {
         Ok(())

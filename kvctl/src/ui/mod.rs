@@ -54,13 +54,21 @@ impl Ui {
         if let Some(width) = settings.width {
             table::set_terminal_width(width);
         }
-        let caller = HintCompleter::with_grammar(
-            grammar,
-            &settings.state_dir,
-            settings.repeated.clone(),
-            settings.shell_context.clone(),
-        );
-        Self { caller, interruption: Interruption::default(), color, quiet, verbose, terminal, interactive, yes }
+
+        // The commands that hints suggest must repeat this run's flags to reach the same cluster.
+        let flags_to_repeat = settings.repeated.clone();
+        let hint_completer =
+            HintCompleter::with_grammar(grammar, &settings.state_dir, flags_to_repeat, settings.shell_context.clone());
+        Self {
+            caller: hint_completer,
+            interruption: Interruption::default(),
+            color,
+            quiet,
+            verbose,
+            terminal,
+            interactive,
+            yes,
+        }
     }
 
     /// Whether text for this stream may be summarized. Scripts read pipes and files, so those always get everything.
@@ -142,15 +150,20 @@ impl Ui {
     /// Colours a text, if colour is enabled.
     #[must_use]
     pub fn paint(&self, tone: Tone, text: &str) -> String {
+        const BOLD_GREEN: &str = "\x1b[1;32m";
+        const BOLD_YELLOW: &str = "\x1b[1;33m";
+        const BOLD_RED: &str = "\x1b[1;31m";
+        const RESET: &str = "\x1b[0m";
+
         if !self.color {
             return text.to_owned();
         }
-        let code = match tone {
-            Tone::Good => "32",
-            Tone::Warning => "33",
-            Tone::Bad => "31",
+        let style = match tone {
+            Tone::Good => BOLD_GREEN,
+            Tone::Warning => BOLD_YELLOW,
+            Tone::Bad => BOLD_RED,
         };
-        format!("\x1b[1;{code}m{text}\x1b[0m")
+        format!("{style}{text}{RESET}")
     }
 
     /// Returns a display for concurrent progress tasks.

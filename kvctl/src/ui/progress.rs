@@ -122,15 +122,17 @@ impl ProgressTask {
         self.finish('✘', text);
     }
 
+    /// Prints the task's final line. A task may be finished repeatedly: a log gets every line, but a terminal gets
+    /// another one only if the mark has changed.
     fn finish(&self, mark: char, text: &str) {
         let mut state = self.state.lock();
         let line = format!(" {mark} {}  {text}", state.label);
-        let is_repeated = state.end_mark.replace(mark) == Some(mark);
-        // A redraw takes this lock too.
+        let previous_mark = state.end_mark.replace(mark);
+        // Clearing the spinner or printing causes a redraw, which takes this lock too.
         drop(state);
 
         match &self.spinner {
-            Some(_) if is_repeated => return,
+            Some(_) if previous_mark == Some(mark) => return,
             Some(spinner) => spinner.finish_and_clear(),
             None if self.quiet => return,
             None => {}

@@ -106,7 +106,8 @@ impl TermLike for StderrTerminal {
     fn flush(&self) -> io::Result<()> {
         let frame = std::mem::take(&mut *self.frame.lock());
         if !frame.is_empty() {
-            // At the end of a row, the echo of Ctrl-C would begin another one, and leave a dead spinner behind.
+            // The `\r` moves the cursor off the end of the row. There, the terminal's echo of Ctrl-C would wrap to a
+            // new row, and the next redraw would leave the old spinner on the screen.
             let _terminal_gone = io::stderr().write_all(format!("{frame}\r").as_bytes());
         }
         Ok(())

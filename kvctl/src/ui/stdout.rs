@@ -27,10 +27,10 @@ impl Ui {
             let mut stdout = io::stdout().lock();
             stdout.write_all(bytes).and_then(|()| stdout.flush())
         };
-        // A full pipe must not block the spinners, and with them every message.
+        // `print_above` holds up the spinners and all messages while it writes. A pipe may block, so it bypasses that.
         let written = if io::stdout().is_terminal() { spinners::print_above(write) } else { write() };
         match written {
-            // A socket in the place of a pipe is reset if its reader leaves data unread.
+            // The reader has left. If standard output is a socket instead of a pipe, that can show as a reset.
             Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => {
                 IS_CLOSED.store(true, Ordering::Relaxed);
                 Ok(())

@@ -29,37 +29,38 @@ pub fn draw_table<const COLUMNS: usize>(headings: [&str; COLUMNS], rows: &[[Stri
     draw_ranked_table(headings, std::array::from_fn(|column| column), rows)
 }
 
-/// Like [`draw_table`], with `ranks` listing the column indexes from most to least important.
+/// Like [`draw_table`], with `columns_by_importance` listing the column indexes from most to least important.
 #[must_use]
 pub fn draw_ranked_table<const COLUMNS: usize>(
     headings: [&str; COLUMNS],
-    ranks: [usize; COLUMNS],
+    columns_by_importance: [usize; COLUMNS],
     rows: &[[String; COLUMNS]],
 ) -> String {
-    draw(headings, ranks, rows, WIDTH.get().copied())
+    draw(headings, columns_by_importance, rows, WIDTH.get().copied())
 }
 
 /// Like [`draw_ranked_table`], with an explicit width that also applies without a terminal.
 pub(crate) fn draw_table_with_width<const COLUMNS: usize>(
-    width: usize,
+    max_width: usize,
     headings: [&str; COLUMNS],
-    ranks: [usize; COLUMNS],
+    columns_by_importance: [usize; COLUMNS],
     rows: &[[String; COLUMNS]],
 ) -> String {
-    draw(headings, ranks, rows, Some(width))
+    draw(headings, columns_by_importance, rows, Some(max_width))
 }
 
 fn draw<const COLUMNS: usize>(
     headings: [&str; COLUMNS],
-    ranks: [usize; COLUMNS],
+    columns_by_importance: [usize; COLUMNS],
     rows: &[[String; COLUMNS]],
-    width: Option<usize>,
+    max_width: Option<usize>,
 ) -> String {
     let column_width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].as_str());
         cells.chain([headings[column]]).flat_map(str::lines).map(|line| line.chars().count()).max().unwrap_or(0)
     };
-    let kept = fitting_columns(&ranks, std::array::from_fn::<_, COLUMNS, _>(column_width), width);
+    let column_widths: [usize; COLUMNS] = std::array::from_fn(column_width);
+    let kept = fitting_columns(&columns_by_importance, column_widths, max_width);
     let mut header: Vec<&str> = kept.iter().map(|column| headings[*column]).collect();
     if kept.len() < COLUMNS {
         header.push(DROPPED_MARKER);
@@ -80,17 +81,20 @@ fn draw<const COLUMNS: usize>(
 
 /// Returns the indexes of the columns that fit, in display order.
 fn fitting_columns<const COLUMNS: usize>(
-    ranks: &[usize],
-    widths: [usize; COLUMNS],
-    width: Option<usize>,
+    columns_by_importance: &[usize],
+    column_widths: [usize; COLUMNS],
+    max_width: Option<usize>,
 ) -> Vec<usize> {
-    let mut kept = ranks.to_vec();
+    let mut kept = columns_by_importance.to_vec();
     let gap = usize::from(GAP);
     let table_width = |kept: &[usize]| {
         let marker_width = if kept.len() < COLUMNS { gap + DROPPED_MARKER.chars().count() } else { 0 };
-        kept.iter().map(|column| widths[*column] + gap).sum::<usize>().saturating_sub(gap) + marker_width
+        let cells_width: usize = kept.iter().map(|column| column_widths[*column]).sum();
+        let gaps_width = gap * kept.len().saturating_sub(1);
+        cells_width + gaps_width + marker_width
     };
-    while kept.len() > MIN_COLUMNS && width.is_some_and(|width| table_width(&kept) > width) {
+
+    while kept.len() > MIN_COLUMNS && max_width.is_some_and(|max_width| table_width(&kept) > max_width) {
         kept.pop();
     }
     kept.sort_unstable();
@@ -106,7 +110,7 @@ pub fn format_bytes(count: u64) -> String {
     }
     let mut tenths = count.saturating_mul(10) / 1024;
     let mut unit = 0;
-    while tenths >= 10_240 && unit + 1 < UNITS.len() {
+    while tenths / 10 >= 1024 && unit + 1 < UNITS.len() {
         tenths /= 1024;
         unit += 1;
     }
@@ -146,7 +150,7 @@ mod tests {
     fn a_narrow_terminal_gets_fewer_columns_and_no_broken_lines() {
         let headings = ["zone", "node", "state", "api"];
         let rows = [["a", "a1", "alive", "https://127.0.1.1:8080"]].map(|row| row.map(str::to_owned));
-        let drawn = |ranks, width| draw(headings, ranks, &rows, width);
+        let drawn = |columns_by_importance, width| draw(headings, columns_by_importance, &rows, width);
         let natural = [0, 1, 2, 3];
         assert_eq!(drawn(natural, Some(41)), drawn(natural, None), "it just fits");
         insta::assert_snapshot!(drawn(natural, Some(40)), @r"

@@ -36,17 +36,21 @@ fn wrap_line(line: &str, width: usize) -> String {
     }
 
     let words = split_words(line);
-    let indent = hanging_indent(&words).min(width / 3);
+    // On a narrow terminal, the indentation must leave most of each row for the text.
+    let max_indent = width / 3;
+    let indent = hanging_indent(&words).min(max_indent);
     let mut rows = WrappedRows { text: String::new(), column: 0, indent, width };
     for phrase in words.chunk_by(|word, next| !starts_phrase(word, next)) {
         let joined: String = phrase.iter().flat_map(|word| [word.gap, word.text]).collect();
         let unsplit = Word { gap: phrase[0].gap, text: joined.trim_start_matches(' ') };
         let is_command = PROGRAMS.contains(&phrase[0].bare());
+        // A sentence may also begin with a program's name, so only a phrase with flags is continued with backslashes.
+        let has_flags = phrase.iter().any(|word| word.text.starts_with('-'));
         let fits_a_row = indent + visible_width(unsplit.text) <= width;
 
         if fits_a_row && (is_command || visible_width(unsplit.text) <= MAX_UNSPLIT_PHRASE) {
             rows.push(&unsplit);
-        } else if is_command && phrase.iter().any(|word| word.text.starts_with('-')) {
+        } else if is_command && has_flags {
             rows.push_long_command(phrase);
         } else {
             phrase.iter().for_each(|word| rows.push(word));
@@ -76,9 +80,13 @@ fn split_words(line: &str) -> Vec<Word<'_>> {
     let mut words = Vec::new();
     let mut rest = line.trim_end_matches(' ');
     while !rest.is_empty() {
-        let (gap, tail) = rest.split_at(rest.len() - rest.trim_start_matches(' ').len());
-        let closing_quote = tail.strip_prefix('\'').and_then(|quoted| quoted.find('\'')).map_or(0, |at| at + 1);
-        let end = tail[closing_quote..].find(' ').map_or(tail.len(), |at| closing_quote + at);
+        let gap_length = rest.len() - rest.trim_start_matches(' ').len();
+        let (gap, tail) = rest.split_at(gap_length);
+
+        // The word ends at the first space after its quoted part, if it has one.
+        let quoted = tail.strip_prefix('\'').and_then(|after_quote| after_quote.split_once('\''));
+        let unquoted_start = quoted.map_or(0, |(_inside, after_quotes)| tail.len() - after_quotes.len());
+        let end = tail[unquoted_start..].find(' ').map_or(tail.len(), |offset| unquoted_start + offset);
         words.push(Word { gap, text: &tail[..end] });
         rest = &tail[end..];
     }
@@ -98,8 +106,10 @@ fn hanging_indent(words: &[Word<'_>]) -> usize {
     let Some(first) = words.first() else { return 0 };
     let mut column = first.width();
     for word in &words[1..] {
-        if word.gap.len() > 1 && column + word.gap.len() <= MAX_LABEL {
-            return column + word.gap.len();
+        let follows_label = word.gap.len() >= 2;
+        let start_column = column + word.gap.len();
+        if follows_label && start_column <= MAX_LABEL {
+            return start_column;
         }
         column += word.width();
     }
@@ -131,11 +141,12 @@ impl WrappedRows {
 
     /// Appends a word. If it would end beyond `limit`, the row is first closed with `row_end`.
     fn push_within(&mut self, word: &Word<'_>, limit: usize, row_end: &str) {
-        let is_after_label = self.column + word.gap.len() <= self.indent;
         let end_column = self.column + word.width();
-        let needs_own_row = end_column > self.width && visible_width(word.text) <= self.width;
-        // A new row would start no further left, so a word stays beside its label unless it fits only without it.
-        let stays_with_label = is_after_label && !needs_own_row;
+        // Continued rows are indented past the label, so moving the first word after it to a new row gains no room.
+        // The exception is a word that fits the terminal only without the indentation.
+        let is_first_after_label = self.column + word.gap.len() <= self.indent;
+        let fits_only_unindented = end_column > self.width && visible_width(word.text) <= self.width;
+        let stays_with_label = is_first_after_label && !fits_only_unindented;
 
         if self.text.is_empty() || stays_with_label || end_column <= limit {
             self.text.push_str(word.gap);

@@ -46,6 +46,7 @@ pub(crate) struct HostInspection {
 }
 
 impl HostInspection {
+    /// Parses the script's `key=value` lines, in which a key may repeat.
     fn parse(text: &str) -> Self {
         let values = |key: &str| -> Vec<String> {
             let value = |line: &str| Some(line.strip_prefix(key)?.strip_prefix('=')?.replace(char::is_control, ""));
@@ -53,6 +54,7 @@ impl HostInspection {
         };
         let address = |key: &str| values(key).first()?.parse().ok();
         let mut packages = values("install");
+        // The value of `exporter` is the node exporter's package, or `present` if it is installed already.
         packages.extend(values("exporter").into_iter().filter(|exporter| exporter != "present"));
         Self {
             packages,

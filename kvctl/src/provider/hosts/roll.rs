@@ -73,14 +73,14 @@ impl HostsRollDriver {
     /// See [`Error`].
     pub fn new(dir: ClusterDir, hosts: Hosts, state: HostsState, ssh: Ssh, change: &RollChange) -> Result<Self, Error> {
         let nodes = NodeClients::with_timeout(&dir, hosts.topology(), REQUEST_TIMEOUT)?.nodes(hosts.topology());
-        let binary = change.program.as_deref().map(|binary| store_binary(&dir, binary)).transpose()?;
+        let binary_digest = change.program.as_deref().map(|binary| store_binary(&dir, binary)).transpose()?;
         let settings = change.config.as_deref().map(read_settings).transpose()?;
         Ok(Self {
             dir,
             hosts,
             ssh,
             nodes,
-            binary_digest: binary,
+            binary_digest,
             settings,
             certificates: change.certificates,
             state: Mutex::new(state),
@@ -97,7 +97,7 @@ impl HostsRollDriver {
     async fn restart(&self, host: &Host, side: ChangeSide) -> Result<(), ActionError> {
         let name = &host.node.name;
         let before = self.rollback_record(host).await?;
-        let start = match side {
+        let start_config = match side {
             ChangeSide::Old => before.start.clone(),
             ChangeSide::New => self.desired(&before.start),
         };
@@ -109,9 +109,10 @@ impl HostsRollDriver {
         self.save_state(side).map_err(|error| ActionError::because("cannot save the cluster's binary", &error))?;
         self.switch_certificate(host, side, &before).await?;
 
-        let changed = service::switch_and_restart(&self.ssh, host, &self.dir, &start).await;
+        let changed = service::switch_and_restart(&self.ssh, host, &self.dir, &start_config).await;
         changed.map_err(|error| ActionError::because(&format!("{name} was not restarted"), &error))?;
 
+        // A timeout is no error here: the roll checks the node next, and applies the operator's own timeout.
         let deadline = clock::monotonic_now() + START_TIMEOUT;
         while clock::monotonic_now() < deadline && !self.nodes.answers(name).await {
             clock::sleep(POLL).await;
@@ -130,12 +131,12 @@ impl HostsRollDriver {
             return Ok(before);
         }
 
-        let start = service::observe(&self.ssh, host)
+        let start_config = service::observe(&self.ssh, host)
             .await
             .map_err(|error| ActionError::because("cannot inspect the node", &error))?;
-        let identity =
+        let old_certificate =
             if self.certificates { CertificateAndKey::read(&self.dir, name).map_err(save_failed)? } else { None };
-        let before = HostRollbackRecord { operation, start, identity };
+        let before = HostRollbackRecord { operation, start: start_config, identity: old_certificate };
         before.save(&self.dir, name).map_err(save_failed)?;
         Ok(before)
     }

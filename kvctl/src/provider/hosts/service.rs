@@ -33,6 +33,7 @@ const HAS_BINARY: &str = "
 if printf '%s  %s\\n' \"$1\" \"/usr/libexec/kvstore/$1/kvnode\" | sha256sum --check --status 2>/dev/null; then
     echo there
 fi";
+const BINARY_PRESENT_REPLY: &str = "there";
 /// Installs the binary from standard input, if it matches the digest `$1`.
 const RECEIVE_BINARY: &str = "
 umask 022
@@ -79,7 +80,7 @@ pub(super) async fn install(ssh: &Ssh, host: &Host, digest: &str, binary: &Path)
         input: None,
         limit: QUERY_TIMEOUT,
     };
-    if ssh.run(host, &query).await?.contains("there") {
+    if ssh.run(host, &query).await?.contains(BINARY_PRESENT_REPLY) {
         return Ok(());
     }
     let send = RemoteCommand {
@@ -97,12 +98,12 @@ pub(super) async fn switch_and_restart(
     ssh: &Ssh,
     host: &Host,
     dir: &ClusterDir,
-    start: &HostStartConfig,
+    start_config: &HostStartConfig,
 ) -> Result<(), Error> {
     let file = dir.node_dir(&host.node.name).join("kvnode.toml");
     ClusterDir::ensure_dir(&dir.node_dir(&host.node.name))?;
-    write_private(&file, start.configuration.as_bytes()).map_err(crate::state::Error::from)?;
-    let arguments = [start.program.as_str()];
+    write_private(&file, start_config.configuration.as_bytes()).map_err(crate::state::Error::from)?;
+    let arguments = [start_config.program.as_str()];
     let remote_command = RemoteCommand {
         what: "restart kvnode",
         script: SWITCH_AND_RESTART,

@@ -44,22 +44,26 @@ pub type SharedSettings = BTreeMap<String, String>;
 /// # Errors
 /// All errors in the file, each with its position.
 pub fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>> {
-    let mut read = RawSettings::default();
+    let mut raw_settings = RawSettings::default();
     let mut errors = Vec::new();
-    collect_settings(path, text, &mut read, &mut errors);
+    collect_settings(path, text, &mut raw_settings, &mut errors);
     if !errors.is_empty() {
         return Err(errors);
     }
-    let shared = SETTINGS.iter().map(|(name, _)| *name).filter(|name| !PER_NODE_SETTINGS.contains(name));
-    let given = shared.filter_map(|name| Some((name.to_owned(), read.get(name)?.texts.first()?.clone())));
-    Ok(given.collect())
+
+    let shared_names = SETTINGS.iter().map(|(name, _)| *name).filter(|name| !PER_NODE_SETTINGS.contains(name));
+    let settings_in_file = shared_names.filter_map(|name| {
+        let value = raw_settings.get(name)?.texts.first()?;
+        Some((name.to_owned(), value.clone()))
+    });
+    Ok(settings_in_file.collect())
 }
 
 /// Returns the settings of a file that [`parse`] leaves out, because each node has its own.
 pub(crate) fn find_ignored(path: &str, text: &str) -> Vec<&'static str> {
-    let mut read = RawSettings::default();
-    collect_settings(path, text, &mut read, &mut Vec::new());
-    PER_NODE_SETTINGS.into_iter().filter(|name| read.get(name).is_some()).collect()
+    let mut raw_settings = RawSettings::default();
+    collect_settings(path, text, &mut raw_settings, &mut Vec::new());
+    PER_NODE_SETTINGS.into_iter().filter(|name| raw_settings.get(name).is_some()).collect()
 }
 
 /// Returns `settings` plus the storage engine that cluster.yaml names.

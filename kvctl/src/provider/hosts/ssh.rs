@@ -262,7 +262,10 @@ fn socket_name(host: &Host, jump: Option<&JumpHost>) -> String {
 
 fn connection_options(dir: &Path, socket: Option<String>, host_keys: HostKeyPolicy, has_key_file: bool) -> Vec<String> {
     let mut options = batch_options(dir, host_keys);
-    if let Some(socket) = socket.map(|name| dir.join(name)).filter(|path| path.as_os_str().len() <= MAX_SOCKET_PATH) {
+    // The control socket only saves handshakes, so it is left out if its path is too long for a Unix socket.
+    if let Some(socket) = socket.map(|name| dir.join(name))
+        && socket.as_os_str().len() <= MAX_SOCKET_PATH
+    {
         options.push(format!("ControlPath={}", escape_option_path(&socket)));
     }
     if has_key_file {
@@ -306,7 +309,8 @@ async fn capture_output(mut command: Command) -> std::io::Result<SshOutput> {
         match select(read_stderr, run_to_exit).await {
             Either::Left((_, run_to_exit)) => run_to_exit.await?,
             Either::Right((status, read_stderr)) => {
-                let _may_be_held_open = clock::until(clock::monotonic_now() + STDERR_GRACE, read_stderr).await;
+                // A shared connection may keep standard error open after ssh has exited, so its end may never come.
+                let _best_effort = clock::until(clock::monotonic_now() + STDERR_GRACE, read_stderr).await;
                 status?
             }
         }

@@ -20,10 +20,12 @@ pub(crate) fn read_login(search_path: &[PathBuf], destination: &str) -> SshLogin
     let Some(binary) = find_binary(search_path) else { return SshLogin::default() };
     let mut login = evaluate(&binary, destination, None).unwrap_or_default();
 
-    // Without a `User`, ssh prints the local account, whereas kvctl's default is root.
+    // If no `User` is configured, ssh prints the local account, whereas kvctl's default is root. A second evaluation
+    // with root as the fallback shows whether that account was really configured.
     let local_user = User::from_uid(Uid::current()).ok().flatten().map(|user| user.name);
-    let may_be_local = local_user.is_none() || login.user == local_user;
-    if may_be_local && login.user.as_ref().is_some_and(|user| user != "root") {
+    let may_be_ssh_default = local_user.is_none() || login.user == local_user;
+    let differs_from_our_default = login.user.as_ref().is_some_and(|user| user != "root");
+    if may_be_ssh_default && differs_from_our_default {
         login.user = evaluate(&binary, destination, Some(WITH_DEFAULT_USER)).and_then(|login| login.user);
     }
     login

@@ -64,9 +64,12 @@ pub(crate) async fn any_is_direct(hosts: &[Host]) -> bool {
 /// Opens a tunnel to each node that needs one, and returns the nodes that accept no direct connection.
 pub(crate) async fn open<'a>(ssh: &Ssh, hosts: &'a [Host], use_long_timeout: bool) -> Vec<BlockedNode<'a>> {
     let attempts = join_all(hosts.iter().map(connect)).await;
-    let limit =
-        if use_long_timeout || attempts.iter().all(Result::is_err) { LONG_SSH_TIMEOUT } else { SHORT_SSH_TIMEOUT };
+    // If other hosts are directly reachable, one that is not is probably down, and not worth a long wait.
+    let are_all_blocked = attempts.iter().all(Result::is_err);
+    let limit = if use_long_timeout || are_all_blocked { LONG_SSH_TIMEOUT } else { SHORT_SSH_TIMEOUT };
+
     let opened = hosts.iter().zip(attempts).map(|(host, attempt)| async move {
+        // Forget any earlier tunnel, because the node may be directly reachable by now.
         routes::set(host.node.api, None);
         match attempt {
             Ok(()) => None,
@@ -76,17 +79,19 @@ pub(crate) async fn open<'a>(ssh: &Ssh, hosts: &'a [Host], use_long_timeout: boo
     join_all(opened).await.into_iter().flatten().collect()
 }
 
-async fn open_one<'a>(ssh: &Ssh, host: &'a Host, direct: io::ErrorKind, limit: Duration) -> BlockedNode<'a> {
+async fn open_one<'a>(ssh: &Ssh, host: &'a Host, direct_error: io::ErrorKind, limit: Duration) -> BlockedNode<'a> {
     let mut target = host.node.api;
     let mut ssh_failure = try_forwarding(ssh, host, &mut target, limit).await.err();
-    // A refusal on both paths means a stopped node. An unresponsive node always gets a tunnel, for when it comes back.
-    if ssh_failure.is_none() || direct != io::ErrorKind::ConnectionRefused {
+
+    // A stopped node needs no tunnel. Any other gets one even if ssh has just failed, for when its host comes back.
+    let is_node_stopped = direct_error == io::ErrorKind::ConnectionRefused && ssh_failure.is_some();
+    if !is_node_stopped {
         match listen(ssh, host, target).await {
             Ok(port) => routes::set(host.node.api, Some(port)),
             Err(error) => ssh_failure = Some(format!("cannot open a local port: {error}")),
         }
     }
-    BlockedNode { host, direct, ssh_failure }
+    BlockedNode { host, direct: direct_error, ssh_failure }
 }
 
 /// Sets `target` to the API's address as the host itself reaches it, and connects to it once.
@@ -111,6 +116,7 @@ async fn try_forwarding(ssh: &Ssh, host: &Host, target: &mut SocketAddrV4, limit
     }
 }
 
+/// Opens a local port whose connections are forwarded to `target` through ssh, and returns its number.
 async fn listen(ssh: &Ssh, host: &Host, target: SocketAddrV4) -> io::Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();
@@ -119,10 +125,10 @@ async fn listen(ssh: &Ssh, host: &Host, target: SocketAddrV4) -> io::Result<u16>
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     TASKS.spawn("ssh tunnel", async move {
         while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-            // The client sees a closed connection and reports it. The pause avoids spinning when file descriptors run
-            // out.
-            let Ok(mut child) = listener.accept().await.and_then(|(stream, _)| forward(&ssh, &host, target, stream))
-            else {
+            let forwarding = listener.accept().await.and_then(|(stream, _)| forward(&ssh, &host, target, stream));
+            let Ok(mut child) = forwarding else {
+                // The error needs no report, because the client sees its connection fail. The pause avoids spinning
+                // when file descriptors run out.
                 clock::sleep(Duration::from_millis(100)).await;
                 continue;
             };
@@ -135,9 +141,11 @@ async fn listen(ssh: &Ssh, host: &Host, target: SocketAddrV4) -> io::Result<u16>
     Ok(port)
 }
 
+/// Starts an ssh process that relays `stream` to `target`.
 fn forward(ssh: &Ssh, host: &Host, target: SocketAddrV4, stream: TcpStream) -> io::Result<Child> {
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
+    // The socket becomes a child's standard input and output, so tokio's non-blocking mode is undone.
     stream.set_nonblocking(false)?;
     let input = OwnedFd::from(stream.try_clone()?);
     let output = OwnedFd::from(stream);

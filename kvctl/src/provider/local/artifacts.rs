@@ -85,6 +85,7 @@ fn check_is_kvnode(path: &Path) -> Result<(), Error> {
     Err(Error::OtherProgram { path: path.to_owned(), says: version })
 }
 
+/// Copies a file into the store as `{prefix}{digest}`, unless it is a stored copy already, and returns the copy's path.
 fn copy(dir: &ClusterDir, path: &Path, prefix: &str, mode: u32) -> Result<PathBuf, Error> {
     let store_dir = dir.kept_dir();
     if path.starts_with(&store_dir) {
@@ -96,7 +97,7 @@ fn copy(dir: &ClusterDir, path: &Path, prefix: &str, mode: u32) -> Result<PathBu
         move |source| Error::Io { action, path, source }
     };
 
-    // The name is fixed, so that the next copy finds what a crash has left. Reusing that file would keep its mode.
+    // A crash may have left the temporary file behind. It is removed first, because `mode` applies only to a new file.
     let temporary = store_dir.join(".new");
     embedded::remove(&temporary)?;
     let mut source = File::open(path).map_err(failed("read", path))?;

@@ -112,6 +112,7 @@ fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
         ConditionKind::Draining | ConditionKind::Stalled => true,
         // If the advice has no command, the other nodes recover the data automatically.
         ConditionKind::DataLost => !condition.advice.commands.is_empty(),
+        // A node that has lost its data is rebuilt only in its original zone.
         ConditionKind::WrongZone => has_lost_data(condition),
         _ => false,
     };
@@ -177,13 +178,13 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
             for (viewer, view) in views {
                 let view = view.map_err(|error| format!("{viewer} did not return its member list: {error}"))?;
                 for (name, _) in clients.all() {
-                    // A node that left may have rejoined under another id.
-                    let mut entries = view.iter().filter(|member| member.name == name.as_str());
-                    if !entries.clone().any(|member| is_up(member.state)) {
-                        let state = entries.next().map_or("unknown", |member| state_name(member.state));
+                    // A name can have several entries, because a node that left may have rejoined under another id.
+                    let entries: Vec<_> = view.iter().filter(|member| member.name == name.as_str()).collect();
+                    if !entries.iter().any(|member| is_up(member.state)) {
+                        let state = entries.first().map_or("unknown", |member| state_name(member.state));
                         return Err(format!("{viewer} sees {name} as {state}"));
                     }
-                    if !entries.any(|member| member.connected) {
+                    if !entries.iter().any(|member| member.connected) {
                         return Err(format!("{viewer} has no connection to {name}"));
                     }
                 }
@@ -209,6 +210,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
                     Err(error) if !is_permanent_rejection(&error) => {
                         Err(format!("the ring is not formed yet: {error}"))
                     }
+                    // Both a success and a permanent rejection end the retries.
                     answer => Ok(answer),
                 }
             })
@@ -226,22 +228,23 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         Ok(())
     }
 
-    /// Like [`Self::all_ready`], but also returns when it sees a rebuild progress, so that the caller can allow more time.
+    /// Like [`Self::all_ready`], but also returns while a rebuild is advancing, so that the caller can allow more time.
     pub(crate) async fn ready_or_rebuilding(&mut self, clients: &NodeClients) -> Result<ReadinessOutcome, Error> {
-        // The first poll skips the health check, so each call looks at the deadline before it reports a rebuild.
+        // The first health check is delayed. Otherwise a caller that loops during a rebuild would never time out.
         let mut last_health_check = clock::monotonic_now();
         let mut failing_store = None;
 
-        // A poll returns `Err` to keep waiting, and `Ok` with this function's result to end the wait.
+        let stop_with = |result: Result<ReadinessOutcome, Error>| Ok(result);
+        let keep_waiting = |reason: String| Err(reason);
         let outcome = self
             .until(async || {
                 if last_health_check.elapsed() >= BLOCKER_POLL {
                     if let Some(health) = fetch_health(clients).await {
                         if let Some(blocker) = find_readiness_blocker(&health.conditions) {
-                            return Ok(Err(blocker));
+                            return stop_with(Err(blocker));
                         }
                         if is_rebuilding(&health) {
-                            return Ok(Ok(ReadinessOutcome::Rebuilding));
+                            return stop_with(Ok(ReadinessOutcome::Rebuilding));
                         }
                         failing_store = health
                             .conditions
@@ -256,19 +259,19 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
                     match health {
                         ProcessHealth::Ready => {}
                         ProcessHealth::NotReady { why } if is_disk_full(&why) => {
-                            return Ok(Err(Error::DiskFull { node: name.clone() }));
+                            return stop_with(Err(Error::DiskFull { node: name.clone() }));
                         }
-                        ProcessHealth::Silent => return Err(format!("{name} does not answer")),
+                        ProcessHealth::Silent => return keep_waiting(format!("{name} does not answer")),
                         ProcessHealth::NotReady { why } | ProcessHealth::Failing { why } => {
-                            return Err(format!("{name} is not ready: {why}"));
+                            return keep_waiting(format!("{name} is not ready: {why}"));
                         }
                     }
                 }
-                Ok(Ok(ReadinessOutcome::Ready))
+                stop_with(Ok(ReadinessOutcome::Ready))
             })
             .await;
 
-        // A store that has not recovered by now needs its own advice, and not another wait.
+        // A failing store may recover, so it does not end the wait. After a timeout, it is reported as the cause.
         match (outcome, failing_store) {
             (Err(Error::TimedOut { .. }), Some(condition)) => Err(Error::Blocked { condition: Box::new(condition) }),
             (outcome, _) => outcome?,
@@ -281,6 +284,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     /// See [`Error`].
     pub async fn probe(&mut self, clients: &NodeClients) -> Result<(), Error> {
         let nodes: Vec<_> = clients.all().collect();
+        // A refused request is retried. A read of a wrong value ends the wait, because a retry could hide it.
         let wrong_read = self
             .until(async || match probe::write_and_read(&nodes).await {
                 Ok(()) => Ok(None),
@@ -288,7 +292,10 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
                 Err(refused) => Err(refused.to_string()),
             })
             .await?;
-        wrong_read.map_or(Ok(()), |wrong_read| Err(wrong_read.into()))
+        match wrong_read {
+            Some(error) => Err(error.into()),
+            None => Ok(()),
+        }
     }
 }
 

@@ -50,12 +50,17 @@ impl LocalRollDriver {
 }
 
 impl FaultInjector for LocalRollDriver {
-    async fn break_nodes(&self, fault: DrillFault, nodes: &[NodeName], lasts: Duration) -> Result<String, ActionError> {
+    async fn break_nodes(
+        &self,
+        fault: DrillFault,
+        nodes: &[NodeName],
+        duration: Duration,
+    ) -> Result<String, ActionError> {
         let names = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match fault {
             DrillFault::Crash => {
                 let killed = self.signal(Signal::SIGKILL, nodes)?;
-                // The second SIGKILL is harmless. The call waits for the process to exit.
+                // `launch::kill` is used to wait for each exit. The second SIGKILL that it sends is harmless.
                 let gone = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, KILL_GRACE));
                 join_all(gone)
                     .await
@@ -66,7 +71,7 @@ impl FaultInjector for LocalRollDriver {
             }
             DrillFault::Cut | DrillFault::Pause => {
                 let pids = nodes.iter().filter_map(|node| Some(process::find_for_node(self.dir(), node)?.pid));
-                let guard = ResumeGuard::start(pids, lasts)
+                let guard = ResumeGuard::start(pids, duration)
                     .map_err(|error| ActionError::because("nothing was paused: cannot run `timeout`", &error))?;
                 self.resume_guards.lock().push(guard);
                 self.signal(Signal::SIGSTOP, nodes)?;
@@ -85,9 +90,9 @@ impl FaultInjector for LocalRollDriver {
 impl Drop for LocalRollDriver {
     /// Resumes or restarts the faulted nodes without waiting, as is needed after a second Ctrl-C.
     fn drop(&mut self) {
+        // A destructor cannot return errors. If a node stays down, the next `cluster up` starts it.
         for name in std::mem::take(&mut *self.broken.lock()) {
             if let Some(record) = process::find_for_node(self.dir(), &name) {
-                // If the node has just exited, the next `cluster up` starts it.
                 record.signal(Signal::SIGCONT).ok();
             } else if let Ok((node, launch)) = self.saved_launch(&name) {
                 StartedNode::start(&launch.program, node, self.dir(), launch.arguments).ok();

@@ -139,8 +139,8 @@ pub fn node_arguments(
         // No `--cache-size`, because the file may set its own.
         Some(config) => pairs.push(("--config", text(config.to_owned()))),
         None => {
-            let cache = memory::cache_share(machine.memory, topology.nodes().len());
-            pairs.push(("--cache-size", format!("{}MiB", cache >> 20)));
+            let cache_mib = memory::cache_share(machine.memory, topology.nodes().len()) / (1024 * 1024);
+            pairs.push(("--cache-size", format!("{cache_mib}MiB")));
         }
     }
 
@@ -170,15 +170,16 @@ pub fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> 
 /// Describes the differences between a node's actual and desired command line.
 #[must_use]
 pub fn describe_argument_drift(started: &[String], desired: &[String]) -> Vec<String> {
-    let needs_restart =
-        |pair: &&[String]| !pair.first().is_some_and(|name| FLAGS_IGNORED_FOR_DRIFT.contains(&name.as_str()));
-    let pairs =
-        |arguments: &[String]| arguments.chunks(2).filter(needs_restart).map(<[String]>::to_vec).collect::<Vec<_>>();
-    let started = pairs(started);
-    let desired = pairs(desired);
+    let started = compared_flag_pairs(started);
+    let desired = compared_flag_pairs(desired);
     let new = desired.iter().filter(|pair| !started.contains(pair)).map(|pair| format!("desired {}", pair.join(" ")));
     let old = started.iter().filter(|pair| !desired.contains(pair)).map(|pair| format!("has {}", pair.join(" ")));
     new.chain(old).collect()
+}
+
+/// Splits a command line into `[flag, value]` pairs, without the flags whose change needs no restart.
+fn compared_flag_pairs(arguments: &[String]) -> Vec<&[String]> {
+    arguments.chunks(2).filter(|pair| !FLAGS_IGNORED_FOR_DRIFT.contains(&pair[0].as_str())).collect()
 }
 
 /// A daemon that was just started.

@@ -97,9 +97,10 @@ pub fn suggest_ports(nodes: &[TopologyNode], taken: &[PortConflict]) -> Option<V
     (1..=MAX_PORT_STEPS).find_map(|step| try_port_offset(nodes, &options, step * 1000))
 }
 
-/// Adds `offset` to the ports that the flags in `options` set. Returns the new ports if all nodes can use them.
-fn try_port_offset(nodes: &[TopologyNode], options: &[&str], offset: u16) -> Option<Vec<(&'static str, u16)>> {
-    let must_move = |required: &RequiredAddress| options.contains(&required.option);
+/// Shifts the ports of the given flags, such as `api-port`, by `offset`. Returns each flag with its new port, if all
+/// nodes can bind the new ports.
+fn try_port_offset(nodes: &[TopologyNode], flags: &[&str], offset: u16) -> Option<Vec<(&'static str, u16)>> {
+    let must_move = |required: &RequiredAddress| flags.contains(&required.option);
     let mut moved = Vec::new();
     for mut required in nodes.iter().flat_map(node_addresses).filter(must_move) {
         let port = required.address.port().checked_add(offset)?;
@@ -110,7 +111,7 @@ fn try_port_offset(nodes: &[TopologyNode], options: &[&str], offset: u16) -> Opt
         return None;
     }
 
-    // All nodes have the same ports. A suggested one must not collide with one that is unchanged.
+    // A new port must not collide with an unchanged one. All nodes have the same ports, so the first stands for all.
     let (moving, unchanged): (Vec<_>, Vec<_>) = node_addresses(nodes.first()?).into_iter().partition(must_move);
     let mut suggestions = Vec::new();
     for required in moving {

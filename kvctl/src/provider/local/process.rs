@@ -23,6 +23,7 @@ use crate::state::{ClusterDir, Error, read_bounded};
 pub const TICKS_PER_SECOND: u64 = 100;
 /// Longest wait for a process to complete an `exec`; it takes milliseconds even on a busy machine.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(5);
+const ZOMBIE_STATE: char = 'Z';
 const MAX_RECORD_BYTES: u64 = 256 * 1024;
 /// Makes the daemon's allocator keep freed memory, as the systemd unit does. Otherwise each of the store's write
 /// buffers is faulted in again, page by page.
@@ -93,7 +94,7 @@ impl ProcessRecord {
     /// Builds the record of a process, or returns `None` if it is not running.
     #[must_use]
     pub fn of_running(pid: u32) -> Option<Self> {
-        let stat = ProcStat::of(pid).filter(|stat| stat.state != 'Z')?;
+        let stat = ProcStat::of(pid).filter(|stat| stat.state != ZOMBIE_STATE)?;
         let program = fs::read_link(format!("/proc/{pid}/exe")).ok()?;
         let arguments = command_line(pid)?.into_iter().skip(1).collect();
         let (program, arguments) = command_after_detach(program, arguments);
@@ -104,7 +105,7 @@ impl ProcessRecord {
     #[must_use]
     pub fn presence(&self) -> ProcessStatus {
         let Some(stat) = ProcStat::of(self.pid) else { return ProcessStatus::Gone };
-        if stat.state == 'Z' {
+        if stat.state == ZOMBIE_STATE {
             return ProcessStatus::Gone;
         }
         if stat.start_ticks != self.start_ticks || boot_id().as_deref() != Some(&*self.boot) {
@@ -210,12 +211,12 @@ pub fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let is_kvnode = program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kvnode"));
         let is_daemon = is_kvnode || is_detaching(arguments.get(1..).unwrap_or_default());
-        names_data_dir && is_daemon && ProcStat::of(*pid).is_some_and(|stat| stat.state != 'Z')
+        names_data_dir && is_daemon && ProcStat::of(*pid).is_some_and(|stat| stat.state != ZOMBIE_STATE)
     })
 }
 
-/// A process that is inside `exec` has a binary but no arguments yet. If it is one of ours, this waits for them:
-/// otherwise a daemon that a killed kvctl has just started would be overlooked and started a second time.
+/// Reads a process's command line. It is briefly empty during `exec`, so for kvnode and kvctl this waits until it
+/// appears. Otherwise a daemon that is just starting would be overlooked and started a second time.
 fn command_line(pid: u32) -> Option<Vec<String>> {
     let read = || fs::read(format!("/proc/{pid}/cmdline")).ok();
     let is_ours = || {
@@ -257,7 +258,11 @@ pub fn open_log(log: &Path) -> io::Result<File> {
 pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io::Result<Child> {
     let log_path = std::path::absolute(log)?;
     let log = open_log(log)?;
+
+    // The daemon's allocator delays returning freed memory, which saves page faults. The user's own setting wins.
     let (purge_variable, default_delay) = KEEP_FREED_MEMORY;
+    let purge_delay = std::env::var_os(purge_variable).unwrap_or_else(|| default_delay.into());
+
     // `setsid` must be called before `exec`, and std has no safe hook for that. So kvctl spawns itself, and that
     // process calls `setsid` and executes the daemon under the same pid.
     command_without_node_settings(&std::env::current_exe()?)
@@ -266,7 +271,7 @@ pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io
         .arg(program)
         .args(arguments)
         .env(kvnode_runtime::log_file::LOG_FILE_ENV_VAR, log_path)
-        .env(purge_variable, std::env::var_os(purge_variable).unwrap_or_else(|| default_delay.into()))
+        .env(purge_variable, purge_delay)
         .current_dir(dir)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)

@@ -19,11 +19,15 @@ pub(super) struct ResumeGuard(Child);
 impl ResumeGuard {
     /// Starts the helper. Call it before pausing the processes.
     pub(super) fn start(pids: impl Iterator<Item = u32>, pause: Duration) -> io::Result<Self> {
+        // The system directories come first, so that `timeout` and `sh` are found whatever the user's `PATH` is.
         let mut search_path = std::ffi::OsString::from("/usr/bin:/bin:");
         search_path.push(std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin".into()));
+        let timeout_seconds = pause.saturating_add(GRACE).as_secs();
+        let script_name = "kvctl-resume";
+
         let mut command = Command::new("timeout");
-        command.env("PATH", search_path).arg(pause.saturating_add(GRACE).as_secs().to_string());
-        command.args(["sh", "-c", SCRIPT, "kvctl-resume"]).args(pids.map(|pid| pid.to_string()));
+        command.env("PATH", search_path).arg(timeout_seconds.to_string());
+        command.args(["sh", "-c", SCRIPT, script_name]).args(pids.map(|pid| pid.to_string()));
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
         command.spawn().map(Self)
     }

@@ -56,11 +56,11 @@ pub struct LocalRollDriver {
 pub(super) struct LaunchCommand {
     pub(super) program: PathBuf,
     pub(super) arguments: Vec<String>,
-    start: NodeStartConfig,
+    start_config: NodeStartConfig,
 }
 
 impl LocalRollDriver {
-    /// Creates a driver. `binary` is the binary for nodes that have none configured. The files of `change` should be
+    /// Creates a driver. `default_binary` is for nodes that have none configured. The files of `change` should be
     /// copies made by [`artifacts::store_change`].
     ///
     /// # Errors
@@ -70,14 +70,14 @@ impl LocalRollDriver {
         saved: LocalClusterState,
         topology: Topology,
         change: RollChange,
-        binary: PathBuf,
+        default_binary: PathBuf,
     ) -> Result<Self, ClientsError> {
         let nodes = NodeClients::with_timeout(&dir, &topology, REQUEST_TIMEOUT)?.nodes(&topology);
         Ok(Self {
             dir,
             topology,
             change,
-            default_binary: binary,
+            default_binary,
             nodes,
             saved: Mutex::new(saved),
             lease_guard: LeaseGuard::default(),
@@ -101,25 +101,35 @@ impl LocalRollDriver {
         let before = self
             .rollback_record(node)
             .map_err(|error| ActionError::because("cannot save the node's current settings", &error))?;
-        let launch = self.launch(node, &before, side);
+        let launch = self.launch_command(node, &before, side);
         check_configuration(&launch)?;
 
-        let written = match (side, &before.identity) {
-            (_, None) => Ok(()),
-            (ChangeSide::Old, Some(identity)) => identity.write(&self.dir, name).map_err(secrets::Error::from),
-            (ChangeSide::New, Some(_)) => secrets::renew_planned(
-                &self.dir,
-                &CertificatePlan::of_topology(&self.topology).only(|other| other == name),
-            ),
-        };
-        written.map_err(|error| ActionError::because(&format!("cannot write the certificate of {name}"), &error))?;
-        self.save_start_config(name, &launch.start)
+        self.switch_certificate(name, side, &before)
+            .map_err(|error| ActionError::because(&format!("cannot write the certificate of {name}"), &error))?;
+        self.save_start_config(name, &launch.start_config)
             .map_err(|error| ActionError::because("cannot save cluster.json", &error))?;
 
         if let Some(record) = process::find_for_node(&self.dir, name) {
             stop(name, &record).await?;
         }
         self.start(node, launch).await
+    }
+
+    /// Issues a new certificate or restores the old one, if the roll changes certificates.
+    fn switch_certificate(
+        &self,
+        name: &NodeName,
+        side: ChangeSide,
+        before: &LocalRollbackRecord,
+    ) -> Result<(), secrets::Error> {
+        let Some(old_certificate) = &before.identity else { return Ok(()) };
+        match side {
+            ChangeSide::Old => old_certificate.write(&self.dir, name).map_err(secrets::Error::from),
+            ChangeSide::New => {
+                let plan = CertificatePlan::of_topology(&self.topology).only(|other| other == name);
+                secrets::renew_planned(&self.dir, &plan)
+            }
+        }
     }
 
     /// Returns a node's rollback record for this operation, and saves it on the first call.
@@ -130,7 +140,8 @@ impl LocalRollDriver {
             return Ok(before);
         }
 
-        let start = self.saved.lock().start_of(&node.name);
+        let start_config = self.saved.lock().start_of(&node.name);
+        // A rollback restores the command line that last ran. Without a process record, the saved settings supply it.
         let running = process::find_for_node(&self.dir, &node.name);
         let record = match &running {
             Some(record) => Some(record.clone()),
@@ -138,25 +149,34 @@ impl LocalRollDriver {
         };
         let (binary, arguments) = match record {
             Some(record) => (record.program, record.arguments),
-            None => (self.binary_for(&start), self.arguments(node, &start)),
+            None => (self.binary_for(&start_config), self.arguments(node, &start_config)),
         };
 
         let copy = match &running {
             Some(record) => self.copy_of_running(record, &binary)?,
             None => None,
         };
-        let identity = if self.change.certificates { CertificateAndKey::read(&self.dir, &node.name)? } else { None };
-        let before = LocalRollbackRecord { operation, program: binary, copy, arguments, start, identity };
+        let old_certificate =
+            if self.change.certificates { CertificateAndKey::read(&self.dir, &node.name)? } else { None };
+        let before = LocalRollbackRecord {
+            operation,
+            program: binary,
+            copy,
+            arguments,
+            start: start_config,
+            identity: old_certificate,
+        };
         before.save(&self.dir, &node.name)?;
         Ok(before)
     }
 
-    /// Copies a process's binary for rollback. No copy is needed if the file on disk is still the running one, and
-    /// either the roll is not an upgrade or the file is already a stored copy.
+    /// Copies a process's binary for rollback. Returns `None` if the file at `binary` can serve for that.
     fn copy_of_running(&self, record: &ProcessRecord, binary: &Path) -> Result<Option<PathBuf>, artifacts::Error> {
         let running = PathBuf::from(format!("/proc/{}/exe", record.pid));
         let is_unchanged_on_disk = artifacts::same_file(&running, binary);
-        if is_unchanged_on_disk && (self.change.program.is_none() || binary.starts_with(self.dir.kept_dir())) {
+        let keeps_binary = self.change.program.is_none();
+        let is_stored_copy = binary.starts_with(self.dir.kept_dir());
+        if is_unchanged_on_disk && (keeps_binary || is_stored_copy) {
             return Ok(None);
         }
 
@@ -172,7 +192,8 @@ impl LocalRollDriver {
         Ok(Some(copy))
     }
 
-    fn launch(&self, node: &TopologyNode, before: &LocalRollbackRecord, side: ChangeSide) -> LaunchCommand {
+    /// Returns the command line with the roll's change applied, or the previous one for a rollback.
+    fn launch_command(&self, node: &TopologyNode, before: &LocalRollbackRecord, side: ChangeSide) -> LaunchCommand {
         match side {
             ChangeSide::Old => LaunchCommand {
                 program: match &before.copy {
@@ -180,23 +201,29 @@ impl LocalRollDriver {
                     None => before.program.clone(),
                 },
                 arguments: before.arguments.clone(),
-                start: before.start.clone(),
+                start_config: before.start.clone(),
             },
             ChangeSide::New => {
-                let start = NodeStartConfig {
+                let start_config = NodeStartConfig {
                     program: self.change.program.clone().or_else(|| before.start.program.clone()),
                     config: self.change.config.clone().or_else(|| before.start.config.clone()),
                 };
-                LaunchCommand { program: self.binary_for(&start), arguments: self.arguments(node, &start), start }
+                self.command_for(node, start_config)
             }
         }
+    }
+
+    fn command_for(&self, node: &TopologyNode, start_config: NodeStartConfig) -> LaunchCommand {
+        let program = self.binary_for(&start_config);
+        let arguments = self.arguments(node, &start_config);
+        LaunchCommand { program, arguments, start_config }
     }
 
     /// Returns a node's command line according to its saved configuration.
     pub(super) fn saved_launch(&self, name: &NodeName) -> Result<(&TopologyNode, LaunchCommand), ActionError> {
         let node = self.find(name.as_str())?;
-        let start = self.saved.lock().start_of(name);
-        Ok((node, LaunchCommand { program: self.binary_for(&start), arguments: self.arguments(node, &start), start }))
+        let start_config = self.saved.lock().start_of(name);
+        Ok((node, self.command_for(node, start_config)))
     }
 
     pub(super) async fn start_as_saved(&self, name: &NodeName) -> Result<(), ActionError> {
@@ -204,26 +231,26 @@ impl LocalRollDriver {
         self.start(node, launch).await
     }
 
-    fn binary_for(&self, start: &NodeStartConfig) -> PathBuf {
-        start.program.clone().unwrap_or_else(|| self.default_binary.clone())
+    fn binary_for(&self, start_config: &NodeStartConfig) -> PathBuf {
+        start_config.program.clone().unwrap_or_else(|| self.default_binary.clone())
     }
 
-    fn arguments(&self, node: &TopologyNode, start: &NodeStartConfig) -> Vec<String> {
+    fn arguments(&self, node: &TopologyNode, start_config: &NodeStartConfig) -> Vec<String> {
         launch::node_arguments(
             &self.topology,
             node,
             &self.dir,
             launch::MachineResources::observe(),
-            start.config.as_deref(),
+            start_config.config.as_deref(),
         )
     }
 
-    fn save_start_config(&self, node: &NodeName, start: &NodeStartConfig) -> Result<(), state::Error> {
+    fn save_start_config(&self, node: &NodeName, start_config: &NodeStartConfig) -> Result<(), state::Error> {
         let mut saved = self.saved.lock();
-        if saved.start_of(node) == *start {
+        if saved.start_of(node) == *start_config {
             return Ok(());
         }
-        saved.set_start(&self.topology, node, start.clone());
+        saved.set_start(&self.topology, node, start_config.clone());
         self.dir.save(&saved)
     }
 
@@ -233,6 +260,9 @@ impl LocalRollDriver {
         let start_error = |error: launch::Error| ActionError::because(&format!("{name} does not start"), &error);
         let mut started =
             StartedNode::start(&launch.program, node, &self.dir, launch.arguments).map_err(start_error)?;
+
+        // Only an exit is an error. A node that is still silent at the deadline may be recovering its data, and the
+        // roll or drill goes on waiting for it.
         let deadline = clock::monotonic_now() + START_TIMEOUT;
         while clock::monotonic_now() < deadline && !self.nodes.answers(&node.name).await {
             started.check().map_err(start_error)?;
@@ -247,8 +277,8 @@ impl LocalRollDriver {
         // A resumed roll needs the files that it started with.
         let mut in_use: BTreeSet<PathBuf> = self.change.program.iter().chain(&self.change.config).cloned().collect();
         for node in self.topology.nodes() {
-            let start = saved.start_of(&node.name);
-            in_use.extend(start.program.into_iter().chain(start.config));
+            let start_config = saved.start_of(&node.name);
+            in_use.extend(start_config.program.into_iter().chain(start_config.config));
             if let Ok(Some(record)) = ProcessRecord::load(&self.dir.process_file(&node.name)) {
                 in_use.insert(record.program);
             }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
+use std::path::Path;
 
 use infra::verify::local::BoundSocket;
 
@@ -112,9 +113,9 @@ fn pids_by_inode(inodes: &BTreeSet<u64>) -> BTreeMap<u64, u32> {
     for pid in processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok()) {
         let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else { continue };
         for target in descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok()) {
-            let number =
-                target.to_str().and_then(|text| text.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok());
-            if let Some(inode) = number.filter(|inode| inodes.contains(inode)) {
+            if let Some(inode) = socket_inode(&target)
+                && inodes.contains(&inode)
+            {
                 holders.entry(inode).or_insert(pid);
             }
         }
@@ -122,14 +123,26 @@ fn pids_by_inode(inodes: &BTreeSet<u64>) -> BTreeMap<u64, u32> {
     holders
 }
 
+/// Returns the inode from a descriptor's link target, such as `socket:[12345]`.
+fn socket_inode(link_target: &Path) -> Option<u64> {
+    link_target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+}
+
 /// Parses `0100007F:1F90`: the address as 32-bit words in native byte order, then the port.
 fn parse_address(text: &str) -> Option<SocketAddr> {
+    const WORD_DIGITS: usize = 8;
+    const IPV4_DIGITS: usize = WORD_DIGITS;
+    const IPV6_DIGITS: usize = 4 * WORD_DIGITS;
+
     let (ip, port) = text.split_once(':')?;
     let port = u16::from_str_radix(port, 16).ok()?;
-    let word = |at: usize| Some(u32::from_str_radix(ip.get(at * 8..at * 8 + 8)?, 16).ok()?.to_ne_bytes());
+    let word = |index: usize| {
+        let digits = ip.get(index * WORD_DIGITS..(index + 1) * WORD_DIGITS)?;
+        u32::from_str_radix(digits, 16).ok().map(u32::to_ne_bytes)
+    };
     let ip = match ip.len() {
-        8 => IpAddr::V4(Ipv4Addr::from(word(0)?)),
-        32 => {
+        IPV4_DIGITS => IpAddr::V4(Ipv4Addr::from(word(0)?)),
+        IPV6_DIGITS => {
             let bytes = [word(0)?, word(1)?, word(2)?, word(3)?].concat();
             IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?))
         }
@@ -145,6 +158,7 @@ pub use self::list_bound_sockets as bound;
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, UdpSocket};
+    use std::path::Path;
 
     use super::*;
 

@@ -83,6 +83,7 @@ impl ExpectedCredentials<'_> {
             let reason = match response {
                 Ok(text) => self.check_node(&node, &text),
                 Err(why) if self.running.contains(&node.to_string()) => Some(Unconfirmed::Silent(why)),
+                // A stopped node has nothing to confirm, because it reads the files when it starts.
                 Err(_) => None,
             };
             if let Some(reason) = reason {
@@ -93,10 +94,10 @@ impl ExpectedCredentials<'_> {
     }
 
     fn check_node(&self, node: &NodeName, metrics: &str) -> Option<Unconfirmed> {
-        let outdated = metrics.lines().find_map(|line| line.strip_prefix("kvnode_credentials_outdated_connections "));
-        let Some(outdated) = outdated else { return Some(Unconfirmed::OldRelease) };
+        let gauge = metrics.lines().find_map(|line| line.strip_prefix("kvnode_credentials_outdated_connections "));
+        let Some(outdated_connection_count) = gauge else { return Some(Unconfirmed::OldRelease) };
 
-        // A node without authentication reports no tokens.
+        // A file without a fingerprint is not stale: a node without authentication loads no token file.
         let is_stale = |file: &&str| {
             let loaded = loaded_fingerprint(metrics, file);
             loaded.is_some() && loaded != self.fingerprint_of(file, node).as_deref()
@@ -105,7 +106,8 @@ impl ExpectedCredentials<'_> {
             return Some(Unconfirmed::Stale(file));
         }
 
-        let has_outdated_connections = !outdated.starts_with('0');
+        // A rotation must also wait until the peer connections that use the old credentials are replaced.
+        let has_outdated_connections = !outdated_connection_count.starts_with('0');
         if self.is_rotation && has_outdated_connections { Some(Unconfirmed::Reconnecting) } else { None }
     }
 
@@ -114,6 +116,7 @@ impl ExpectedCredentials<'_> {
             CA => secrets::ca_file(self.dir),
             CERTIFICATE => secrets::node_files(self.dir, node).certificate,
             KEYRING => self.dir.keyring_file(),
+            // The only other file holds the tokens. Its fingerprint covers the parsed entries instead of the text.
             _ => return Some(token_fingerprint(&secrets::read_tokens(self.dir).ok()?)),
         };
         Some(fingerprint(&secrets::read_text(&path).ok()??))

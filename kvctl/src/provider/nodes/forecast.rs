@@ -42,7 +42,8 @@ pub fn predict_ring_change(
     let mut names: BTreeMap<NodeId, String> =
         epoch.nodes().iter().map(|node| (node.id, node.name.to_string())).collect();
 
-    // The reconstructed ring has no leaving nodes, so those of the current change are removed again unless re-added.
+    // Nodes that are already leaving must be removed again, because the reconstructed ring does not mark them so.
+    // Adding such a node cancels its removal.
     let leaving = ring.change.iter().flat_map(|change| &change.leaving);
     let is_added = |name: &String| options.add.iter().any(|(added, _)| added == name);
     let removed: Vec<&String> = options.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
@@ -55,7 +56,7 @@ pub fn predict_ring_change(
         }
     }
 
-    // New nodes have no id yet, so assign unused ones.
+    // New nodes have no id yet, so they get placeholders that count down from the highest id.
     for ((name, zone), number) in options.add.iter().zip(0_u128..) {
         if !names.values().any(|known| known == name) {
             let id = NodeId::from_bits(u128::MAX - number);
@@ -64,11 +65,15 @@ pub fn predict_ring_change(
         }
     }
 
-    let RebalancePlan { moves, partitions, loses } =
+    let RebalancePlan { moves, partitions: partition_counts, loses } =
         rebalance::plan(&epoch, &request).map_err(|error| error.to_string())?;
-    let share =
-        |(id, (now, then)): (NodeId, (usize, usize))| Some((names.get(&id)?.clone(), ShareDocument { now, then }));
-    let nodes = partitions.into_iter().filter_map(share).collect();
+    let nodes = partition_counts
+        .into_iter()
+        .filter_map(|(id, (before, after))| {
+            let name = names.get(&id)?.clone();
+            Some((name, ShareDocument { now: before, then: after }))
+        })
+        .collect();
     Ok(RingChangeResponse { epoch: ring.epoch, moves, nodes, loses: loses.map(|zone| zone.to_string()) })
 }
 
@@ -87,30 +92,35 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
     let mut nodes = ring.nodes.iter().map(ring_node_from_api).collect::<Result<Vec<_>, _>>()?;
     // An epoch requires its nodes in id order, and the table refers to them by index.
     nodes.sort_by_key(|node| node.id);
-    let index = |name: &String| {
+    let index_of = |name: &String| {
         let index = nodes.iter().position(|node| node.name.as_str() == name);
         index.and_then(|index| u16::try_from(index).ok()).ok_or_else(|| format!("{name} is not in the ring"))
     };
 
     // A replica that is moving counts as held by its destination.
     let moving = ring.change.iter().flat_map(|change| &change.moving);
-    let moving: BTreeMap<(usize, &String), &String> =
+    let destinations: BTreeMap<(usize, &String), &String> =
         moving.map(|transfer| ((transfer.partition, &transfer.from), &transfer.to)).collect();
-    let mut cells = Vec::new();
+    let mut holder_indexes = Vec::new();
     for partition in &partitions.partitions {
         for holder in &partition.replicas {
-            cells.push(index(moving.get(&(partition.partition, holder)).copied().unwrap_or(holder))?);
+            let final_holder = destinations.get(&(partition.partition, holder)).copied().unwrap_or(holder);
+            holder_indexes.push(index_of(final_holder)?);
         }
     }
 
     // A node without partitions must have been drained by an operator.
-    for (_, node) in (0_u16..).zip(&mut nodes).filter(|(index, _)| !cells.contains(index)) {
-        node.state = NodeState::Draining;
+    for (index, node) in (0_u16..).zip(&mut nodes) {
+        if !holder_indexes.contains(&index) {
+            node.state = NodeState::Draining;
+        }
     }
 
-    let table = AssignmentTable::from_cells(partitions.replicas, cells)
+    let table = AssignmentTable::from_cells(partitions.replicas, holder_indexes)
         .ok_or("the partitions have different numbers of copies")?;
     let count = u32::try_from(partitions.partitions.len()).unwrap_or(u32::MAX);
+
+    // The forecast depends on the nodes and the table. The other fields are placeholders that pass validation.
     let draft = UncheckedEpoch {
         cluster: ClusterId::from_bits(0),
         // Any epoch except the first, which has no parent.

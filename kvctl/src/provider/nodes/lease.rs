@@ -93,6 +93,7 @@ pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis,
     let granted = votes.iter().filter(|(_, vote)| *vote == LeaseVote::Granted).count();
     let needed = voters / 2 + 1;
     if voters == 0 {
+        // No node's release supports leases, so the operation proceeds under the provider's lock alone.
         return Ok(LeaseBasis::NobodyKnows);
     }
     if granted >= needed {

@@ -16,7 +16,7 @@ use crate::state::{ClusterDir, ClusterLock, Error, describe_lock_holder};
 pub struct LeaseGuard {
     /// Id of the lease.
     operation: Mutex<String>,
-    lock: Mutex<Option<ClusterLock>>,
+    dir_lock: Mutex<Option<ClusterLock>>,
 }
 
 impl LeaseGuard {
@@ -29,7 +29,7 @@ impl LeaseGuard {
     /// Whether the directory lock is held.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        self.lock.lock().is_some()
+        self.dir_lock.lock().is_some()
     }
 
     /// Acquires the lock and the lease, or renews the lease.
@@ -46,12 +46,12 @@ impl LeaseGuard {
     ) -> Result<LeaseBasis, LeaseRefused> {
         let is_first_attempt = !self.is_held();
         if is_first_attempt {
-            *self.lock.lock() = Some(dir.lock()?);
+            *self.dir_lock.lock() = Some(dir.lock()?);
         }
         self.operation.lock().clone_from(&lease.id);
         let granted = nodes.lease(lease, duration).await;
         if is_first_attempt && granted.is_err() {
-            drop(self.lock.lock().take());
+            drop(self.dir_lock.lock().take());
         }
         granted
     }
@@ -59,7 +59,7 @@ impl LeaseGuard {
     /// Releases the lease and the lock.
     pub async fn release(&self, nodes: &ClusterNodes, lease: &OperatorLease) {
         nodes.release(lease).await;
-        drop(self.lock.lock().take());
+        drop(self.dir_lock.lock().take());
     }
 }
 
@@ -69,7 +69,9 @@ impl From<Error> for LeaseRefused {
         match error {
             Error::Busy { pid, .. } => Self::Held { holder: describe_lock_holder(pid), until: "it ends".to_owned() },
             other => {
-                Self::TooFew { granted: 0, needed: 1, why: ActionError::because("cannot take the lock", &other).reason }
+                // There is no refusal for a local error, so the lock is reported as a single voter that failed.
+                let why = ActionError::because("cannot take the lock", &other).reason;
+                Self::TooFew { granted: 0, needed: 1, why }
             }
         }
     }

@@ -65,7 +65,8 @@ impl ClusterNodes {
         for (name, (_, observation)) in seen {
             let NodeObservation::Answers(report) = observation else { continue };
             let (epoch, _) = report.epoch;
-            if epoch > 0 {
+            let has_ring = epoch > 0;
+            if has_ring {
                 candidates.push((epoch, name));
             }
         }
@@ -138,6 +139,7 @@ impl ClusterNodes {
             let vote = match client.lease(request).await {
                 Ok(response) if response.granted => LeaseVote::Granted,
                 Ok(response) => LeaseVote::Held { holder: response.holder, until: response.until },
+                // A release without leases does not have this endpoint.
                 Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => LeaseVote::Unaware,
                 Err(error) => LeaseVote::Silent { why: error.to_string() },
             };

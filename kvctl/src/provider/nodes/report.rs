@@ -39,31 +39,26 @@ pub fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
     let own_entry = cluster.nodes.iter().find(|node| node.id == this.id);
     let peers = cluster.nodes.iter().filter(|node| node.id != this.id);
     let parse_name = |name: &String| name.parse::<NodeName>().ok();
-    // An older release omits these fields, which then read as empty or zero.
+    // An older release reports neither its activity nor its clock. The missing fields read as empty or zero.
     let reports_activity = !this.started.is_empty();
     let reports_clock = this.now_micros > 0;
+
+    let not_ready =
+        not_ready_ignoring_quorum(responses.readyz).or_else(|| health_warning(responses.metrics, &own_entry?.name));
+    // Hints and dirty partitions are data that this node has yet to deliver to a peer.
+    let peers_with_hints = this.hints.iter().filter(|(_, count)| **count > 0);
+    let peers_with_dirty_partitions = this.dirty.iter().filter(|(_, partitions)| !partitions.is_empty());
 
     RollNodeReport {
         process: process_id(this),
         version: own_entry.map(|node| node.version.clone()).unwrap_or_default(),
-        not_ready: not_ready_ignoring_quorum(responses.readyz)
-            .or_else(|| health_warning(responses.metrics, &own_entry?.name)),
+        not_ready,
         draining: this.draining,
         epoch: (cluster.epoch, cluster.epoch_hash.clone()),
         in_flight: reports_activity.then_some(this.requests_in_flight),
         clock: reports_clock.then(|| clock_offset(this.now_micros, responses.asked)),
-        hints: this
-            .hints
-            .iter()
-            .filter(|(_, count)| **count > 0)
-            .filter_map(|(name, count)| Some((parse_name(name)?, *count)))
-            .collect(),
-        dirty: this
-            .dirty
-            .iter()
-            .filter(|(_, parts)| !parts.is_empty())
-            .filter_map(|(name, _)| parse_name(name))
-            .collect(),
+        hints: peers_with_hints.filter_map(|(name, count)| Some((parse_name(name)?, *count))).collect(),
+        dirty: peers_with_dirty_partitions.filter_map(|(name, _)| parse_name(name)).collect(),
         members: peers.filter_map(|node| Some((parse_name(&node.name)?, to_observed_peer(node)))).collect(),
         latencies: metrics::parse_latencies(responses.metrics),
         balancer: None,
@@ -122,19 +117,22 @@ pub fn failed_readiness_checks(probe: &str) -> Option<String> {
 
 /// Like [`failed_readiness_checks`], but ignores the quorum check. The roll evaluates quorums per partition, not by each node's view.
 fn not_ready_ignoring_quorum(probe: &str) -> Option<String> {
+    // A failed check is a line that starts with `[-]`.
+    let is_quorum_failure = |line: &str| line.starts_with("[-]quorum ");
     let other_checks: String =
-        probe.lines().filter(|line| !line.starts_with("[-]quorum ")).map(|line| format!("{line}\n")).collect();
-    let quorum_failed = other_checks.lines().count() < probe.lines().count();
-    if quorum_failed && !other_checks.contains("[-]") {
+        probe.lines().filter(|line| !is_quorum_failure(line)).map(|line| format!("{line}\n")).collect();
+
+    let only_quorum_failed = probe.lines().any(is_quorum_failure) && !other_checks.contains("[-]");
+    if only_quorum_failed {
+        // The probe's summary line still reports a failure, so the remaining text must not be evaluated.
         return None;
     }
     failed_readiness_checks(&other_checks)
 }
 
-/// Returns the health model's warning about this node, even one of an unknown kind. It is read from the metrics, which
-/// every provider fetches. A roll may restart such a node, but no other.
+/// Describes the first health warning about `node` in the metrics. Such a warning makes the node count as not ready.
 fn health_warning(metrics: &str, node: &str) -> Option<String> {
-    // A broken link is neither node's fault, and the metrics reflect it one reporting round later than the roll does.
+    // `NodeUnreachable` is skipped: a broken link is neither node's fault, and the roll has newer data on links.
     let mut kinds = metrics::parse_warning_kinds(metrics, node).into_iter();
     let kind = kinds.find(|kind| *kind != ConditionKind::NodeUnreachable.name())?;
     let texts = [
@@ -147,7 +145,8 @@ fn health_warning(metrics: &str, node: &str) -> Option<String> {
     Some(known.map_or_else(|| format!("its health has the warning {kind}"), |(_, text)| text.to_owned()))
 }
 
-/// Converts the response to `GET /v1/partitions`. Returns `None` before the ring is formed.
+/// Converts the response to `GET /v1/partitions`. Returns `None` before the ring is formed. The response does not
+/// show moving partitions, so the caller fills in their number.
 #[must_use]
 pub fn to_observed_ring(document: &PartitionsDocument) -> Option<ObservedRing> {
     if document.epoch == 0 {

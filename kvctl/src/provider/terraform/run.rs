@@ -50,6 +50,7 @@ impl RunOutput {
             TerraformEvent::Diagnostic(diagnostic) if self.diagnostics.len() < MAX_DIAGNOSTICS => {
                 self.diagnostics.push(diagnostic.clone());
             }
+            // An operation that is still running or has failed may already have changed its resource.
             TerraformEvent::Apply {
                 step: TerraformPhase::Progress | TerraformPhase::Complete | TerraformPhase::Errored,
                 ..
@@ -156,6 +157,7 @@ pub(super) async fn capture(command: Command, name: &'static str, limit: u64) ->
             diagnostics: Vec::new(),
             words: messages,
             changed: false,
+            // A captured command has no log file, so the program's path stands in for it.
             log: program,
         });
     }

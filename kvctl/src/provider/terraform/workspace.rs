@@ -30,6 +30,7 @@ const IMPORTS: &str = "imports.tf";
 const REMOVALS: &str = "removals.tf";
 const PLAN: &str = "cluster.tfplan";
 const PLACEHOLDER_FILE: &str = "not-on-this-machine";
+const EXIT_SUCCESS: i32 = 0;
 /// Maximum output size, enough for the state of hundreds of nodes.
 const MAX_OUTPUT_BYTES: u64 = 256 * 1024 * 1024;
 
@@ -71,12 +72,14 @@ impl TerraformWorkspace {
     ) -> Result<Self, Error> {
         sources::write(dir, &binary.provider)?;
         write_if_changed(&dir.join(BACKEND), &backend.text(path_style))?;
-        remove(&dir.join(LOCAL_BACKEND))?;
-        remove(&dir.join(IMPORTS))?;
-        remove(&dir.join(REMOVALS))?;
-        remove(&dir.join(STAGE_VARIABLES))?;
+
+        // These files apply to a single command, so those of an earlier one must not reach the next plan.
+        for leftover in [LOCAL_BACKEND, IMPORTS, REMOVALS, STAGE_VARIABLES] {
+            remove(&dir.join(leftover))?;
+        }
 
         let workspace = Self { dir: dir.to_owned(), binary };
+        // By default, the nodes' IAM role may start instances that AWS has retired. The caller can turn that off.
         workspace.set_start_retired(true)?;
         Ok(workspace)
     }
@@ -154,6 +157,7 @@ impl TerraformWorkspace {
         let local = self.dir.join(LOCAL_BACKEND);
         let mut arguments = vec!["init", "-json", "-input=false", "-reconfigure"];
         if self.binary.provider.is_embedded() {
+            // kvctl's embedded lock file pins this provider's checksums, so Terraform must not accept others.
             arguments.push("-lockfile=readonly");
         }
         if remote {
@@ -162,7 +166,7 @@ impl TerraformWorkspace {
         } else {
             write_if_changed(&local, LOCAL_BACKEND_TEXT)?;
         }
-        self.run_with_events("init", &arguments, &[0], control).await.map(drop)
+        self.run_with_events("init", &arguments, &[EXIT_SUCCESS], control).await.map(drop)
     }
 
     /// Plans, saves the plan and reads it.
@@ -192,7 +196,7 @@ impl TerraformWorkspace {
         }
         let replaced: Vec<String> = replaced.iter().map(|address| format!("-replace={address}")).collect();
         arguments.extend(replaced.iter().map(String::as_str));
-        self.run_with_events("plan", &arguments, &[0], control).await?;
+        self.run_with_events("plan", &arguments, &[EXIT_SUCCESS], control).await?;
         self.show(&file).await
     }
 
@@ -217,7 +221,9 @@ impl TerraformWorkspace {
     /// the state.
     pub async fn apply(&self, plan: &Path, control: &mut RunControl<'_>) -> Result<(), Error> {
         let file = plan.to_string_lossy();
-        self.run_with_events("apply", &["apply", "-json", "-input=false", &file], &[0], control).await.map(drop)
+        self.run_with_events("apply", &["apply", "-json", "-input=false", &file], &[EXIT_SUCCESS], control)
+            .await
+            .map(drop)
     }
 
     /// Imports an existing resource into the state.
@@ -226,7 +232,7 @@ impl TerraformWorkspace {
     /// There is no such address or resource, or the state is locked.
     pub async fn import(&self, address: &str, id: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
         let arguments = ["import", "-input=false", "-no-color", address, id];
-        self.run_with_events("import", &arguments, &[0], control).await.map(drop)
+        self.run_with_events("import", &arguments, &[EXIT_SUCCESS], control).await.map(drop)
     }
 
     /// Removes resources from the state without destroying them.
@@ -236,12 +242,12 @@ impl TerraformWorkspace {
     pub async fn state_rm(&self, addresses: &[String], control: &mut RunControl<'_>) -> Result<(), Error> {
         let mut arguments = vec!["state", "rm"];
         arguments.extend(addresses.iter().map(String::as_str));
-        self.run_with_events("state rm", &arguments, &[0], control).await.map(drop)
+        self.run_with_events("state rm", &arguments, &[EXIT_SUCCESS], control).await.map(drop)
     }
 
     /// Makes the next plan complete a resource instead of replacing it.
     pub(crate) async fn untaint(&self, address: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
-        self.run_with_events("untaint", &["untaint", address], &[0], control).await.map(drop)
+        self.run_with_events("untaint", &["untaint", address], &[EXIT_SUCCESS], control).await.map(drop)
     }
 
     /// Returns the addresses in the state.
@@ -275,7 +281,7 @@ impl TerraformWorkspace {
     /// # Errors
     /// No such lock is held.
     pub async fn force_unlock(&self, id: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
-        self.run_with_events("force-unlock", &["force-unlock", "-force", id], &[0], control).await.map(drop)
+        self.run_with_events("force-unlock", &["force-unlock", "-force", id], &[EXIT_SUCCESS], control).await.map(drop)
     }
 
     async fn run_with_events(

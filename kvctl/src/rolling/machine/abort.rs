@@ -58,6 +58,7 @@ impl RollMachine {
         self.enter(RollStep::Undo, now);
     }
 
+    /// Undrains the current batch before the run ends, provided that this run holds the lease.
     pub(super) fn undo(&mut self, now: Duration) -> RollDecision {
         let outcome = self.outcome.clone();
         if self.journal.batch.is_none() || self.limits.is_disabled(SafetyRule::Undo) {
@@ -66,11 +67,15 @@ impl RollMachine {
         if self.lease.is_held(now, self.limits.lease) {
             return self.undrain();
         }
-        // An abandoning run has yet to acquire the lease. A run that lost it must not touch anything.
+        if outcome != RollOutcome::Abandoned {
+            // This run has lost the lease, so it must not touch any node.
+            return self.finish_run(outcome);
+        }
+
+        // A run with `--abandon` starts here without the lease, and requests it until it has been refused for too long.
         match self.lease.refused(now, self.step_started, self.limits.settle) {
-            None if outcome == RollOutcome::Abandoned => RollDecision::Lease,
-            Some(why) if outcome == RollOutcome::Abandoned => self.finish_run(RollOutcome::NoLease { why }),
-            _ => self.finish_run(outcome),
+            None => RollDecision::Lease,
+            Some(why) => self.finish_run(RollOutcome::NoLease { why }),
         }
     }
 

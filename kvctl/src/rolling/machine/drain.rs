@@ -17,6 +17,7 @@ use crate::rolling::reason::UnsafeReason;
 use crate::rolling::safety::{self, NodeHealthSets, SafetyExceptions};
 
 impl RollMachine {
+    /// Starts the next batch once that is safe. Returns `None` if the machine has moved on to another step.
     pub(super) fn choose_batch(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         // Skip nodes that have left the cluster.
         self.journal.left.retain(|node| observation.nodes.contains_key(node));
@@ -54,7 +55,8 @@ impl RollMachine {
         }
 
         // The soak compares traffic with a baseline, which must be measured before any node is drained.
-        if self.journal.before.is_none() && !self.limits.soak.is_zero() {
+        let lacks_baseline = self.journal.before.is_none();
+        if lacks_baseline && !self.limits.soak.is_zero() {
             self.enter(RollStep::Measure, now);
             return None;
         }
@@ -78,23 +80,23 @@ impl RollMachine {
 
     /// Waits while the problems may be transient, then stops the roll.
     fn wait_or_refuse(&mut self, now: Duration, reasons: Vec<UnsafeReason>) -> Option<RollDecision> {
-        let (since, observations) =
-            self.unsafe_since.map_or((now, 1), |(since, observations)| (since, observations + 1));
+        let (since, earlier_observations) = self.unsafe_since.unwrap_or((now, 0));
+        let observations = earlier_observations + 1;
         self.unsafe_since = Some((since, observations));
 
         let untouched = self.journal.is_untouched();
         let is_transient = reasons.iter().all(UnsafeReason::is_transient);
         let is_between_batches = !untouched && self.step == RollStep::Choose;
-        let is_confirmed = if untouched && !is_transient {
+        let has_waited_enough = if untouched && !is_transient {
+            // Waiting will not help, so the roll only rules out a lost response before it refuses to start.
             observations >= self.limits.confirmations
         } else if is_between_batches && is_transient {
-            // Waiting longer is harmless between batches, when every node is up. Under load, some write is always in
-            // transit.
-            now >= since + self.limits.back
+            // Under load, replicas may keep lagging for a while. A long wait is harmless while every node is up.
+            now >= since + self.limits.gate_timeout()
         } else {
             now >= since + self.limits.settle
         };
-        if !is_confirmed {
+        if !has_waited_enough {
             let what = reasons.first().map(ToString::to_string).unwrap_or_default();
             return Some(self.wait(now, what));
         }
@@ -145,6 +147,7 @@ impl RollMachine {
             && !self.limits.is_disabled(SafetyRule::Identity)
     }
 
+    /// Drains the nodes that have yet to restart. Returns `None` if the machine has moved on to another step.
     pub(super) fn drain(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         if let Some(decision) = self.needs_lease(now) {
             return Some(decision);
@@ -157,8 +160,10 @@ impl RollMachine {
             self.enter(RollStep::Gate(RollGate::Restart), now);
             return None;
         }
-        // An earlier run restarted the node, which may still be starting.
-        if self.resumed && batch.stage == BatchStage::Return && now < self.step_started + self.limits.settle {
+
+        // A node that an earlier run restarted may still be starting, so it gets time before it is restarted again.
+        let restarted_by_earlier_run = self.resumed && batch.stage == BatchStage::Return;
+        if restarted_by_earlier_run && now < self.step_started + self.limits.settle {
             return Some(self.wait(now, "no answer yet".to_owned()));
         }
 
@@ -176,9 +181,10 @@ impl RollMachine {
     pub(super) fn await_drain(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let batch = self.journal.batch.as_ref()?;
         let waited = now.saturating_sub(self.step_started);
-        // A batch in which no node responds has no drain to announce.
-        let peers_notified = waited >= self.limits.notice
-            || batch.nodes.iter().all(|batch_node| observation.report(&batch_node.node).is_none());
+        // Gossip needs time to announce the drain, but a batch in which no node responds has no drain to announce.
+        let is_batch_silent = batch.nodes.iter().all(|batch_node| observation.report(&batch_node.node).is_none());
+        let peers_notified = waited >= self.limits.notice || is_batch_silent;
+
         let blocker = gate::drain_blocker(batch, observation);
         let (what, timeout) = match &blocker {
             None => ("notifying the other nodes".to_owned(), Duration::ZERO),
@@ -223,7 +229,9 @@ impl RollMachine {
         let Some(batch) = &self.journal.batch else { return Vec::new() };
 
         let nodes = batch.names();
-        let already_unhealthy = batch.bad || batch.fault.is_some() || self.resumed;
+        // The roll itself may have stopped these nodes, in an earlier run or a failed restart. That must not keep it
+        // from starting them again.
+        let already_unhealthy = batch.is_known_unhealthy() || self.resumed;
         let consent = SafetyExceptions { start_stopped: true, ..self.consent() };
         let mut reasons = safety::blocking_reasons(observation, &nodes, already_unhealthy, consent, &self.limits);
         // Ignore problems of the batch's own nodes, which our drain caused.
@@ -231,9 +239,11 @@ impl RollMachine {
         reasons
     }
 
+    /// Restarts the nodes that still run their old process. Returns `None` if there are none left.
     pub(super) fn restart(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let batch = self.journal.batch.as_mut()?;
         if batch.stage == BatchStage::Drain {
+            // The first attempt records each node's current process, so that a different one proves the restart.
             batch.nodes.iter_mut().for_each(|batch_node| batch_node.refresh(observation));
         }
         batch.stage = BatchStage::Restart;

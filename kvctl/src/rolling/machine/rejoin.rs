@@ -25,11 +25,12 @@ impl RollMachine {
     ) -> Option<RollDecision> {
         let batch = self.journal.batch.as_ref()?;
         // A rolled-back node that was unhealthy before the change only has to run again.
-        let only_needs_to_run = batch.side == ChangeSide::Old && batch.bad;
+        let was_already_unhealthy = batch.bad;
+        let only_needs_to_run = batch.side == ChangeSide::Old && was_already_unhealthy;
         let is_waived = only_needs_to_run && gate == RollGate::Service;
 
         if !is_waived && let Some(awaited) = gate::unmet_condition(gate, batch, observation, &self.limits) {
-            if now >= self.step_started + self.limits.back {
+            if now >= self.step_started + self.limits.gate_timeout() {
                 self.gate_timed_out(now, gate, awaited);
                 return None;
             }
@@ -94,9 +95,12 @@ impl RollMachine {
                 };
                 let window = self.window.get_or_insert_with(new_window);
                 window.observations += 1;
-                if window.observations < self.limits.observations || now < window.since + self.limits.soak {
+                let is_soak_over =
+                    window.observations >= self.limits.observations && now >= window.since + self.limits.soak;
+                if !is_soak_over {
                     self.emit_waiting(now, "checking that it stays healthy".to_owned());
-                    return Some(RollDecision::Wait(self.limits.soak / self.limits.observations.max(1)));
+                    let observation_interval = self.limits.soak / self.limits.observations.max(1);
+                    return Some(RollDecision::Wait(observation_interval));
                 }
                 let traffic = RequestCounterSnapshot::of(observation).since(&window.counters);
                 self.compare_traffic(traffic)
@@ -107,7 +111,7 @@ impl RollMachine {
             Err(fault) if !rolled_back => {
                 // A fault restarts the window, so the batch must stay healthy for one whole soak time.
                 self.window = None;
-                if now >= self.step_started + self.limits.soak + self.limits.back {
+                if now >= self.step_started + self.limits.soak + self.limits.gate_timeout() {
                     self.gate_timed_out(now, RollGate::Soak, fault);
                     return None;
                 }
@@ -132,15 +136,16 @@ impl RollMachine {
         }
     }
 
-    /// Completes the current batch.
+    /// Marks the batch's nodes as done, or ends the run if they were rolled back.
     fn finish_batch(&mut self, now: Duration) {
         self.emit(now, RollEventKind::Finished { took_ms: millis(now.saturating_sub(self.batch_started)) });
         let Some(batch) = self.journal.batch.take() else { return };
         let nodes = batch.names();
         self.resumed = false;
         self.enter(RollStep::Choose, now);
-        if let Some(why) = batch.fault {
-            self.finish_run(RollOutcome::TakenBack { nodes, why });
+
+        if let Some(rollback_reason) = batch.fault {
+            self.finish_run(RollOutcome::TakenBack { nodes, why: rollback_reason });
             return;
         }
         self.journal.left.retain(|node| !nodes.contains(node));

@@ -96,7 +96,8 @@ pub(crate) async fn run(
 
     let mut plan = build_load_plan(bench, seed);
     session.interruption.set_abort_hint("the benchmark's keys remain; run the same command again to remove them");
-    if !bench.no_fill {
+    let writes_own_keys = !bench.no_fill;
+    if writes_own_keys {
         write_keys(session, bench, &targets, &plan).await?;
     }
 
@@ -117,7 +118,7 @@ pub(crate) async fn run(
         runs.push(run);
     }
 
-    if !bench.no_fill && !bench.keep_keys {
+    if writes_own_keys && !bench.keep_keys {
         let task = session.ui.progress().task("the keys");
         match load::clear(&targets, &plan).await {
             Ok(()) => task.done("removed"),
@@ -163,7 +164,10 @@ fn validate_options(bench: &BenchOptions) -> Result<(), CommandError> {
 }
 
 fn build_load_plan(bench: &BenchOptions, seed: u64) -> LoadPlan {
+    // Each connection adds its index to the seed. Without scrambling, adjacent seeds would share random sequences.
+    let scrambled_seed = rand::rngs::StdRng::seed_from_u64(seed).try_next_u64().unwrap_or(seed);
     LoadPlan {
+        // The caller sets the number of connections before each run.
         connections: 1,
         mix: bench.mix,
         value_size: bench.value_size,
@@ -172,7 +176,7 @@ fn build_load_plan(bench: &BenchOptions, seed: u64) -> LoadPlan {
         prefix: bench.prefix.clone(),
         duration: bench.duration,
         warmup: bench.warmup,
-        seed: rand::rngs::StdRng::seed_from_u64(seed).try_next_u64().unwrap_or(seed),
+        seed: scrambled_seed,
     }
 }
 

@@ -76,14 +76,14 @@ pub(super) async fn run(
     let begun = clock::monotonic_now();
     let stats = RefCell::new(WatcherStats { ready: 0, delays });
 
-    let watching = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), true));
-    let listening = future::try_join_all(watching.map(|watching| record_watch_delays(watching, &stats, begun)));
+    let with_current_values = true;
+    let watches = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), with_current_values));
+    let listening = future::try_join_all(watches.map(|watching| record_watch_delays(watching, &stats, begun)));
     let writing = Box::pin(write_and_measure(session, bench, (&client, &prefix), processes, (watchers, begun), &stats));
     // The watchers never end by themselves, so finishing before the writer is a failure.
     let report = match future::select(Box::pin(listening), writing).await {
-        Either::Left((ended, _)) => {
-            return Err(ended.err().map_or_else(|| CommandError::failed("all watchers have disconnected"), Into::into));
-        }
+        Either::Left((Err(error), _)) => return Err(error.into()),
+        Either::Left((Ok(_), _)) => return Err(CommandError::failed("all watchers have disconnected")),
         Either::Right((report, _)) => report?,
     };
 
@@ -99,16 +99,17 @@ async fn record_watch_delays(
     stats: &RefCell<WatcherStats>,
     begun: Instant,
 ) -> Result<(), Error> {
-    // The watch begins with the keys that an aborted run has left.
+    // A watch first lists the existing keys. Those are left over from an aborted run, so they are skipped.
     while !matches!(watching.next_event().await?, Event::Complete) {}
     stats.borrow_mut().ready += 1;
 
     loop {
         match watching.next_event().await? {
             Event::Put(item) => {
-                let sent = item.value.and_then(|value| STANDARD.decode(value).ok());
-                let sent = sent.and_then(|sent| String::from_utf8(sent).ok()?.parse::<u64>().ok());
-                let delay = micros_since(begun).saturating_sub(sent.unwrap_or_default());
+                // The value is the time of the write, in microseconds since `begun`. Events carry it in base64.
+                let value = item.value.and_then(|encoded| STANDARD.decode(encoded).ok());
+                let sent_at = value.and_then(|bytes| String::from_utf8(bytes).ok()?.parse::<u64>().ok());
+                let delay = micros_since(begun).saturating_sub(sent_at.unwrap_or_default());
                 stats.borrow_mut().delays.saturating_record(delay);
             }
             Event::Delete(_) | Event::Reset | Event::Complete => {}

@@ -26,6 +26,8 @@ const KEY_PREFIX: &str = "kvctl.drill";
 const KEYS_PER_CLIENT: usize = 8;
 /// Pause after a failure, so that clients of a dead node do not spin.
 const FAILURE_BACKOFF: Duration = Duration::from_millis(20);
+/// Pause before a failed final read is repeated.
+const FINAL_READ_BACKOFF: Duration = Duration::from_millis(100);
 /// Timeout of the final reads, after which a key counts as lost. The cluster has recovered before they start.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -33,17 +35,17 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) struct DrillWorkload {
     targets: Arc<[LoadTarget]>,
     /// Whether the fault affects the target with the same index.
-    hit: Vec<bool>,
+    is_target_faulted: Vec<bool>,
     begun: Instant,
     stopped: Cell<bool>,
     samples: RefCell<Vec<RequestSample>>,
 }
 
 impl DrillWorkload {
-    pub(super) fn new(targets: Vec<LoadTarget>, hit: Vec<bool>) -> Self {
+    pub(super) fn new(targets: Vec<LoadTarget>, is_target_faulted: Vec<bool>) -> Self {
         let begun = clock::monotonic_now();
         let samples = RefCell::default();
-        Self { targets: targets.into(), hit, begun, stopped: Cell::new(false), samples }
+        Self { targets: targets.into(), is_target_faulted, begun, stopped: Cell::new(false), samples }
     }
 
     /// Returns the time since the workload started.
@@ -60,7 +62,7 @@ impl DrillWorkload {
     pub(super) async fn run(&self, clients: usize) -> usize {
         let clients = (0..clients).map(|number| {
             let client = FailoverClient::new(Arc::clone(&self.targets), number, number as u64);
-            DrillClient { load: self, number, client, registers: Default::default() }.run()
+            DrillClient { load: self, number, client, models: Default::default() }.run()
         });
         join_all(clients).await.into_iter().sum()
     }
@@ -74,17 +76,17 @@ impl DrillWorkload {
 /// The values that a read of one key may legally return.
 #[derive(Default)]
 struct KeyModel {
-    next: u64,
+    last_sent: u64,
     acknowledged: Option<u64>,
     /// Writes that failed: each may have been, or may yet be, applied.
     unknown: BTreeSet<u64>,
-    wrong: bool,
+    has_lost_write: bool,
 }
 
 impl KeyModel {
     fn check_read(&mut self, value: Option<u64>) {
         let is_legal = value == self.acknowledged || value.is_some_and(|value| self.unknown.contains(&value));
-        self.wrong |= !is_legal;
+        self.has_lost_write |= !is_legal;
     }
 }
 
@@ -92,10 +94,11 @@ struct DrillClient<'a> {
     load: &'a DrillWorkload,
     number: usize,
     client: FailoverClient,
-    registers: [KeyModel; KEYS_PER_CLIENT],
+    models: [KeyModel; KEYS_PER_CLIENT],
 }
 
 impl DrillClient<'_> {
+    /// Runs until the workload is stopped. Returns the number of keys that lost an acknowledged write.
     async fn run(mut self) -> usize {
         for turn in 0.. {
             if self.load.stopped.get() {
@@ -113,32 +116,36 @@ impl DrillClient<'_> {
         for key in 0..KEYS_PER_CLIENT {
             self.read_back(key, deadline).await;
         }
-        self.registers.iter().filter(|register| register.wrong).count()
+        self.models.iter().filter(|model| model.has_lost_write).count()
     }
 
     async fn write(&mut self, key: usize) -> Result<(), LoadFailure> {
-        let register = &mut self.registers[key];
-        register.next += 1;
-        let value = register.next;
+        let model = &mut self.models[key];
+        model.last_sent += 1;
+        let value = model.last_sent;
         let sent = self.exchange(Method::PUT, key, Bytes::from(value.to_string())).await;
-        let register = &mut self.registers[key];
+        let model = &mut self.models[key];
         match sent {
-            Ok(_) => register.acknowledged = Some(value),
-            Err(_) => register.unknown.extend([value]),
+            Ok(_) => model.acknowledged = Some(value),
+            Err(_) => {
+                // A write that failed may still take effect.
+                model.unknown.insert(value);
+            }
         }
         sent.map(|_| ())
     }
 
     async fn read(&mut self, key: usize) -> Result<(), LoadFailure> {
         // Until a write is acknowledged, the key may hold a value from an earlier drill.
-        if self.registers[key].acknowledged.is_none() {
+        if self.models[key].acknowledged.is_none() {
             return Ok(());
         }
         let found = self.exchange(Method::GET, key, Bytes::new()).await?;
-        self.registers[key].check_read(found);
+        self.models[key].check_read(found);
         Ok(())
     }
 
+    /// Checks a key a last time and deletes it. A key that cannot be read by the deadline counts as lost.
     async fn read_back(&mut self, key: usize, deadline: Instant) {
         while clock::monotonic_now() < deadline {
             if self.read(key).await.is_ok() {
@@ -146,9 +153,9 @@ impl DrillClient<'_> {
                 self.exchange(Method::DELETE, key, Bytes::new()).await.ok();
                 return;
             }
-            clock::sleep(FAILURE_BACKOFF * 5).await;
+            clock::sleep(FINAL_READ_BACKOFF).await;
         }
-        self.registers[key].wrong = true;
+        self.models[key].has_lost_write = true;
     }
 
     /// Sends one request and records its sample. Returns the value read, if any.
@@ -169,11 +176,14 @@ impl DrillClient<'_> {
         };
 
         let failure = result.as_ref().err().map(|failure| match failure {
+            // A write that timed out may have been applied, so it is counted apart from definite failures.
             LoadFailure::Status(504) if is_write => UNCONFIRMED_WRITE.to_owned(),
             other => other.name(),
         });
-        let hit = self.load.hit.get(self.client.through()).copied().unwrap_or(false);
-        self.load.samples.borrow_mut().push(RequestSample { at, took: at.saturating_sub(begun), hit, failure });
+        let target_index = self.client.through();
+        let used_faulted_node = self.load.is_target_faulted.get(target_index).copied().unwrap_or(false);
+        let sample = RequestSample { at, took: at.saturating_sub(begun), hit: used_faulted_node, failure };
+        self.load.samples.borrow_mut().push(sample);
         result
     }
 }
@@ -185,9 +195,10 @@ mod tests {
     #[test]
     fn read_must_return_acknowledged_or_indeterminate_write() {
         let wrong = |found: Option<u64>| {
-            let mut register = KeyModel { next: 9, acknowledged: Some(7), unknown: [8].into(), wrong: false };
-            register.check_read(found);
-            register.wrong
+            let mut model =
+                KeyModel { last_sent: 9, acknowledged: Some(7), unknown: [8].into(), has_lost_write: false };
+            model.check_read(found);
+            model.has_lost_write
         };
         assert_eq!([Some(7), Some(8), Some(6), None].map(wrong), [false, false, true, true]);
     }

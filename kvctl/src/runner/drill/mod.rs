@@ -113,6 +113,7 @@ pub(crate) async fn run(
         return Ok(DrillOutcome::Safe { what: plan.what.clone() });
     }
 
+    // From here on, Ctrl-C only requests a stop, so that the nodes are still repaired.
     session.interruption.end_orderly();
     let id = format!("drill-{}", clock::wall_micros());
     let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
@@ -132,6 +133,7 @@ pub(crate) async fn run(
     };
     let traffic = async {
         match plan.fault {
+            // A pause is judged by its own samples below, so its count of lost writes is unused.
             DrillFault::Pause => (0, Some(load.run_for_pause(plan.drill.connections).await)),
             DrillFault::Crash | DrillFault::Cut => (load.run(plan.drill.connections).await, None),
         }
@@ -175,16 +177,18 @@ impl<'a> DrillPlan<'a> {
             return Err(CommandError::usage(format!("--connections must be from 1 to {MAX_CONNECTIONS}")));
         }
 
-        let last = topology.nodes().last().expect("invariant: a topology has nodes");
-        let zone: (&str, NodeMatcher) = ("zone", |node, target| node.zone.as_str() == target);
-        let node: (&str, NodeMatcher) = ("node", |node, target| node.name.as_str() == target);
-        let (default, target_kinds) = match drill.scenario {
-            DrillScenario::ZoneLoss => (last.zone.as_str(), vec![zone]),
-            DrillScenario::NodeLoss | DrillScenario::Pause => (last.name.as_str(), vec![node]),
-            DrillScenario::Partition => (last.zone.as_str(), vec![zone, node]),
+        // The scenario decides whether the target names a zone, a node, or either. It defaults to the last node or
+        // its zone.
+        let last_node = topology.nodes().last().expect("invariant: a topology has nodes");
+        let by_zone: (&str, NodeMatcher) = ("zone", |node, target| node.zone.as_str() == target);
+        let by_name: (&str, NodeMatcher) = ("node", |node, target| node.name.as_str() == target);
+        let (default_target, target_kinds) = match drill.scenario {
+            DrillScenario::ZoneLoss => (last_node.zone.as_str(), vec![by_zone]),
+            DrillScenario::NodeLoss | DrillScenario::Pause => (last_node.name.as_str(), vec![by_name]),
+            DrillScenario::Partition => (last_node.zone.as_str(), vec![by_zone, by_name]),
         };
 
-        let target = drill.target.as_deref().unwrap_or(default);
+        let target = drill.target.as_deref().unwrap_or(default_target);
         for (kind, is_match) in &target_kinds {
             let nodes = topology.nodes().iter().filter(|node| is_match(node, target));
             let nodes: Vec<NodeName> = nodes.map(|node| node.name.clone()).collect();
@@ -218,13 +222,15 @@ async fn refuse_unsafe(injector: &impl FaultInjector, plan: &DrillPlan<'_>) -> R
         let already_unhealthy = false;
         let mut reasons = blocking_reasons(&observation, &plan.nodes, already_unhealthy, consent, &limits);
         if plan.drill.accept_outage {
+            // Even with consent, a roll's rules excuse the loss of only one replica. A drill may take down more.
             reasons.retain(|reason| !is_outage(reason));
         }
         if reasons.is_empty() {
             return Ok(());
         }
 
-        if !reasons.iter().all(UnsafeReason::is_transient) || clock::monotonic_now() >= deadline {
+        let is_worth_waiting = reasons.iter().all(UnsafeReason::is_transient) && clock::monotonic_now() < deadline;
+        if !is_worth_waiting {
             let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
             let message = format!("{} cannot be simulated safely now: {}", plan.what, lines.join("\n"));
             let hint = if reasons.iter().all(is_outage) {
@@ -313,8 +319,10 @@ async fn await_recovery(
     let deadline = clock::monotonic_now() + timeout;
     while clock::monotonic_now() < deadline && !session.interruption.is_requested() {
         let observation = injector.observe().await;
+        let already_unhealthy = false;
         // With no node to take down, the safety rules report only the cluster's own problems.
-        let problems = blocking_reasons(&observation, &[], false, SafetyExceptions::default(), &RollLimits::default());
+        let problems =
+            blocking_reasons(&observation, &[], already_unhealthy, SafetyExceptions::default(), &RollLimits::default());
         match problems.first() {
             None => return true,
             Some(reason) => task.waiting(&reason.to_string()),

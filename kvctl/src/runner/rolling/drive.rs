@@ -83,7 +83,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         self.machine.journal()
     }
 
-    /// Runs the roll to its end. `resume_hint` is the hint printed if a second Ctrl-C stops it immediately.
+    /// Runs the roll to its end. The first Ctrl-C stops it gracefully; a second one aborts it and prints `resume_hint`.
     pub(crate) async fn finish(&mut self, resume_hint: &'static str) -> Result<RollOutcome, CommandError> {
         self.session.interruption.end_orderly_or(resume_hint);
         let outcome = self.run_loop().await;
@@ -92,8 +92,10 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         }
         self.driver.release(&self.lease).await;
         let outcome = outcome?;
-        // Delete only this roll's journal, because another operator on this machine may have started one since.
-        if outcome.is_final() && self.written.is_some() {
+
+        // If this roll never saved a journal, the file may belong to another operator on this machine.
+        let owns_journal_file = self.written.is_some();
+        if outcome.is_final() && owns_journal_file {
             journal_file::remove(self.dir);
         }
         Ok(outcome)

@@ -75,10 +75,13 @@ pub(crate) fn lease_holder() -> String {
 
 /// Names the user, the machine and this process.
 pub(crate) fn process_name() -> String {
+    const MAX_NAME_CHARS: usize = 64;
+
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).ok().flatten().map(|user| user.name);
     let host = platform::hostname();
-    let clean =
-        |text: &str| text.trim().chars().filter(|character| !character.is_control()).take(64).collect::<String>();
+    let clean = |text: &str| {
+        text.trim().chars().filter(|character| !character.is_control()).take(MAX_NAME_CHARS).collect::<String>()
+    };
     let user = clean(&user.unwrap_or_default());
     let host = clean(&host);
     format!("{user}@{host} (pid {})", std::process::id())

@@ -55,13 +55,15 @@ pub(crate) fn effective_change(
     unfinished: Option<&RollJournal>,
     store_files: fn(&ClusterDir, &RollChange) -> Result<RollChange, artifacts::Error>,
 ) -> Result<RollChange, CommandError> {
-    let change = requested.change.clone();
-    match unfinished {
-        Some(journal) if requested.resume || requested.abandon => return Ok(journal.change.clone()),
-        _ if requested.dry_run => return Ok(change),
-        _ => {}
+    if let Some(journal) = unfinished
+        && (requested.resume || requested.abandon)
+    {
+        return Ok(journal.change.clone());
     }
-    store_files(dir, &change)
+    if requested.dry_run {
+        return Ok(requested.change.clone());
+    }
+    store_files(dir, &requested.change)
         .map_err(|error| CommandError::usage(error.to_string()).because_of_source(&error).hint("nothing was changed"))
 }
 
@@ -94,7 +96,8 @@ impl<D: RollDriver> Roll<'_, D> {
                     .hint("to start one: kvctl rolling-restart"));
             }
             Some(journal) if !self.options.dry_run => return Err(existing_roll_error(self.dir, &journal)),
-            _ => {
+            // A dry run changes nothing, so it may preview a new roll even while another one is unfinished.
+            Some(_) | None => {
                 let journal = self.new_journal(&observation, change)?;
                 releases::refuse_skipped_release(&observation, &journal).await?;
                 if self.options.dry_run {
@@ -111,10 +114,13 @@ impl<D: RollDriver> Roll<'_, D> {
     fn new_journal(&self, observation: &ClusterObservation, change: RollChange) -> Result<RollJournal, CommandError> {
         let requested = self.options;
         let nodes = self.selected_nodes(observation)?;
+        let has_change = change != RollChange::default();
+        let has_named_nodes = !requested.nodes.is_empty();
         let options = JournalOptions {
             budget: requested.max_unavailable,
             accept_outage: requested.accept_outage,
-            start_stopped: change != RollChange::default() || !requested.nodes.is_empty(),
+            // A stopped node is started only if the change may fix it, or the operator selected nodes by name.
+            start_stopped: has_change || has_named_nodes,
         };
         Ok(RollJournal::new(journal_file::new_id()?, journal_file::now_rfc3339(), change, options, nodes))
     }

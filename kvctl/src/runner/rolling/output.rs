@@ -19,6 +19,8 @@ use crate::session::Session;
 use crate::ui::table::draw_table;
 use crate::ui::{OutputMode, Tone, pluralize};
 
+/// Starts a line that is indented past a verdict such as `REFUSED`.
+const INDENTED_NEWLINE: &str = "\n         ";
 /// The hint for resuming an unfinished roll.
 pub(super) const RESUME_HINT: &str = "to continue: kvctl rolling-restart --resume";
 
@@ -109,16 +111,16 @@ pub(crate) fn print_result(
 fn render_result(journal: &RollJournal, tally: &RollRunSummary, outcome: &RollOutcome, seconds: f64) -> String {
     let done = journal.done.len();
     let total = journal.done.len() + journal.left.len();
-    let nodes = |count: usize| pluralize(count, "node");
     let lines = match outcome {
         RollOutcome::Done => {
-            let probes = tally.failed_probes;
+            let done_nodes = pluralize(done, "node");
+            let failed_probes = pluralize(tally.failed_probes, "failed probe");
             let slowest = tally.slowest.as_ref().map(|(nodes, gate, took)| {
                 let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
                 format!("; slowest: {} {} ({:.1} s)", names.join(" "), gate.word(), took.as_secs_f64())
             });
             let slowest = slowest.unwrap_or_default();
-            vec![format!("{} in {seconds:.0} s; {}{slowest}", nodes(done), pluralize(probes, "failed probe"))]
+            vec![format!("{done_nodes} in {seconds:.0} s; {failed_probes}{slowest}")]
         }
         RollOutcome::Abandoned => vec![format!("{done} of {total} nodes were restarted; no node is left drained")],
         RollOutcome::Refused { reasons } => refusal_lines(reasons),
@@ -140,7 +142,7 @@ fn render_result(journal: &RollJournal, tally: &RollRunSummary, outcome: &RollOu
         }
     };
 
-    lines.join("\n").replace('\n', "\n         ")
+    lines.join("\n").replace('\n', INDENTED_NEWLINE)
 }
 
 /// Returns the reasons for a refusal, followed by their distinct remedies.
@@ -170,9 +172,10 @@ pub(crate) fn print_preview(
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
         OutputMode::Table => {
-            let text = match reasons.is_empty() {
-                true => describe_guarantee(journal, &batches),
-                false => refusal_lines(&reasons).join("\n         "),
+            let text = if reasons.is_empty() {
+                describe_guarantee(journal, &batches)
+            } else {
+                refusal_lines(&reasons).join(INDENTED_NEWLINE)
             };
             session.ui.advise(format!("{}  {text}", session.ui.paint(tone, verdict)))?;
             session.ui.line(batch_table(observation, &batches))?;
@@ -190,14 +193,16 @@ fn describe_guarantee(journal: &RollJournal, batches: &[QuorumImpact]) -> String
     };
     let count = journal.left.len();
     let nodes = if count == 1 { "node" } else { "nodes" };
-    let Some(worst) = batches.iter().filter(|batch| batch.worst.is_some()).min_by_key(|batch| batch.left.len()) else {
+
+    let batches_with_partitions = batches.iter().filter(|batch| batch.worst.is_some());
+    let Some(worst) = batches_with_partitions.min_by_key(|batch| batch.left.len()) else {
         return format!("{count} {nodes}, {at_once}; none of them holds a partition");
     };
-    let QuorumImpact { left, of, needed, zones, .. } = worst;
+    let QuorumImpact { left: live_replicas, of: total, needed, zones, .. } = worst;
     let zones = pluralize(zones, "zone");
     format!(
-        "{count} {nodes}, zone by zone, {at_once}; at every moment each partition keeps {} of {of} replicas in {zones} (needs {needed})",
-        left.len()
+        "{count} {nodes}, zone by zone, {at_once}; at every moment each partition keeps {} of {total} replicas in {zones} (needs {needed})",
+        live_replicas.len()
     )
 }
 

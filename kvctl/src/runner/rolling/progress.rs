@@ -56,10 +56,15 @@ impl<'a> RollDisplay<'a> {
         task.waiting(&format!("{}{gap}{}", self.passed.join("  "), self.waiting));
     }
 
+    fn hides_passed_gates(&self) -> bool {
+        self.session.ui.is_short(Stream::Stderr)
+    }
+
     fn show(&mut self, event: RollEvent) {
         match event.news {
             RollEventKind::Measured { .. } => {}
             RollEventKind::Taken { canary } => {
+                // A batch has started. The first one also completes the line of the preflight check.
                 if let Some(summary) = self.preflight.take()
                     && let Some(task) = &self.task
                 {
@@ -69,11 +74,12 @@ impl<'a> RollDisplay<'a> {
                 self.begin(format!("{}{canary}", format_node_names(&event.nodes)));
             }
             RollEventKind::Waiting { what } => {
+                // Between batches no line is open, so the wait gets one of its own.
                 let progress = &self.progress;
                 self.task.get_or_insert_with(|| progress.task("next"));
                 self.waiting = what;
             }
-            RollEventKind::Passed { .. } if self.session.ui.is_short(Stream::Stderr) => self.waiting.clear(),
+            RollEventKind::Passed { .. } if self.hides_passed_gates() => self.waiting.clear(),
             RollEventKind::Passed { what, took_ms, .. } => {
                 self.waiting.clear();
                 let seconds = if took_ms < MIN_SHOWN_DURATION_MS {
@@ -91,8 +97,8 @@ impl<'a> RollDisplay<'a> {
             }
             RollEventKind::Finished { took_ms } => {
                 if let Some(task) = self.task.take() {
-                    let is_short = self.session.ui.is_short(Stream::Stderr);
-                    let gates = if is_short { "back in service".to_owned() } else { self.passed.join("  ") };
+                    let gates =
+                        if self.hides_passed_gates() { "back in service".to_owned() } else { self.passed.join("  ") };
                     task.done(&format!("{gates}  ({})", format_seconds(took_ms)));
                 }
                 self.passed.clear();
@@ -124,9 +130,15 @@ fn preflight_summary(observation: &ClusterObservation) -> String {
     let responding = format!("{} of {} nodes respond", reports.len(), observation.nodes.len());
     let epoch = observation.ring.as_ref().map_or("no ring".to_owned(), |ring| format!("epoch {}", ring.epoch));
     let hints: u64 = reports.iter().flat_map(|report| report.hints.values()).sum();
-    let clocks: Vec<i64> = reports.iter().filter_map(|report| Some(report.clock?.micros)).collect();
-    let spread = clocks.iter().max().zip(clocks.iter().min()).map(|(latest, earliest)| (latest - earliest) / 1000 + 1);
-    let clocks = spread.map(|millis| format!(", clocks within {millis} ms")).unwrap_or_default();
+
+    let offsets_micros: Vec<i64> = reports.iter().filter_map(|report| Some(report.clock?.micros)).collect();
+    let clocks = match (offsets_micros.iter().min(), offsets_micros.iter().max()) {
+        (Some(earliest), Some(latest)) => {
+            let upper_bound_millis = (latest - earliest) / 1000 + 1;
+            format!(", clocks within {upper_bound_millis} ms")
+        }
+        _ => String::new(),
+    };
     format!("{responding}, {epoch}, {}{clocks}", pluralize(hints, "hint"))
 }
 

@@ -43,15 +43,18 @@ impl ReleaseSeries {
     }
 }
 
-/// Fails if the roll's binary could not work with a node that runs while it starts.
+/// Fails if the roll's binary is more than one release away from a running node.
 pub(super) async fn refuse_skipped_release(
     observation: &ClusterObservation,
     journal: &RollJournal,
 ) -> Result<(), CommandError> {
     let Some(binary) = &journal.change.program else { return Ok(()) };
     let Some(target) = release_of(binary).await else { return Ok(()) };
-    // The first node stops before the new release starts. So a node that was upgraded too far can be taken back.
-    let others = observation.answering().filter(|(node, _)| journal.left.first() != Some(*node));
+
+    // The first node to restart is exempt, because its old process stops before any new one starts. This lets the
+    // operator downgrade a single node that was upgraded too far.
+    let first_to_restart = journal.left.first();
+    let others = observation.answering().filter(|(node, _)| Some(*node) != first_to_restart);
     check_releases(others.map(|(node, report)| (node.as_str(), report.version.as_str())), &target)
 }
 
@@ -83,10 +86,13 @@ async fn release_of(binary: &Path) -> Option<String> {
     marked_release(&std::fs::read(binary).ok()?).map(str::to_owned)
 }
 
+/// Finds the release in a binary's embedded mark, such as `<kvnode release 0.5.0>`.
 fn marked_release(binary: &[u8]) -> Option<&str> {
-    // The mark's first part also occurs without a release, in the code that removes it.
-    let starts = (0..binary.len()).filter(|start| binary[*start] == RELEASE_MARK[0]);
-    starts.filter_map(|start| binary[start..].strip_prefix(RELEASE_MARK)).find_map(|rest| {
+    let candidate_offsets = (0..binary.len()).filter(|offset| binary[*offset] == RELEASE_MARK[0]);
+    let mut after_prefixes = candidate_offsets.filter_map(|offset| binary[offset..].strip_prefix(RELEASE_MARK));
+
+    // kvnode also contains the bare prefix as a string literal, so only a match with a valid version counts.
+    after_prefixes.find_map(|rest| {
         let length = rest.iter().take(MAX_RELEASE_BYTES).position(|byte| *byte == b'>')?;
         str::from_utf8(&rest[..length]).ok().filter(|release| ReleaseSeries::parse(release).is_some())
     })

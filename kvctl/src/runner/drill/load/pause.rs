@@ -26,13 +26,14 @@ impl PauseSamples {
 impl DrillWorkload {
     /// Runs the clients until they are stopped. At least one node must be unaffected by the fault.
     pub(in crate::runner::drill) async fn run_for_pause(&self, clients: usize) -> PauseSamples {
-        let others = self.targets.iter().zip(&self.hit).filter(|(_, hit)| !**hit);
-        let targets: Vec<_> = others.map(|(target, _)| target.clone()).collect();
+        let unpaused = self.targets.iter().zip(&self.is_target_faulted).filter(|(_, is_paused)| !**is_paused);
+        let targets: Vec<_> = unpaused.map(|(target, _)| target.clone()).collect();
         let requests = RefCell::new(Vec::new());
         let record = |request: TimedRequest| {
             let at = self.elapsed();
             let failure = request.failure.map(LoadFailure::name);
-            self.samples.borrow_mut().push(RequestSample { at, took: request.took, hit: false, failure });
+            let used_faulted_node = false;
+            self.samples.borrow_mut().push(RequestSample { at, took: request.took, hit: used_faulted_node, failure });
             requests.borrow_mut().push((at, request));
         };
         let is_stopped = || self.stopped.get();
