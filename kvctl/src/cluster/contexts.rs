@@ -48,6 +48,8 @@ pub(crate) fn choose(session: &Session, contexts: Contexts, name: &str, dry_run:
     {
         changed.contexts.insert(name.to_owned(), context);
     }
+
+    // The lookup refuses an unknown name.
     changed.find(Some(name))?;
     changed.current = Some(name.to_owned());
     save(session, &changed, dry_run, &format!("choose {name}"))

@@ -25,17 +25,18 @@ pub(crate) async fn run(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     // 0.3.0 shared the specification only together with the secrets.
-    let is_bundled = state::is_in_parameter_store(&resolve(session, request)?.dir);
-    // Only new certificates need a secret, and a resumed roll may be issuing them.
-    let uses_secrets = !options.dry_run && (options.change.certificates || options.resume || is_bundled);
+    let is_spec_stored_with_secrets = state::is_in_parameter_store(&resolve(session, request)?.dir);
+    // Issuing certificates needs the CA's key, and a resumed roll may be issuing them.
+    let may_issue_certificates = options.change.certificates || options.resume;
+    let uses_secrets = !options.dry_run && (may_issue_certificates || is_spec_stored_with_secrets);
     let secrets = if uses_secrets { SecretUse::Required } else { SecretUse::None };
     let target = Box::pin(state::resolve_current(session, request, secrets)).await?;
 
     if options.dry_run {
         return Box::pin(roll(session, &target, None, options)).await;
     }
-    let roll = async |command: AwsCommand<'_>| roll(session, &target, Some(command.transaction), options).await;
-    Box::pin(in_transaction(session, &target, secrets, roll)).await
+    let locked_roll = async |command: AwsCommand<'_>| roll(session, &target, Some(command.transaction), options).await;
+    Box::pin(in_transaction(session, &target, secrets, locked_roll)).await
 }
 
 /// Returns the nodes that have the change once the roll has finished.
@@ -61,11 +62,13 @@ async fn roll(
     // Exclude other commands that change this cluster's instances.
     let _lock = if options.dry_run { None } else { Some(dir.lock()?) };
     let unfinished = journal_file::load(&dir)?;
-    if unfinished.as_ref().is_some_and(replace::is_replacement) && !options.abandon && !options.dry_run {
+    let restarts_nodes = !options.abandon && !options.dry_run;
+    if restarts_nodes && unfinished.as_ref().is_some_and(replace::is_replacement) {
         return Err(CommandError::new(Exit::Refused, "an instance replacement is unfinished")
             .hint(format!("nothing was changed; {}", replace::RESUME_HINT))
             .hint("to abandon it: kvctl rolling-restart --abandon"));
     }
+
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_remote_change)?;
     let driver = find_instances(session, target, &change).await?;
     let rolled = rolled_nodes(target, options, unfinished.as_ref());
@@ -76,12 +79,15 @@ async fn roll(
         None => {}
     }
     let result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
-    if matches!(result, Ok(Exit::Ok)) && !options.dry_run && !options.abandon {
+    if restarts_nodes && matches!(result, Ok(Exit::Ok)) {
         binaries::record_roll(session, target, &change, &rolled)?;
     }
+
+    // The instances are cleaned up after a failure too. The stored files stay while a journal allows a resume.
     driver.leave().await;
     if !options.dry_run && journal_file::load(&dir)?.is_none() {
-        artifacts::remove_unused(&dir, &BTreeSet::new());
+        let files_in_use = BTreeSet::new();
+        artifacts::remove_unused(&dir, &files_in_use);
     }
     result
 }

@@ -29,10 +29,12 @@ pub(super) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
     save_context::check_writable(command.session, &command.target.state_entry.label)?;
     match engine {
         AwsEngine::Sdk => {
-            Box::pin(bring_up(command, &Box::pin(SdkEngine::open(command, options)).await?, options)).await
+            let sdk = Box::pin(SdkEngine::open(command, options)).await?;
+            Box::pin(bring_up(command, &sdk, options)).await
         }
         AwsEngine::Terraform => {
-            Box::pin(bring_up(command, &Box::pin(TerraformEngine::open(command, options)).await?, options)).await
+            let terraform = Box::pin(TerraformEngine::open(command, options)).await?;
+            Box::pin(bring_up(command, &terraform, options)).await
         }
     }
 }
@@ -42,7 +44,7 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let began = clock::monotonic_now();
     let connected = engine.connection();
 
-    // A renewal would make a saved plan stale.
+    // Renewing certificates would make the saved plan of `--plan` stale.
     if options.plan.is_none() {
         Box::pin(credentials::renew_due(command, connected)).await?;
     }
@@ -52,9 +54,10 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let boots = BootMonitor::new(session, target, connected, before);
     pending.failed_boots = boots.find_failed(before, &pending.resources.plan).await;
 
-    // The prompt comes before the lock, which others may be waiting for.
+    // `propose` asks for confirmation, so it runs before the lock is taken, which others may be waiting for.
     let plan = Box::pin(engine.propose(&pending)).await?;
-    if plan.is_some() {
+    let has_changes = plan.is_some();
+    if has_changes {
         // Record the intent before the first change, so that another machine can resume.
         transaction.lock().await?;
         lost_data::mark_if_new(target, before)?;
@@ -74,6 +77,7 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
         boots.retry_failed(before, &pending.failed_boots).await?;
         let stages = Box::pin(pending.nodes.apply_stages(command, engine, &boots)).await?;
         let remaining = Box::pin(engine.apply(plan, stages, &boots)).await?;
+        // `end` deletes the saved progress of the node change, which the next `up` needs for pending deletions.
         if stages != StagesOutcome::DeletionsPending {
             pending.nodes.end()?;
         }
@@ -104,7 +108,10 @@ async fn observe_and_check<'a>(
 
     // The preflight sends the most requests, so the other refusals come first.
     pending.refuse_blocked(connected.engine)?;
-    pending.nodes.choose_strategy(&pending.resources.plan, options.plan.is_some(), options.accept_outage).await?;
+    let has_saved_plan = options.plan.is_some();
+    pending.nodes.choose_strategy(&pending.resources.plan, has_saved_plan, options.accept_outage).await?;
+
+    // The preflight may find further blockers, so the check is repeated.
     pending.run_preflight(target, connected, options).await;
     pending.refuse_blocked(connected.engine).inspect_err(|_| pending.print_warnings(session))?;
     Ok(pending)
@@ -122,10 +129,12 @@ async fn finish<'a>(
     let connected = engine.connection();
 
     // The nodes may begin to serve even if the wait fails, so the record comes first.
-    binaries::record_first_start(target, false)?;
+    let awaits_first_start = false;
+    binaries::record_first_start(target, awaits_first_start)?;
     let endpoint = connected.endpoint(target, stage).await?;
     target.save_state(session, &connected.caller, connected.engine, endpoint.clone())?;
-    transaction.record_up(connected, false).await?;
+    let starts_sharing_secrets = false;
+    transaction.record_up(connected, starts_sharing_secrets).await?;
 
     if let Some(timeout) = engine.node_timeout() {
         boots.await_nodes(timeout).await?;

@@ -65,10 +65,13 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
     };
 
     let mut draft = request.layout.apply_to_network(network.draft().clone())?;
-    // The path is relative to the file, and later commands read a copy of that file in another directory.
+    // The Prometheus path is relative to the given file. It is resolved now, because later commands read a copy of
+    // that file in another directory.
     if let Some((file, path)) = request.file.as_ref().zip(draft.prometheus_path()) {
         draft.prometheus = Some(file.resolve_path(path).display().to_string());
     }
+
+    // A cluster with a saved specification keeps its addresses and node settings. A new cluster has none to read.
     let mut existing = network.existing().clone();
     if let Ok(saved) = read_network(&saved_spec_file(&state_entry.dir)) {
         existing.keep_addresses(&mut draft, &saved);
@@ -130,7 +133,7 @@ impl AwsTarget {
         cluster.inventory(&self.dir, host_variables)
     }
 
-    /// The permissions policy or the trust policy that an existing role needs.
+    /// Returns the permissions policy that an existing role needs, or with `trust` its trust policy.
     ///
     /// # Errors
     /// The account is not known, or the document is not JSON.
@@ -140,6 +143,8 @@ impl AwsTarget {
             CommandError::usage("a role's policy names the AWS account, which is not known")
                 .hint("set `account` in cluster.yaml")
         })?;
+
+        // No policy depends on the checksum of the binary.
         let inputs = DesiredInputs { account, artifact_sha256: String::new() };
         let role = match role {
             IamRole::Nodes => desired::nodes_role(&self.network, &inputs),

@@ -142,6 +142,8 @@ impl AwsClusterDirs {
         // If all labels were taken, one would match this region and account and would already have been found.
         let label = free.or(labels.last()).cloned().unwrap_or_default();
         let dir = ClusterDir::with_dir_name(&self.dir, &label, cluster);
+
+        // kvctl 0.1 used one directory for all clusters of a name, so this cluster's secrets may still be there.
         let legacy_entry = self.known.iter().find(|entry| entry.is_legacy && entry.dir.cluster() == cluster);
         let legacy_dir = legacy_entry.map(|entry| entry.dir.clone());
         AwsClusterDir { label, dir, pinned: None, region: None, is_legacy: false, legacy_dir }
@@ -149,9 +151,10 @@ impl AwsClusterDirs {
 }
 
 /// Loads the directory with this label. Returns `None` if it records no cluster, for example if it holds only a lock.
-fn load_entry(dir: &Path, label: &str, contexts: &Contexts) -> Result<Option<AwsClusterDir>, CommandError> {
-    let Ok(cluster) = label.split('.').next().unwrap_or_default().parse::<ClusterName>() else { return Ok(None) };
-    let dir = ClusterDir::with_dir_name(dir, label, &cluster);
+fn load_entry(parent: &Path, label: &str, contexts: &Contexts) -> Result<Option<AwsClusterDir>, CommandError> {
+    let name = label.split('.').next().unwrap_or_default();
+    let Ok(cluster) = name.parse::<ClusterName>() else { return Ok(None) };
+    let dir = ClusterDir::with_dir_name(parent, label, &cluster);
     let path = dir.root().join(LOCATION_FILE);
     let (pinned, is_legacy) = match read_bounded(&path, MAX_LOCATION_BYTES)? {
         Some(bytes) => {
@@ -163,6 +166,7 @@ fn load_entry(dir: &Path, label: &str, contexts: &Contexts) -> Result<Option<Aws
             let SavedLocation { account, region, engine, common: is_legacy } = location;
             (Some(AwsLocation { account, region, engine }), is_legacy)
         }
+        // A legacy directory, from kvctl 0.1, has no such file. Only its context records the account and region.
         None => (contexts.contexts.get(label).and_then(|context| context.aws.clone()), true),
     };
 

@@ -27,7 +27,9 @@ pub(crate) async fn engines(
     let network = &target.network;
     match (from, with) {
         (Some(from), Some(with)) => {
-            Ok(compare_files(network, &source::read(with, network)?, &source::read(from, network)?))
+            let reference = source::read(with, network)?;
+            let compared = source::read(from, network)?;
+            Ok(compare_files(network, &reference, &compared))
         }
         (Some(from), None) => compare_with_spec(network, &source::read(from, network)?, target),
         (None, _) => {

@@ -23,7 +23,9 @@ impl ComparisonInput {
     /// Returns a copy with placeholder account ids, as in a saved snapshot.
     pub(super) fn without_account(&self) -> Self {
         let TerraformReading { snapshot, details, notes } = &self.reading;
-        let hidden = Snapshot::load(&snapshot.save(AccountVisibility::Hidden)).unwrap_or_else(|_| snapshot.clone());
+        // Saving is what masks the ids, so the snapshot is saved and loaded again. If that fails, it stays unmasked.
+        let masked_text = snapshot.save(AccountVisibility::Hidden);
+        let hidden = Snapshot::load(&masked_text).unwrap_or_else(|_| snapshot.clone());
         Self {
             reading: TerraformReading { snapshot: hidden, details: details.clone(), notes: notes.clone() },
             side: self.side,

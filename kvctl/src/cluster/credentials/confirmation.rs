@@ -24,10 +24,14 @@ pub(super) async fn deliver(
     if cluster.reachable_topology().is_none() {
         return Ok(running);
     }
+
     let expected = ExpectedCredentials { dir: cluster.dir(), files, running: &running, is_rotation: false };
     let mut unconfirmed = expected.wait(async || change.fetch_metrics().await).await?;
+    // Nodes before release 0.4.0 do not report what they have loaded, so no confirmation is expected from them.
     unconfirmed.retain(|(_, reason)| *reason != Unconfirmed::OldRelease);
-    if unconfirmed.iter().any(|(_, reason)| matches!(reason, Unconfirmed::Stale(_))) {
+
+    let any_node_has_old_files = unconfirmed.iter().any(|(_, reason)| matches!(reason, Unconfirmed::Stale(_)));
+    if any_node_has_old_files {
         return Err(CommandError::new(Exit::Partial, describe_unconfirmed(&unconfirmed))
             .hint("to find the cause: kvctl cluster status; then deliver the change again: kvctl certs sync"));
     }

@@ -30,7 +30,8 @@ async fn renew(
 ) -> Result<(), CommandError> {
     let dir = cluster.dir();
     let mut plan = cluster.certificate_plan();
-    if let Some(name) = only.iter().find(|name| plan.nodes.iter().all(|planned| planned.node.as_str() != *name)) {
+    let is_node = |name: &str| plan.nodes.iter().any(|planned| planned.node.as_str() == name);
+    if let Some(name) = only.iter().find(|name| !is_node(name)) {
         return Err(CommandError::usage(format!("there is no node {name} in cluster {}", dir.cluster())));
     }
     if !only.is_empty() {
@@ -45,7 +46,8 @@ async fn renew(
             .try_for_each(|owner| session.ui.line(format!("would renew the certificate of {owner}")));
     }
 
-    let change = cluster.begin_change(session, &AffectedCredentials::of_plan(&plan, &[])).await?;
+    let certificates_only = AffectedCredentials::of_plan(&plan, &[]);
+    let change = cluster.begin_change(session, &certificates_only).await?;
     secrets::renew_planned(dir, &plan)?;
     plan.owners().iter().for_each(|owner| session.ui.note(format!("renewed {owner}")));
     let notified = confirmation::deliver(session, cluster, &change, &[CERTIFICATE]).await?;

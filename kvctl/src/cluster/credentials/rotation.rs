@@ -118,6 +118,7 @@ async fn rotate(
 
     await_token_loaded(cluster, &token, &format!("kvctl token revoke {previous_name}")).await?;
     let revoked = find_generations(&entries, &previous_name);
+    // `revoked` includes copies of the old token under other names. kvctl's own entry stays even if it is such a copy.
     entries.retain(|entry| entry.owner() == ADMIN_TOKEN || !revoked.contains(entry));
     deliver_revocation(session, cluster, &entries).await?;
     session.ui.note("the old token is revoked");
@@ -130,8 +131,10 @@ fn new_terms(name: &str, old: Terms, rotation: &TokenRotation, now: u64) -> Resu
         NewExpiry::Inherited => old.expires_at,
         NewExpiry::Given(expires_at) => expires_at,
     };
-    let terms =
-        Terms::new(expires_at, rotation.rate.or(old.rate)).with_pacing(rotation.pacing.unwrap_or(!old.is_unpaced));
+    let rate = rotation.rate.or(old.rate);
+    let was_paced = !old.is_unpaced;
+    let terms = Terms::new(expires_at, rate).with_pacing(rotation.pacing.unwrap_or(was_paced));
+
     if name == ADMIN_TOKEN && terms != Terms::default() {
         return Err(CommandError::usage("--expires, --rate and --pacing off cannot be used for kvctl's own token")
             .hint("nothing was changed; kvctl needs this token to reach the cluster"));
@@ -154,10 +157,11 @@ fn replace_token(
     let find_entry = |entries: &[Entry], name: &str| entries.iter().find(|entry| entry.owner() == name).cloned();
     let Some(current) = find_entry(entries, name) else { return Ok(()) };
 
+    // kvctl has lost its token, or still uses the previous one because a rotation was interrupted.
+    let kvctl_lacks_current_token = |previous: &Entry| kvctl_token.is_none_or(|hash| hash == previous.hash);
     match find_entry(entries, &previous_name) {
-        // An interrupted rotation created a token that kvctl never saved, or kvctl has lost its token. Replace
-        // it, and keep the old one.
-        Some(previous) if name == ADMIN_TOKEN && kvctl_token.is_none_or(|kvctl_token| kvctl_token == previous.hash) => {
+        // The current admin token is of no use to kvctl, so it is discarded and the previous one stays valid.
+        Some(previous) if name == ADMIN_TOKEN && kvctl_lacks_current_token(&previous) => {
             entries.retain(|entry| entry.owner() != name);
         }
         Some(_) => {

@@ -121,7 +121,7 @@ impl Rotation<'_> {
 
         if is_expired {
             self.session.ui.note("the CA has expired, so it is replaced without a pause");
-            // This takes the lock in AWS. The next step delivers the bundle.
+            // `begin_change` is called for the lock that it takes in AWS. `switch_ca` delivers the new CA bundle.
             self.cluster.begin_change(self.session, &AffectedCredentials::Trust).await?;
             rotation::trust_new_ca(dir)?;
         } else if must_add_new_ca {
@@ -130,10 +130,11 @@ impl Rotation<'_> {
                 .await?;
         }
 
-        if !pauses_for_clients {
+        let finishes_now = !pauses_for_clients;
+        if finishes_now {
             self.switch_ca(phase).await?;
         }
-        self.report_ca(!pauses_for_clients)
+        self.report_ca(finishes_now)
     }
 
     async fn switch_ca(&self, phase: CaPhase) -> Result<(), CommandError> {

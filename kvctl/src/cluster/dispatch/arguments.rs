@@ -73,6 +73,7 @@ impl<'a> ClusterArguments<'a> {
         let scope = match input {
             Some(Input::Local) => ProviderScope::Only(Provider::Local),
             Some(_) => ProviderScope::Only(Provider::Aws),
+            // A local cluster cannot be checked for this topic, so the default cluster in AWS takes its place.
             None if is_aws_topic && !is_named => ProviderScope::NotLocal,
             None => ProviderScope::Any,
         };

@@ -81,9 +81,12 @@ pub(crate) async fn run_doctor_checks(
 
     let usage = if !local_dirs.is_empty() {
         let has_own_binary = |dir: &ClusterDir| {
-            dir.load().ok().flatten().and_then(|saved| saved.program).is_some_and(|program| program.is_file())
+            let Ok(Some(saved)) = dir.load() else { return false };
+            saved.program.is_some_and(|binary| binary.is_file())
         };
-        MachineUse::LocalNodes { searches_binary: !local_dirs.iter().all(has_own_binary) }
+        // For a cluster without a recorded kvnode binary, kvctl must find one on this machine.
+        let searches_binary = !local_dirs.iter().all(has_own_binary);
+        MachineUse::LocalNodes { searches_binary }
     } else if on_hosts.is_empty() && in_aws.is_empty() && remotes.is_empty() {
         MachineUse::FirstCluster
     } else {

@@ -28,7 +28,9 @@ pub(super) struct InspectedCluster {
     pub(super) desired: Specification,
 }
 
+/// Loads the target's state directory and desired specification.
 pub(super) fn inspect(session: &Session, target: &Target) -> Result<InspectedCluster, CommandError> {
+    // A detached session keeps this cluster from becoming the subject of the command's hints.
     let session = &session.detached();
     let request = &target.request;
     Ok(match target.provider()? {
@@ -43,6 +45,7 @@ pub(super) fn inspect(session: &Session, target: &Target) -> Result<InspectedClu
         }
         Provider::Aws => {
             let target = aws_target::resolve(session, request)?;
+            // All subnet blocks are made explicit where possible, so that a file compares equal to its saved form.
             let settled = Network::parse_with(target.network.settled_draft(), target.network.existing().clone());
             let desired = Specification::Aws(Box::new(settled.unwrap_or(target.network)));
             InspectedCluster { label: target.state_entry.label, dir: target.dir, desired }
@@ -53,13 +56,14 @@ pub(super) fn inspect(session: &Session, target: &Target) -> Result<InspectedClu
 /// Fails if the cluster's admin token is lost, which would otherwise look like nodes that do not respond. A cluster in
 /// AWS can be repaired without it.
 pub(super) fn require_admin_token(session: &Session, target: &Target) -> Result<(), CommandError> {
-    match inspect(session, target) {
-        Ok(cluster) if !matches!(cluster.desired, Specification::Aws(_)) => {
-            session.ui.caller.set_cluster(&cluster.label);
-            Ok(secrets::check_admin_token(&cluster.dir)?)
-        }
-        _ => Ok(()),
+    // The command itself reports a cluster that cannot be loaded.
+    let Ok(cluster) = inspect(session, target) else { return Ok(()) };
+    if matches!(cluster.desired, Specification::Aws(_)) {
+        return Ok(());
     }
+
+    session.ui.caller.set_cluster(&cluster.label);
+    Ok(secrets::check_admin_token(&cluster.dir)?)
 }
 
 /// The command that holds a cluster's lock.
@@ -80,6 +84,7 @@ pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Opti
         return holder_from_error(error.into());
     }
 
+    // Another machine may hold the lock in S3 or, outside AWS, the maintenance lease that the nodes grant.
     let refusal = match &cluster.desired {
         Specification::Aws(_) => {
             let checked = Box::pin(aws::check_unlocked(&session.detached(), &target.request)).await;
@@ -87,7 +92,7 @@ pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Opti
         }
         Specification::Local(topology) => lease_refusal(&cluster.dir, topology).await?,
         Specification::Hosts(machines) => match lease_refusal(&cluster.dir, machines.topology()).await? {
-            // The nodes may be behind a jump host. Their tunnels stay open for the next call.
+            // Too few nodes responded. They may be behind a jump host, so they are asked again through ssh tunnels.
             LeaseRefused::TooFew { .. } => {
                 Box::pin(hosts::open_for_context(session, &cluster.label, hosts::NeededNodes::All)).await;
                 lease_refusal(&cluster.dir, machines.topology()).await?

@@ -118,6 +118,7 @@ pub(crate) async fn down(session: &Session, target: &Target, options: &DownOptio
 
 /// Reports the health of a cluster, also of one that is known only by its API.
 pub(crate) async fn status(session: &Session, target: &Target) -> Result<Exit, CommandError> {
+    // `--provider` asks for a managed cluster, so with it `target.provider()` below refuses an API-only one.
     if let Location::ApiOnly(context) = &target.location
         && target.request.layout.provider.is_none()
     {
@@ -140,8 +141,10 @@ pub(crate) async fn specification(session: &Session, target: &Target) -> Result<
     let recorded = &target.request.without_changes();
     Ok(match target.provider()? {
         Provider::Local => {
+            // Loading refuses a cluster that does not exist.
             local::load_existing(session, recorded)?;
-            Specification::Local(local::desired_layout(session, recorded)?.1)
+            let (_, topology) = local::desired_layout(session, recorded)?;
+            Specification::Local(topology)
         }
         Provider::Hosts => Specification::Hosts(Box::new(hosts::resolve(session, recorded)?.desired)),
         // A machine that does not know the cluster needs the file to find its state.

@@ -122,9 +122,15 @@ fn refuse_node_as_cluster(session: &Session, target: &Target) -> Result<(), Comm
     let name = &target.request.label;
     let session = &session.detached();
     let has_node = |cluster: ClusterHandle| cluster.nodes().iter().any(|node| node.name.as_str() == name);
-    if ClusterHandle::recorded(session, target).is_ok() || !ClusterHandle::of_session(session).is_ok_and(has_node) {
+    let names_cluster = ClusterHandle::recorded(session, target).is_ok();
+    if names_cluster {
         return Ok(());
     }
+    let names_node = ClusterHandle::of_session(session).is_ok_and(has_node);
+    if !names_node {
+        return Ok(());
+    }
+
     let hint = session.ui.caller.complete(&format!("to see its log: kvctl logs --node {name}"));
     Err(CommandError::usage(format!("{name} is a node, not a cluster")).hint(hint))
 }
@@ -157,8 +163,8 @@ pub(crate) fn local_node_processes(session: &Session, context: &ClusterContext) 
     }
 }
 
-/// Verifies a cluster against its specification, or without a target all security groups. Without an `input` it
-/// observes them itself.
+/// Verifies a cluster against its specification. Without a `target`, it verifies all security groups instead.
+/// `input` is the source that `--from` names; by default the running cluster is observed.
 pub(crate) async fn verify(
     session: &Session,
     target: Option<&Target>,
@@ -168,7 +174,8 @@ pub(crate) async fn verify(
     let request = target.map(|target| &target.request);
     let is_default_target =
         options.provider.is_none() && target.is_some_and(|target| target.source == TargetSource::Default);
-    let input = match (input, target.map(Target::provider).transpose()?) {
+    let provider = target.map(Target::provider).transpose()?;
+    let input = match (input, provider) {
         (Some(input), _) => input,
         (None, Some(Provider::Aws)) if is_default_target => {
             return verify_default_aws_cluster(session, request, options).await;
@@ -181,22 +188,30 @@ pub(crate) async fn verify(
         }
     };
 
-    if options.provider.is_some_and(|given| (given == Provider::Local) != (input == Input::Local)) {
+    let provider_conflicts_with_input = match options.provider {
+        Some(Provider::Local) => input != Input::Local,
+        Some(Provider::Aws | Provider::Hosts) => input == Input::Local,
+        None => false,
+    };
+    if provider_conflicts_with_input {
         return Err(CommandError::usage("--from and --provider conflict").hint("leave --provider out"));
     }
     verify::run(session, request, options, input).await
 }
 
-/// The user may have no cluster in AWS at all, so a failure names the forms that work without one.
+/// Verifies the default cluster in AWS. The user may have none, so a failure suggests commands that need no AWS.
 async fn verify_default_aws_cluster(
     session: &Session,
     request: Option<&ClusterRequest>,
     options: &VerifyOptions,
 ) -> Result<Exit, CommandError> {
     verify::run(session, request, options, Input::Live).await.map_err(|error| {
+        // A usage error needs no alternatives, except in a build without AWS, which reports its lack of AWS as one.
         if cfg!(feature = "aws") && error.exit() == Exit::Usage {
             return error;
         }
+
+        // The commands in the existing hints get the default cluster's name. The hints added below must not get it.
         let error = error.complete(&session.ui.caller);
         session.ui.caller.reset_cluster(session.settings.context.clone());
         error.hint("to check a local cluster, which has no AWS network: kvctl verify --probe").hint(

@@ -41,9 +41,11 @@ pub(crate) fn select_target(
 ) -> Result<Target, CommandError> {
     let target = Target::resolve(session, arguments)?;
     let request = &target.request;
+    // A command that uses only the API needs a context, so it never falls back to the default cluster.
+    let may_change_default = effect.takes_lock() && arguments.scope != ProviderScope::Api;
     match target.source {
         TargetSource::File => check_empty_file(session, &target, effect)?,
-        TargetSource::Default if effect.takes_lock() && arguments.scope != ProviderScope::Api => {
+        TargetSource::Default if may_change_default => {
             check_default(session, &target, arguments.may_create, effect)?;
         }
         TargetSource::Name | TargetSource::Endpoint | TargetSource::Context | TargetSource::Default => {}
@@ -86,7 +88,7 @@ fn check_empty_file(session: &Session, target: &Target, effect: Effect) -> Resul
     Ok(())
 }
 
-/// Checks a command that is about to change the default cluster.
+/// Refuses or warns if a command is about to change the default cluster, but the user may have meant another one.
 fn check_default(session: &Session, target: &Target, may_create: bool, effect: Effect) -> Result<(), CommandError> {
     let default = &target.request.label;
     let contexts = Contexts::load(&session.settings.state_dir)?;
@@ -95,25 +97,26 @@ fn check_default(session: &Session, target: &Target, may_create: bool, effect: E
         Location::Managed(Provider::Aws) => AwsClusterDirs::load(session, &contexts)?.find_by_label(default).is_some(),
         _ => known.contains(&default),
     };
+
+    // `deselected` is a context that was deleted while it was the current one.
     let intended = session.settings.context.as_ref().or(contexts.current.as_ref()).or(contexts.deselected.as_ref());
-    if intended == Some(default) || (may_create && !default_exists) {
+    let creates_default = may_create && !default_exists;
+    if intended == Some(default) || creates_default {
         return Ok(());
     }
 
     let has_context_flag = typed_context(session).is_some();
     let destroys = effect == Effect::Destroys;
+    // If the intended context exists, it was skipped because the command is for AWS and the context is not.
+    let is_other_provider = intended.is_some_and(|name| contexts.contexts.contains_key(name));
     let reason = match intended {
-        // A command for AWS passes over a context of another provider.
-        Some(name) if contexts.contexts.contains_key(name) => {
-            if !(has_context_flag && destroys) {
-                return Ok(());
-            }
-            format!("the context {name} is not in AWS")
-        }
+        Some(name) if is_other_provider && has_context_flag && destroys => format!("the context {name} is not in AWS"),
+        Some(_) if is_other_provider => return Ok(()),
         Some(name) if has_context_flag || destroys => format!("the context {name} no longer exists"),
         _ => {
             let has_other_clusters = known.iter().any(|name| *name != default);
-            if intended.is_some() || (default_exists && has_other_clusters) {
+            let may_mean_other_cluster = intended.is_some() || (default_exists && has_other_clusters);
+            if may_mean_other_cluster {
                 session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
             }
             return Ok(());

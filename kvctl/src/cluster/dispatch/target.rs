@@ -148,6 +148,7 @@ impl Resolver<'_> {
         Ok(provider)
     }
 
+    /// Resolves a command without a file: by the typed name, else the selected context, else the default cluster.
     fn by_name(&self) -> Result<Target, CommandError> {
         let ClusterArguments { name, scope, may_create, .. } = *self.arguments;
         let selected = self.session.settings.context.as_deref().or(self.contexts.current.as_deref());
@@ -160,8 +161,11 @@ impl Resolver<'_> {
             if let ProviderScope::Only(provider) = scope { Some(provider) } else { self.arguments.layout.provider };
 
         // `--provider local` must not divert a command from a remote cluster to an existing one on this machine.
-        let may_be_remote =
-            requested_provider.is_none() || (requested_provider == Some(Provider::Local) && !may_create);
+        let may_be_remote = match requested_provider {
+            None => true,
+            Some(Provider::Local) => !may_create,
+            Some(Provider::Hosts | Provider::Aws) => false,
+        };
         if may_be_remote && let Some((label, context)) = self.session.api_only_among(self.contexts, name)? {
             let has_endpoint = name.is_none() && !self.session.settings.reach.endpoints.is_empty();
             let source = if has_endpoint { TargetSource::Endpoint } else { source };
@@ -174,7 +178,8 @@ impl Resolver<'_> {
             None if source == TargetSource::Default => Provider::Local,
             None => self.recorded_provider(label),
         };
-        if provider == Provider::Aws || (provider == Provider::Local && scope == ProviderScope::NotLocal) {
+        let falls_back_to_aws = provider == Provider::Local && scope == ProviderScope::NotLocal;
+        if provider == Provider::Aws || falls_back_to_aws {
             return self.in_aws(label, source);
         }
 
@@ -182,6 +187,7 @@ impl Resolver<'_> {
         if name.is_none()
             && let Some(context) = self.contexts.contexts.get(label)
         {
+            // A context may have another name than its cluster.
             request.cluster.clone_from(&context.cluster);
         }
         Ok(Target { request, source, location: Location::Managed(provider) })
@@ -226,9 +232,13 @@ impl Resolver<'_> {
                 return Provider::Hosts;
             }
         }
-        // An ambiguous name counts as known, so that it is reported.
-        let is_in_aws = self.aws_dirs().is_ok_and(|aws_dirs| !matches!(aws_dirs.find_by_name(name), Ok(None)));
-        if is_in_aws { Provider::Aws } else { Provider::Local }
+
+        let Ok(aws_dirs) = self.aws_dirs() else { return Provider::Local };
+        match aws_dirs.find_by_name(name) {
+            // The error means that several clusters in AWS have the name, which `in_aws` then reports.
+            Ok(Some(_)) | Err(_) => Provider::Aws,
+            Ok(None) => Provider::Local,
+        }
     }
 
     fn aws_dirs(&self) -> Result<AwsClusterDirs, CommandError> {

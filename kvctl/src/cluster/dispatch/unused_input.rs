@@ -45,32 +45,46 @@ fn describe_unused_file(session: &Session, target: &Target) -> Option<String> {
         return None;
     }
     let used = inspect(session, target).ok()?;
+
+    // The file is resolved as if it had been given with `-f`, so it alone sets the name and the provider.
     let layout = LayoutOptions { provider: None, ..target.request.layout.clone() };
     let with_file = ClusterArguments::with_layout(None, Some(Path::new(DEFAULT_FILE)), layout);
-    match Target::resolve(session, &with_file).and_then(|unused| inspect(session, &unused)) {
-        Ok(unused) if unused.label != used.label && target.source == TargetSource::Name => None,
-        Ok(unused) if unused.label != used.label => Some(format!("describes cluster {}", unused.label)),
-        Ok(unused) if unused.desired == used.desired => None,
-        Ok(_) => Some(format!("differs from the settings of {}", used.label)),
-        Err(_) => Some("has settings that cannot be applied".to_owned()),
+    let Ok(in_file) = Target::resolve(session, &with_file).and_then(|resolved| inspect(session, &resolved)) else {
+        return Some("has settings that cannot be applied".to_owned());
+    };
+
+    if in_file.label == used.label {
+        let settings_differ = in_file.desired != used.desired;
+        settings_differ.then(|| format!("differs from the settings of {}", used.label))
+    } else if target.source == TargetSource::Name {
+        // A user who names a cluster does not mean the file of another one.
+        None
+    } else {
+        Some(format!("describes cluster {}", in_file.label))
     }
 }
 
-/// Checks the user's own token, for a cluster whose status otherwise comes from the credentials in its directory.
-/// Returns an exit code if those are lost, and the status was therefore reported through the API.
+/// Checks a token that the user gave to `status`, which otherwise uses only the admin token in the state directory.
+/// If that admin token is lost, this function reports the status with the given token, and returns the exit code.
 ///
 /// # Errors
 /// The token cannot be read, or the nodes refuse it (exit 15).
 pub(super) async fn check_given_token(session: &Session, target: &Target) -> Result<Option<Exit>, CommandError> {
     let Some(token_file) = &session.settings.reach.token_file else { return Ok(None) };
+    // `status` itself reports a cluster that cannot be loaded.
     let Ok(cluster) = inspect(session, target) else { return Ok(None) };
     let mut session = session.detached();
     session.settings.context = Some(cluster.label);
+
     let checked = async {
         let (_, context) = session.context()?;
         let _tunnels = open_tunnels(&session, ApiAccess::AnyNode).await?;
+        // This request only tests whether the nodes accept the token.
         session.client_of(&context, TOKEN_CHECK_TIMEOUT)?.cluster().await?;
-        if context.aws.is_some() || cluster.dir.admin_token_file().exists() {
+
+        // In AWS, the usual report also works without the admin token.
+        let usual_report_works = context.aws.is_some() || cluster.dir.admin_token_file().exists();
+        if usual_report_works {
             return Ok(None);
         }
         remote::status(&session, &context).await.map(Some)

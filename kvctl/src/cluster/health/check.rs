@@ -54,7 +54,7 @@ impl DoctorCheck {
     }
 }
 
-/// Grades free disk space against the disk floor.
+/// Grades the `free` bytes of a disk. `floor` is the free space below which a node refuses writes.
 pub(crate) fn disk_grade(free: u64, floor: u64) -> CheckGrade {
     if free < floor {
         CheckGrade::Fail

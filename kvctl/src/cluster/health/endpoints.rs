@@ -25,9 +25,9 @@ pub(crate) struct EndpointTracker<'a> {
 struct TrackedClient {
     client: Client,
     /// The endpoints that the client was created with. The client itself may hold tunnel endpoints instead.
-    given: Vec<String>,
+    endpoints: Vec<String>,
     /// The members' endpoints in the first assessment.
-    first: Option<BTreeSet<String>>,
+    initial_members: Option<BTreeSet<String>>,
 }
 
 impl<'a> EndpointTracker<'a> {
@@ -36,8 +36,8 @@ impl<'a> EndpointTracker<'a> {
     pub(crate) fn new(session: &'a Session, context: ClusterContext, timeout: Duration) -> Result<Self, CommandError> {
         let state = Mutex::new(TrackedClient {
             client: session.client_of(&context, timeout)?,
-            given: context.endpoints.clone(),
-            first: None,
+            endpoints: context.endpoints.clone(),
+            initial_members: None,
         });
         Ok(Self { session, context, timeout, state })
     }
@@ -50,16 +50,18 @@ impl<'a> EndpointTracker<'a> {
     pub(crate) fn follow(&self, health: &HealthDocument) {
         let members: BTreeSet<String> = health.nodes.iter().map(|node| format!("https://{}", node.api)).collect();
         let mut state = self.state.lock();
-        let initial_members = state.first.get_or_insert_with(|| members.clone());
+        let initial_members = state.initial_members.get_or_insert_with(|| members.clone());
         let endpoints = updated_endpoints(&self.context.endpoints, initial_members, &members);
-        if endpoints == state.given || self.context.aws.is_some() {
+        // Nodes in AWS advertise private addresses, and are reached through the load balancer or tunnels instead.
+        if endpoints == state.endpoints || self.context.aws.is_some() {
             return;
         }
 
         let context = ClusterContext { endpoints, ..self.context.clone() };
+        // After a failure the old client stays in use, and the next assessment tries again.
         if let Ok(client) = self.session.client_of(&context, self.timeout) {
             state.client = client;
-            state.given = context.endpoints;
+            state.endpoints = context.endpoints;
         }
     }
 }
@@ -67,10 +69,13 @@ impl<'a> EndpointTracker<'a> {
 /// Returns `given` plus the members that joined, minus those that left. Members that the context omitted from the start
 /// stay omitted, because they may be unreachable from this machine.
 fn updated_endpoints(given: &[String], initial_members: &BTreeSet<String>, members: &BTreeSet<String>) -> Vec<String> {
-    if !given.iter().any(|endpoint| initial_members.contains(endpoint)) {
+    let reaches_members_directly = given.iter().any(|endpoint| initial_members.contains(endpoint));
+    if !reaches_members_directly {
         return given.to_vec();
     }
-    let kept = given.iter().filter(|endpoint| members.contains(*endpoint) || !initial_members.contains(*endpoint));
+
+    let has_left = |endpoint: &str| initial_members.contains(endpoint) && !members.contains(endpoint);
+    let kept = given.iter().filter(|endpoint| !has_left(endpoint));
     let joined = members.difference(initial_members).filter(|endpoint| !given.contains(endpoint));
     kept.chain(joined).cloned().collect()
 }

@@ -14,7 +14,7 @@ use super::verdict::StatusVerdict;
 /// Derives the `kvctl doctor` checks from the cluster's health. A stopped cluster has none.
 pub(crate) async fn doctor_checks(assessment: &ClusterAssessment, check_data: DataCheck) -> Vec<DoctorCheck> {
     let mut checks = grade_assessment(assessment);
-    // Without a quorum no Terraform state can be read, and the `health` check already reports that.
+    // `check_data` reads stored keys, which needs a quorum. The `health` check already reports a missing quorum.
     let is_readable = matches!(assessment.evaluation.verdict, StatusVerdict::Healthy | StatusVerdict::Degraded);
     if is_readable && let Some(view) = assessment.views.first() {
         checks.extend(check_data(&view.client).await);
@@ -51,19 +51,23 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         DoctorCheck::new("health", CheckGrade::Ok, format!("HEALTHY: {}", health.summary))
     } else {
         let warnings = topic("health", CheckGrade::Fail, |it| it.severity == Severity::Warning);
+        let advice_of_warnings = warnings.and_then(|check| check.fix);
         let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
-        DoctorCheck { fix: warnings.and_then(|check| check.fix), ..failed }
+        DoctorCheck { fix: advice_of_warnings, ..failed }
     };
 
     let stores = topic("stores", CheckGrade::Fail, |it| {
         matches!(it.kind, ConditionKind::DataLost | ConditionKind::Rebuilding | ConditionKind::StoreFailing)
     });
     let clocks = topic("clocks", CheckGrade::Fail, |it| it.kind == ConditionKind::WrongClock);
-    let ring = topic("ring", CheckGrade::Warning, |it| {
+
+    // Every notice that is not about credentials counts as a ring warning, except that moving partitions is normal.
+    let ring_warning = topic("ring", CheckGrade::Warning, |it| {
         it.severity == Severity::Notice && it.kind != ConditionKind::Moving && CredentialTopic::of(it).is_none()
-    })
-    .or_else(|| topic("ring", CheckGrade::Ok, |it| it.kind == ConditionKind::Moving));
-    // Expiring tokens have a check each.
+    });
+    let ring = ring_warning.or_else(|| topic("ring", CheckGrade::Ok, |it| it.kind == ConditionKind::Moving));
+
+    // Expiring tokens are left out, because `token_expiry` makes a separate check for each.
     let credentials = topic("credentials", CheckGrade::Warning, |it| {
         it.severity == Severity::Notice
             && CredentialTopic::of(it).is_some_and(|topic| topic != CredentialTopic::TOKEN_EXPIRY)

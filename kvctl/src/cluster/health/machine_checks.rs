@@ -39,14 +39,17 @@ pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorC
     let runs_nodes = usage != MachineUse::Operator;
     let state_dir = &session.settings.state_dir;
     let mut state_check = check_state_dir(state_dir);
-    if state_check.grade == CheckGrade::Fail && !runs_nodes && !state_dir.exists() {
+    let needs_state_dir = runs_nodes || state_dir.exists();
+    if state_check.grade == CheckGrade::Fail && !needs_state_dir {
         state_check = DoctorCheck::new("state folder", CheckGrade::Ok, "there is none, and --endpoint needs none");
     }
 
     let mut checks = vec![check_kernel(), state_check, check_clock()];
     if runs_nodes && platform::IS_LINUX {
         checks.extend([check_open_files(), check_disk(state_dir), check_memory()]);
-        if usage != (MachineUse::LocalNodes { searches_binary: false }) {
+        let must_find_daemon =
+            matches!(usage, MachineUse::FirstCluster | MachineUse::LocalNodes { searches_binary: true });
+        if must_find_daemon {
             checks.push(check_daemon(session));
         }
         if usage == MachineUse::FirstCluster {
@@ -54,8 +57,10 @@ pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorC
         }
     }
 
+    // The kvctl commands in the fixes get this invocation's options, such as `--state-dir`, but name no cluster.
+    let no_cluster = None;
     for check in &mut checks {
-        check.fix = check.fix.as_deref().map(|fix| session.ui.caller.complete_for(None, fix));
+        check.fix = check.fix.as_deref().map(|fix| session.ui.caller.complete_for(no_cluster, fix));
     }
     checks
 }
@@ -132,12 +137,9 @@ fn check_disk(state_dir: &Path) -> DoctorCheck {
 }
 
 fn check_memory() -> DoctorCheck {
-    use kvnode_runtime::memory::{cache_alone, usable};
-    let found = format!(
-        "{}, of which a cluster's nodes use {} for their page caches",
-        format_bytes(usable()),
-        format_bytes(cache_alone())
-    );
+    let usable = format_bytes(kvnode_runtime::memory::usable());
+    let total_page_cache = format_bytes(kvnode_runtime::memory::cache_alone());
+    let found = format!("{usable}, of which a cluster's nodes use {total_page_cache} for their page caches");
     DoctorCheck::new("memory", CheckGrade::Ok, found)
 }
 

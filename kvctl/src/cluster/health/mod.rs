@@ -62,7 +62,7 @@ pub(crate) async fn survey(client: &Client) -> Result<HealthSurvey, Error> {
     assess_views(views).await
 }
 
-/// Adds the members that are not endpoints themselves.
+/// Adds the views of the members that are not among `endpoints`, by relaying requests through the best view's node.
 async fn add_relayed_views(views: &mut Vec<EndpointView>, endpoints: &[String]) {
     let Some(best) = views.first().filter(|best| relay::is_supported(&best.cluster.nodes)) else { return };
     let relay_client = best.client.clone();
@@ -72,12 +72,13 @@ async fn add_relayed_views(views: &mut Vec<EndpointView>, endpoints: &[String]) 
     let mut clients = Vec::new();
     for node in unlisted_members {
         match views.iter_mut().find(|view| view.cluster.this_node.id == node.id) {
-            // A load balancer may send the next request to another node.
+            // This node has responded through a load balancer. Relaying makes later requests reach the same node.
             Some(view) => view.client = view.client.relayed_to(&node.name),
             None => clients.push(relay_client.relayed_to(&node.name)),
         }
     }
 
+    // If no relayed request succeeds, the direct views are enough.
     views.extend(fetch_views(clients).await.unwrap_or_default());
     views.sort_by_key(|view| Reverse(view.cluster.epoch));
 }
@@ -87,11 +88,13 @@ pub(crate) async fn survey_nodes(clients: Vec<Client>) -> Result<HealthSurvey, E
     assess_views(fetch_views(clients).await?).await
 }
 
+/// Asks the nodes for the cluster's health, best view first, until one responds.
 async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
     let mut failure = Error::Unreachable { attempts: Vec::new() };
-    let newest_epoch = views.first().map_or(0, |view| view.cluster.epoch);
-    // A node without a ring knows less than any node that has one.
-    for view in views.iter().filter(|view| view.cluster.epoch > 0 || newest_epoch == 0) {
+    let has_ring = |view: &EndpointView| view.cluster.epoch > 0;
+    let is_unformed = !views.first().is_some_and(has_ring);
+    // Once a ring is formed, a node that lacks it knows too little to be asked.
+    for view in views.iter().filter(|view| is_unformed || has_ring(view)) {
         match view.client.health().await {
             Ok(health) => return Ok(HealthSurvey { health, views }),
             Err(error) => failure = error,
@@ -108,6 +111,7 @@ async fn fetch_views(clients: Vec<Client>) -> Result<Vec<EndpointView>, Error> {
     let mut failure = Error::Unreachable { attempts: Vec::new() };
     for response in join_all(requests).await {
         match response {
+            // Several endpoints may lead to the same node.
             Ok(view) if views.iter().any(|known| known.cluster.this_node.id == view.cluster.this_node.id) => {}
             Ok(view) => views.push(view),
             Err(error) => failure = error,

@@ -16,9 +16,14 @@ pub(crate) fn is_supported(members: &[NodeDocument]) -> bool {
 pub(crate) async fn prefer_ring_member(client: Client) -> Result<Client, Error> {
     let view = client.cluster().await?;
     let is_in_ring = view.nodes.iter().any(|node| node.id == view.this_node.id && node.in_ring);
+    if is_in_ring || !is_supported(&view.nodes) {
+        return Ok(client);
+    }
+
+    // A node at epoch 0 knows no ring. The newest ring wins, and then a node that is a member of it.
     let candidates = view.nodes.iter().filter(|node| node.connected && node.epoch > 0);
     Ok(match candidates.max_by_key(|node| (node.epoch, node.in_ring)) {
-        Some(node) if !is_in_ring && is_supported(&view.nodes) => client.relayed_to(&node.name),
-        _ => client,
+        Some(node) => client.relayed_to(&node.name),
+        None => client,
     })
 }

@@ -27,8 +27,9 @@ pub(crate) async fn status(session: &Session, context: &ClusterContext) -> Resul
     let assessment = assess(session, context).await?;
     if session.is_machine_readable() {
         let is_formed = assessment.health().is_some_and(|health| health.epoch > 0);
-        let no_hosts: &[()] = &[];
-        assessment.print_json(session, is_formed, no_hosts)?;
+        // The API says nothing about the nodes' hosts. `()` only gives the empty list a serializable type.
+        let host_rows: &[()] = &[];
+        assessment.print_json(session, is_formed, host_rows)?;
     } else {
         assessment.draw(session)?;
     }
@@ -83,10 +84,11 @@ fn check_earliest_expiry(assessment: &ClusterAssessment) -> Option<DoctorCheck> 
     Some(check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_on_time))
 }
 
-fn check_certificate(node: &str, days: i64, is_on_time: bool) -> DoctorCheck {
+/// Grades a certificate with `days` left. A short-lived one gets no warning while it is renewed on time.
+fn check_certificate(node: &str, days: i64, is_renewed_on_time: bool) -> DoctorCheck {
     let grade = match days {
         ..0 => CheckGrade::Fail,
-        0..WARN_DAYS if !is_on_time => CheckGrade::Warning,
+        0..WARN_DAYS if !is_renewed_on_time => CheckGrade::Warning,
         _ => CheckGrade::Ok,
     };
     DoctorCheck::new("certificates", grade, format!("the certificate of {node} expires first, in {days} days"))

@@ -35,6 +35,7 @@ fn node_table(ring: &RingDocument, partitions: &PartitionsDocument) -> String {
     draw_table(["zone", "node", "state", "partitions", &heading], &rows)
 }
 
+/// Draws a node's row of the map. Each symbol covers a range of partitions, and is darker the more the node holds.
 fn partition_map(node: &str, change: Option<&RingChangeDocument>, partitions: &PartitionsDocument) -> String {
     let is_incoming = |number: usize| {
         change.is_some_and(|change| change.moving.iter().any(|moved| moved.partition == number && moved.to == node))
@@ -49,8 +50,10 @@ fn partition_map(node: &str, change: Option<&RingChangeDocument>, partitions: &P
         if held == column.len() {
             return SHADES[full];
         }
-        // Never round to the full or the empty symbol.
-        SHADES[(held * full).div_ceil(column.len()).min(full - 1)]
+
+        // A partly held range must look neither empty nor full, so its level is rounded up and capped.
+        let level = (held * full).div_ceil(column.len());
+        SHADES[level.min(full - 1)]
     };
     partitions.partitions.chunks(partitions_per_column).map(shade).collect()
 }

@@ -133,8 +133,8 @@ impl ClusterAssessment {
             processes.map(|(name, process)| (name.clone(), process.clone())).collect();
 
         let survey = health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await;
-        let (health, views) =
-            check_against_layout(survey, &topology.nodes().iter().map(|node| node.zone.as_str()).collect());
+        let zones = topology.nodes().iter().map(|node| node.zone.as_str()).collect();
+        let (health, views) = check_against_layout(survey, &zones);
         let mut assessment = Self::new(cluster, verdict::evaluate(health, &processes), views).await;
 
         // The rows follow the layout's order. Nodes that only the cluster knows come last.
@@ -274,6 +274,7 @@ impl ClusterAssessment {
         let rows: Vec<[String; 12]> = self.rows.iter().map(row_cells).collect();
         let headings =
             ["zone", "node", "state", "since", "pid", "api", "data", "hints", "version", "keys", "free", "engine"];
+        // These are indexes into `headings`. A narrow terminal loses the last ones first: engine, api, pid.
         let columns_by_importance = [1, 2, 0, 10, 9, 3, 6, 7, 8, 4, 5, 11];
         session.ui.line(draw_ranked_table(headings, columns_by_importance, &rows))?;
         if let Some(backup) = self.health().and_then(LastBackup::from_health) {
@@ -373,9 +374,16 @@ pub(crate) fn find_member<'a>(nodes: &'a [NodeDocument], name: &str) -> Option<&
 fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDocument]) -> NodeStatusRow {
     let report = node.report.as_ref();
     let member = members.iter().find(|member| member.id == node.id);
-    // The observer may be the node whose clock is wrong.
+
+    // Clock offsets are relative to the reporting node, whose own clock may be the wrong one. A wrong clock is
+    // therefore measured against a correct one.
     let correct_clock = health.nodes.iter().filter_map(|other| other.clock).find(|clock| !clock.wrong);
     let reference_micros = correct_clock.map_or(0, |clock| clock.ahead_micros);
+    let wrong_clock = node.clock.filter(|clock| clock.wrong);
+    let clock_error_micros = wrong_clock.map(|clock| clock.ahead_micros.saturating_sub(reference_micros));
+
+    let uptime_seconds = report.map(|report| report.uptime_seconds);
+    let seconds_in_state = member.and_then(|member| seconds_between(&member.since, &health.at));
     NodeStatusRow {
         name: node.name.clone(),
         zone: node.zone.clone(),
@@ -384,24 +392,23 @@ fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDo
         peer: member.map(|member| member.peer.clone()).unwrap_or_default(),
         gossip: member.map(|member| member.gossip.clone()).unwrap_or_default(),
         state: node.status.clone(),
-        seconds: report.map(|report| report.uptime_seconds).or_else(|| seconds_between(&member?.since, &health.at)),
+        seconds: uptime_seconds.or(seconds_in_state),
         version: Some(node.version.clone()).filter(|version| !version.is_empty()),
         data_bytes: report.map(|report| report.store_bytes),
         hints: Some(node.hints),
         epoch: report.map(|report| report.epoch),
         store: report.map(StoreSummary::from_report).unwrap_or_default(),
         put_aside: report.and_then(|report| report.quarantine.clone()),
-        wrong_clock: node
-            .clock
-            .filter(|clock| clock.wrong)
-            .map(|clock| clock.ahead_micros.saturating_sub(reference_micros)),
+        wrong_clock: clock_error_micros,
     }
 }
 
+/// Overrides a row's state, pid and uptime with what this machine has observed of the node's process.
 fn with_process(row: NodeStatusRow, observed: Option<&ObservedProcess>) -> NodeStatusRow {
     let state = observed.and_then(verdict::process_state).map_or(row.state, str::to_owned);
     let (pid, seconds) = match observed {
-        Some(ObservedProcess::Running { pid: pid @ 1.., age, .. }) => (Some(*pid), Some(age.as_secs())),
+        // A pid of 0 means that the pid is not known.
+        Some(ObservedProcess::Running { pid, age, .. }) if *pid > 0 => (Some(*pid), Some(age.as_secs())),
         Some(ObservedProcess::Unrecorded { pid }) => (Some(*pid), row.seconds),
         _ => (row.pid, row.seconds),
     };

@@ -68,6 +68,7 @@ pub(crate) fn evaluate(
     HealthEvaluation { verdict, certain: true, reasons: health::reasons(&health), health: Some(health) }
 }
 
+/// Derives the verdict from the processes alone, after the request for the nodes' health has failed.
 fn evaluate_from_processes(request_error: String, processes: &BTreeMap<NodeName, ObservedProcess>) -> HealthEvaluation {
     if !processes.is_empty()
         && processes.values().all(|observed| matches!(observed, ObservedProcess::Stopped | ObservedProcess::Absent))
@@ -78,8 +79,9 @@ fn evaluate_from_processes(request_error: String, processes: &BTreeMap<NodeName,
 
     let mut reasons: Vec<String> =
         processes.iter().filter_map(|(name, process)| process_problem(name.as_str(), process)).collect();
-    let all_have_problems = !processes.is_empty() && reasons.len() == processes.len();
-    if !all_have_problems || super::certificates::reports_expiry(&request_error) {
+    // The request's error adds nothing if every process has a known problem, unless it reports an expired certificate.
+    let is_unexplained = processes.is_empty() || reasons.len() < processes.len();
+    if is_unexplained || super::certificates::reports_expiry(&request_error) {
         reasons.push(request_error);
     }
 
@@ -92,11 +94,13 @@ fn evaluate_from_processes(request_error: String, processes: &BTreeMap<NodeName,
 /// accept sharing because they know of no other zone.
 pub(crate) fn warn_of_unused_zones(health: &mut HealthDocument, layout_zones: &BTreeSet<&str>) {
     let used_zones: BTreeSet<&str> = health.nodes.iter().map(|node| node.zone.as_str()).collect();
-    if used_zones.len() >= layout_zones.len()
-        || health.conditions.iter().any(|condition| condition.kind == ConditionKind::Moving)
-    {
+    let uses_all_zones = used_zones.len() >= layout_zones.len();
+    // The placement of the replicas is not final while partitions move.
+    let is_rebalancing = health.conditions.iter().any(|condition| condition.kind == ConditionKind::Moving);
+    if uses_all_zones || is_rebalancing {
         return;
     }
+
     let unused = layout_zones.difference(&used_zones).copied().collect::<Vec<_>>().join(", ");
     let is_shared_zone_notice = |condition: &&mut Condition| {
         condition.kind == ConditionKind::SharedZone && condition.severity == Severity::Notice
@@ -108,6 +112,7 @@ pub(crate) fn warn_of_unused_zones(health: &mut HealthDocument, layout_zones: &B
     }
 }
 
+/// Adds a problem of a node's process to `health`: to the condition that reports the node down, or else as a new one.
 fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProcess) {
     let Some(summary) = process_problem(name, observed) else { return };
     let action = if is_gone(observed) { format!("start {name}") } else { format!("bring {name} back under control") };
@@ -126,7 +131,9 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
     }
 
     // A warning degrades the verdict, which a node outside a formed ring must not do.
-    let affects_verdict = health.epoch == 0 || health.nodes.iter().any(|node| node.name == name && node.in_ring);
+    let is_ring_unformed = health.epoch == 0;
+    let is_in_ring = health.nodes.iter().any(|node| node.name == name && node.in_ring);
+    let affects_verdict = is_ring_unformed || is_in_ring;
     let (severity, cause) = if affects_verdict {
         (Severity::Warning, "seen from this machine")
     } else {

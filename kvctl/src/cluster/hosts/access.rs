@@ -44,9 +44,12 @@ pub(crate) async fn open_for_context(session: &Session, cluster: &str, needed: N
     if needed == NeededNodes::Any && tunnel::any_is_direct(hosts.hosts()).await {
         return;
     }
+
     let Ok(hosts) = logins::complete(session, &hosts, None) else { return };
     if let Ok(ssh) = Ssh::find(&session.settings.search_path, &hosts, &dir) {
-        announce_tunnels(session, &tunnel::open(&ssh, hosts.hosts(), false).await);
+        let use_long_timeout = false;
+        let blocked_nodes = tunnel::open(&ssh, hosts.hosts(), use_long_timeout).await;
+        announce_tunnels(session, &blocked_nodes);
     }
 }
 
@@ -65,6 +68,8 @@ fn announce_tunnels(session: &Session, blocked_nodes: &[BlockedNode<'_>]) {
     if !names.is_empty() {
         session.ui.note(format!("reaching {} through ssh", names.join(", ")));
     }
+
+    // A node that refuses the connection and is not reached through ssh is stopped, so it is not reported as blocked.
     for blocked in blocked_nodes.iter().filter(|blocked| blocked.direct != ErrorKind::ConnectionRefused) {
         if let Some(failure) = &blocked.ssh_failure {
             let node = &blocked.host.node;
@@ -85,7 +90,8 @@ pub(super) async fn require_apis(
     listening: &[Host],
     inspections: &Inspections,
 ) -> Result<(), CommandError> {
-    for blocked in tunnel::open(ssh, listening, true).await {
+    let use_long_timeout = true;
+    for blocked in tunnel::open(ssh, listening, use_long_timeout).await {
         let name = &blocked.host.node.name;
         let text = format!("{name}: {}", explain_blocked(hosts, &blocked, inspections.get(name)));
         match blocked.ssh_failure {

@@ -55,8 +55,8 @@ pub(super) struct HostChange {
 }
 
 impl HostChange {
-    /// Builds the change from the observations of leaving hosts, and returns the observations of the others that
-    /// are not absent.
+    /// Sorts the hosts into those that stay and those that leave. Returns the change and the observations of the
+    /// staying hosts, without the unreachable ones that the command can do without.
     ///
     /// # Errors
     /// There would be too many machines at once. Nothing was changed.
@@ -85,13 +85,12 @@ impl HostChange {
             }
         }
 
+        let queryable = target.desired.with_hosts_of(&target.hosts, still_set_up);
+        let queryable = queryable.map_err(|problems| invalid_spec_error(&problems))?;
         let change = Self {
             dir: target.dir.clone(),
             desired: target.desired.clone(),
-            queryable: target
-                .desired
-                .with_hosts_of(&target.hosts, still_set_up)
-                .map_err(|problems| invalid_spec_error(&problems))?,
+            queryable,
             leaving: leaving.iter().map(|observed| observed.host.node.clone()).collect(),
             reached,
             lost,
@@ -208,8 +207,11 @@ pub(super) fn exclude_lost_hosts<'a>(
     mut observations: Vec<HostObservation<'a>>,
 ) -> Result<Vec<HostObservation<'a>>, CommandError> {
     let own_cas = observation::ca_digests(&target.dir)?;
-    let leaves = |observed: &HostObservation<'_>| target.desired.host(&observed.host.node.name).is_none();
-    observations.retain(|observed| !leaves(observed) || lost_reason(observed, &own_cas).is_none());
+    observations.retain(|observed| {
+        let stays = target.desired.host(&observed.host.node.name).is_some();
+        let can_be_cleaned = lost_reason(observed, &own_cas).is_none();
+        stays || can_be_cleaned
+    });
     Ok(observations)
 }
 

@@ -41,7 +41,8 @@ pub(crate) async fn doctor_checks(
 ) -> Result<Vec<DoctorCheck>, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let hosts = &target.hosts;
-    let blocked = tunnel::open(&ssh, hosts.hosts(), false).await;
+    let use_long_timeout = false;
+    let blocked = tunnel::open(&ssh, hosts.hosts(), use_long_timeout).await;
 
     let clients = NodeClients::new(&target.dir, target.hosts.topology())?;
     let views = clients.all().map(|(name, client)| async move { (name.clone(), client.cluster().await.ok()) });
@@ -143,6 +144,7 @@ fn grade_clock(facts: &HostFacts) -> (CheckGrade, String) {
     let grade = if smallest_possible_offset > MAX_CLOCK_OFFSET {
         CheckGrade::Fail
     } else if !facts.synchronised && clock.uncertainty > MAX_CLOCK_OFFSET {
+        // The measurement is too imprecise to show that the clock is right, and the host does not claim it either.
         CheckGrade::Unknown
     } else {
         CheckGrade::Ok

@@ -29,7 +29,8 @@ pub(crate) async fn check_directory_is_current(session: &Session, target: &Hosts
     Ok(())
 }
 
-/// Only warns, because an edit by hand or a failed delivery looks the same as an old copy of the directory.
+/// Warns if a node's token list differs from this directory's, which may then be an old copy. It is no error, because
+/// an edit by hand or a failed delivery looks the same. Nodes that cannot be asked are skipped.
 pub(super) async fn warn_of_other_tokens(session: &Session, target: &HostsTarget) {
     let Ok(clients) = NodeClients::new(&target.dir, target.hosts.topology()) else { return };
     let expected = ExpectedCredentials { dir: &target.dir, files: &[TOKENS], running: &[], is_rotation: false };

@@ -32,9 +32,8 @@ pub(crate) async fn rolling_restart(
     let unfinished = journal_file::load(&dir)?;
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
 
-    if unfinished.is_none()
-        && let Some(binary) = change.program.as_deref()
-    {
+    let is_new_roll = unfinished.is_none();
+    if is_new_roll && let Some(binary) = change.program.as_deref() {
         check_upgrade_compatible(session, &target, binary).await?;
     }
     if let Some(config) = &change.config {
@@ -43,9 +42,10 @@ pub(crate) async fn rolling_restart(
 
     // A dry run uploads nothing.
     let uploaded = if options.dry_run { RollChange::default() } else { change.clone() };
-    if unfinished.is_none() && !options.dry_run {
+    if is_new_roll && !options.dry_run {
         // Delete the files that finished rolls have left.
-        artifacts::remove_unused(&dir, &change.program.iter().chain(&change.config).cloned().collect());
+        let files_in_use = change.program.iter().chain(&change.config).cloned().collect();
+        artifacts::remove_unused(&dir, &files_in_use);
     }
 
     access::open(session, &target).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn rolling_restart(
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
 }
 
-/// The driver reports a file that cannot be read.
+/// Warns of settings in the `--config` file that kvctl overrides. An unreadable file is left for the driver to report.
 fn warn_of_ignored_settings(session: &Session, config: &Path) {
     let Ok(Some(bytes)) = read_bounded(config, MAX_CONFIG_BYTES) else { return };
     let ignored = settings::find_ignored(&config.to_string_lossy(), &String::from_utf8_lossy(&bytes));

@@ -98,7 +98,8 @@ struct DownHosts<'a> {
 async fn observe<'a>(target: &'a HostsTarget, ssh: &Ssh, options: &DownOptions) -> Result<DownHosts<'a>, CommandError> {
     let mut seen = exclude_lost_hosts(target, observation::observe(ssh, &target.hosts).await)?;
     let absent = AbsentHosts::take_from(&mut seen);
-    if seen.is_empty() && !absent.is_empty() && !options.skip_unreachable {
+    let are_all_unreachable = seen.is_empty() && !absent.is_empty();
+    if are_all_unreachable && !options.skip_unreachable {
         return Err(absent.report("nothing was changed"));
     }
     Ok(DownHosts { seen: observation::refuse_unmanaged(target, seen)?, absent })
@@ -159,11 +160,11 @@ async fn dry_run(
 ) -> Result<Exit, CommandError> {
     let DownHosts { seen, absent } = observe(target, ssh, options).await?;
     let delete_data = options.delete_data;
-    let running = seen.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(SystemdService::runs));
-    let mut has_nothing_to_do = !delete_data;
-    for (host, _) in running {
+    let running: Vec<_> =
+        seen.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(SystemdService::runs)).collect();
+
+    for (host, _) in &running {
         session.ui.line(format!("would stop {} ({})", host.node.name, host.ssh_host))?;
-        has_nothing_to_do = false;
     }
     if delete_data {
         let except = if absent.is_empty() { String::new() } else { format!(" except {}", absent.names()) };
@@ -174,8 +175,9 @@ async fn dry_run(
         session.ui.line(format!("would delete {}", target.dir.root().display()))?;
     }
 
-    if has_nothing_to_do {
+    if running.is_empty() && !delete_data {
         session.ui.line("nothing would be done: no node runs")?;
+        return Ok(Exit::Ok);
     }
-    Ok(if has_nothing_to_do { Exit::Ok } else { Exit::Findings })
+    Ok(Exit::Findings)
 }

@@ -23,7 +23,7 @@ pub(super) fn complete(session: &Session, hosts: &Hosts, saved: Option<&Hosts>) 
             draft.ssh.port = saved.draft().ssh.port;
             options.omits_ssh_port = saved.setup().omits_ssh_port;
         }
-        // The saved hosts have just been looked up.
+        // The caller has completed `saved` already, so its hosts need no second lookup in `~/.ssh/config`.
         options.ssh_logins.clone_from(&saved.setup().ssh_logins);
     }
 

@@ -48,7 +48,8 @@ pub(super) async fn plan(
     plan: &PlanOptions,
 ) -> Result<Exit, CommandError> {
     let target = resolve(session, request)?;
-    plan::run(session, &target, None, plan.tools.ansible.as_deref()).await
+    let given_binary = None;
+    plan::run(session, &target, given_binary, plan.tools.ansible.as_deref()).await
 }
 
 /// Runs `cluster up` for a cluster on existing hosts.

@@ -78,8 +78,8 @@ pub(super) fn refuse_unmanaged<'a>(
     Ok(managed)
 }
 
-/// Returns the loss, if the cluster has served and no host has a store. A running node may still hold the data, so
-/// `lifecycle::startup` asks it.
+/// Detects that a cluster that once formed a ring has lost its data: no host has a store on disk or a running node.
+/// A running node may still hold the data, so that case is left to `lifecycle::startup`, which asks the node.
 pub(super) fn find_lost_data(target: &HostsTarget, observations: &[HostObservation<'_>]) -> Option<LostData> {
     let is_empty = |facts: &HostFacts| facts.lacks_store && !facts.service.as_ref().is_some_and(SystemdService::runs);
     let is_lost =

@@ -89,6 +89,8 @@ async fn query_node(client: &Client) -> Option<ObservedProcess> {
     if health == ProcessHealth::Silent {
         return None;
     }
+
+    // The node has answered the probe, so it runs even if this request fails. Zeros then stand for unknown values.
     let node = client.cluster().await.ok().map(|view| view.this_node);
     let (pid, seconds) = node.map_or((0, 0), |node| (node.pid, node.uptime_seconds));
     Some(ObservedProcess::Running { pid, age: Duration::from_secs(seconds), health, drift: Vec::new() })

@@ -107,6 +107,8 @@ pub(crate) fn applying_command() -> String {
     to_applying_command(&typed).map(|command| format!("\nnext     {command}")).unwrap_or_default()
 }
 
+/// Turns the typed arguments of a plan or a dry run into the command line that applies it.
+///
 /// Returns `None` if options stand between the subcommands, where a value could be mistaken for one.
 fn to_applying_command(typed: &[String]) -> Option<String> {
     let mut words: Vec<&str> = typed.iter().map(String::as_str).collect();

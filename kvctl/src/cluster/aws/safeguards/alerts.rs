@@ -16,7 +16,10 @@ use crate::session::Session;
 
 /// Applies the [`RoleUpgrade`], if one is due. A failure is only a warning, because operators may not change roles.
 pub(crate) async fn upgrade_nodes_role(session: &Session, network: &Network, connected: &AwsConnection) {
-    if !network.has_alerts() || network.existing().instance_profile.is_some() {
+    // The upgrade concerns only the role that kvctl creates for a cluster with alerts.
+    let has_own_role = network.existing().instance_profile.is_none();
+    let may_need_upgrade = network.has_alerts() && has_own_role;
+    if !may_need_upgrade {
         return;
     }
 
@@ -38,7 +41,7 @@ pub(crate) async fn add_notices(report: &mut MaintenanceReport, network: &Networ
     let Some(topic) = network.alert_topic(&connected.caller.account) else { return };
     let clients = connected.cloud.clients();
     match check_topic(clients, &topic).await {
-        // The cluster's own address has a notice of its own, or is drift.
+        // A configured email address is reported elsewhere: as unconfirmed, or as drift if it is not subscribed.
         Ok(Some(TopicProblem::NoRecipient)) if network.alert_email().is_some() => {}
         Ok(Some(problem)) => add_topic_notice(report, &topic, problem),
         Ok(None) => {}
@@ -91,12 +94,17 @@ pub(crate) async fn keep_topic(
     let is_own =
         |found: &ObservedResource| found.kind() == Kind::Topic && found.cluster() == Some(target.name.as_str());
     let Some(index) = observed.found.iter().position(is_own) else { return Ok(None) };
-    let failed = |failure| failure::from_call(&failure, &target.network, stage);
-    if delete_data
-        || !has_added_subscriptions(connected.cloud.clients(), &observed.found[index]).await.map_err(failed)?
-    {
+    if delete_data {
         return Ok(None);
     }
+
+    let failed = |failure| failure::from_call(&failure, &target.network, stage);
+    let topic = &observed.found[index];
+    let must_stay = has_added_subscriptions(connected.cloud.clients(), topic).await.map_err(failed)?;
+    if !must_stay {
+        return Ok(None);
+    }
+
     let name = observed.found.remove(index).name;
     let text = "it stays, because subscriptions were added to it".to_owned();
     Ok(Some(PlanNote { key: ResourceKey::new(Kind::Topic, &name), name, text }))

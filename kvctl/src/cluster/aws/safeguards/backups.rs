@@ -28,6 +28,8 @@ pub(crate) async fn find_newest(
     let failed = |why: String| CommandError::failed(format!("cannot list the backups in s3://{name}: {why}"));
     let bucket = BucketClient::connect(client_options(session, &target.network), &name).await;
     let bucket = bucket.map_err(|error| failed(error.to_string()))?;
+
+    // The second prefix holds a copy of the newest backup, which remains after the daily ones have expired.
     for prefix in [Bucket::DAILY_PREFIX, LATEST_PREFIX] {
         let objects = bucket.list(prefix).await.map_err(|failure| failed(failure.to_string()))?;
         let backups = objects.into_iter().filter(|object| object.size > 0 && has_backup_extension(&object.key));

@@ -50,9 +50,11 @@ impl FileSet {
     }
 
     pub(super) fn read(self, dir: &ClusterDir) -> Result<StateFiles, CommandError> {
-        let entries = std::fs::read_dir(dir.certificate_dir()).into_iter().flatten().flatten();
+        // A new state directory has no certificate directory yet, so one that cannot be listed counts as empty.
+        let entries = std::fs::read_dir(dir.certificate_dir()).into_iter().flatten().filter_map(Result::ok);
         let certificates = entries.map(|entry| format!("{CERTIFICATE_PREFIX}{}", entry.file_name().to_string_lossy()));
         let listed = SHARED_FILES.iter().chain(PUBLIC_FILES).map(|name| (*name).to_owned());
+
         let mut files = StateFiles::new();
         for name in certificates.chain(listed).filter(|name| self.contains(name)) {
             if let Some(bytes) = read_bounded(&dir.root().join(&name), MAX_FILE_BYTES)? {

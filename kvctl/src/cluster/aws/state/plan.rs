@@ -35,25 +35,12 @@ impl StatePlan {
         let is_new = !has_data && cached.config.is_none();
         let shares_secrets = !cached.is_shared && wanted.unwrap_or(is_new);
 
-        let is_in_parameters = cache::is_in_parameter_store(&target.dir);
-        match wanted {
-            _ if shares_secrets => {}
-            Some(false) if cached.is_shared || is_in_parameters => session.ui.warn(
-                "warning: `share_secrets` is false, but the secrets are in AWS; to delete them there: kvctl cluster \
-                 share --stop",
-            ),
-            _ if is_in_parameters => session.ui.warn(
-                "warning: the CA key and the admin token are in Parameter Store, where read-only roles may read them; \
-                 to move them: kvctl cluster share",
-            ),
-            None if !cached.is_shared => session.ui.note(
-                "note: the CA key and the admin token are not in AWS, so they are lost with the state directory; to \
-                 store them: kvctl cluster share",
-            ),
-            _ => {}
+        if !shares_secrets {
+            advise_on_sharing(session, target, &cached);
         }
 
-        if binaries::is_downloaded(target, &connected.binary.0) {
+        let binary_path = &connected.binary.0;
+        if binaries::is_downloaded(target, binary_path) {
             session.ui.note(
                 "note: new instances get the cluster's kvnode, not this machine's; to change it: kvctl \
                  rolling-restart --upgrade PATH",
@@ -84,5 +71,29 @@ impl StatePlan {
             None => "",
         };
         [if self.shares_secrets { secrets } else { "" }, protection].concat()
+    }
+}
+
+/// Tells the operator if the secrets are kept in an unwanted or risky place, which `up` does not change.
+fn advise_on_sharing(session: &Session, target: &AwsTarget, cached: &CachedVersions) {
+    let share_secrets = target.network.draft().share_secrets;
+    let is_in_parameter_store = cache::is_in_parameter_store(&target.dir);
+    let is_in_aws = cached.is_shared || is_in_parameter_store;
+
+    if share_secrets == Some(false) && is_in_aws {
+        session.ui.warn(
+            "warning: `share_secrets` is false, but the secrets are in AWS; to delete them there: kvctl cluster \
+             share --stop",
+        );
+    } else if is_in_parameter_store {
+        session.ui.warn(
+            "warning: the CA key and the admin token are in Parameter Store, where read-only roles may read them; \
+             to move them: kvctl cluster share",
+        );
+    } else if share_secrets.is_none() && !is_in_aws {
+        session.ui.note(
+            "note: the CA key and the admin token are not in AWS, so they are lost with the state directory; to \
+             store them: kvctl cluster share",
+        );
     }
 }

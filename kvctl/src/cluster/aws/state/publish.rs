@@ -22,18 +22,25 @@ impl RemoteState {
         let Some(config) = self.local_config()? else { return Ok(()) };
         Box::pin(self.publish_shared_parameters(&config)).await?;
         let changed_secrets = self.changed_secrets()?;
-        if changed_secrets.is_none() && self.record.config.as_ref().map(digest) == Some(digest(&config)) {
+        let is_config_published = self.record.config.as_ref().map(digest) == Some(digest(&config));
+        if changed_secrets.is_none() && is_config_published {
             return Ok(());
         }
 
         self.lock().await?;
         if self.status == LockStatus::Unavailable {
+            // This identity may not create the bucket, and `lock` has warned that the state stays on this machine.
             return Ok(());
         }
+
         let mut encrypted = self.record.secrets.clone();
-        if let Some((encrypted, changed_secrets)) = encrypted.as_mut().zip(changed_secrets.as_ref()) {
+        if let Some(encrypted) = &mut encrypted
+            && let Some(changed_secrets) = &changed_secrets
+        {
             self.require_all_secrets()?;
-            encrypted.data = encrypt(changed_secrets, self.read_data_key(&encrypted.key_name).await?, rand::random());
+            let key = self.read_data_key(&encrypted.key_name).await?;
+            let nonce = rand::random();
+            encrypted.data = encrypt(changed_secrets, key, nonce);
         }
         self.write_state(Some(config), changed_secrets.as_ref(), encrypted).await
     }
@@ -47,7 +54,9 @@ impl RemoteState {
         Ok(Some(config))
     }
 
+    /// Returns the directory's secret files if they have changes to publish.
     fn changed_secrets(&self) -> Result<Option<StateFiles>, CommandError> {
+        // Secrets that this command has not fetched may be outdated, and must not overwrite those in AWS.
         if !self.has_current_secrets {
             return Ok(None);
         }
@@ -62,34 +71,37 @@ impl RemoteState {
         Ok(secrets::ensure_for_nodes(&self.target.dir, std::iter::empty(), true)?)
     }
 
+    /// Writes the record, and notes in the directory that it has this version. Of the plain `secret_files`, the record
+    /// gets only digests; `None` keeps the recorded ones.
     async fn write_state(
         &mut self,
         config: Option<ClusterConfig>,
-        files: Option<&StateFiles>,
-        shared: Option<EncryptedSecrets>,
+        secret_files: Option<&StateFiles>,
+        encrypted: Option<EncryptedSecrets>,
     ) -> Result<(), CommandError> {
         debug_assert!(self.status == LockStatus::Held, "the state is published only under the cluster's lock");
         self.write(|record| {
             record.config = config;
-            record.secrets = shared;
-            if let Some(files) = files {
+            record.secrets = encrypted;
+            if let Some(files) = secret_files {
                 record.secrets_digest = Some(digest(files));
                 record.undelivered_tokens = undelivered_tokens(files).as_ref().map(digest);
             }
         })
         .await?;
+
         self.mark_config_current()?;
-        if files.is_some() { self.mark_secrets_current() } else { Ok(()) }
+        if secret_files.is_some() { self.mark_secrets_current() } else { Ok(()) }
     }
 
     /// Keeps the copy in Parameter Store current until the cluster is migrated, so that 0.3.0 can still use it.
     async fn publish_shared_parameters(&mut self, config: &ClusterConfig) -> Result<(), CommandError> {
         let Some(seen) = &self.parameters else { return Ok(()) };
-        let before = seen.revision.clone();
-        let key = seen.key.clone();
-        let text = StateBundle::new(config, &self.target.dir, key.clone())?.to_json();
-        let next = ParameterRevision { revision: SharedStateStore::revision(&text), key };
-        if next.revision == before {
+        let seen_revision = seen.revision.clone();
+        let kms_key = seen.key.clone();
+        let text = StateBundle::new(config, &self.target.dir, kms_key.clone())?.to_json();
+        let next = ParameterRevision { revision: SharedStateStore::revision(&text), key: kms_key };
+        if next.revision == seen_revision {
             return Ok(());
         }
 
@@ -97,10 +109,15 @@ impl RemoteState {
         self.lock().await?;
         let store = self.parameter_store();
         let failed = |failure| self.call_error(&failure);
-        if store.current().await.map_err(failed)?.is_some_and(|current| current != before && current != next.revision) {
+        // Release 0.3.0 does not take the lock, so it may have written in the meantime.
+        let stored_revision = store.current().await.map_err(failed)?;
+        let has_foreign_change =
+            stored_revision.is_some_and(|stored| stored != seen_revision && stored != next.revision);
+        if has_foreign_change {
             let message = format!("an operator with kvctl 0.3.0 has changed {} at the same time", self.target.name);
             return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
         }
+
         store.write(&text, next.key.as_deref()).await.map_err(failed)?;
         save_json(&self.target.dir, REVISION_FILE, &next)?;
         self.parameters = Some(next);
@@ -137,14 +154,16 @@ impl RemoteState {
         }
 
         let files = FileSet::Secret.read(&self.target.dir)?;
-        let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, key, rand::random()) };
+        let nonce = rand::random();
+        let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, key, nonce) };
         self.write_state(self.local_config()?, Some(&files), Some(shared)).await?;
         self.data_key = Some(key);
         self.parameters = None;
 
         self.delete_unused_keys().await?;
         // Without the notice, 0.3.0 would conclude that sharing has stopped, and continue with its old tokens.
-        Box::pin(self.clear_shared_parameters(Some(MOVED_NOTICE))).await.map(Ok)
+        Box::pin(self.clear_shared_parameters(Some(MOVED_NOTICE))).await?;
+        Ok(Ok(()))
     }
 
     /// Shares the secrets in Parameter Store, or updates them there.
@@ -153,6 +172,8 @@ impl RemoteState {
             let message = format!("this machine has no specification of {}", self.target.name);
             return Err(CommandError::failed(message).hint("run this first: kvctl cluster up"));
         }
+
+        // `publish` writes to Parameter Store if the revision differs from the last seen one, as an empty one does.
         let seen = self.parameters.get_or_insert(ParameterRevision { revision: String::new(), key: None });
         seen.key = kms_key.or(seen.key.take());
         Box::pin(self.publish()).await
@@ -165,23 +186,30 @@ impl RemoteState {
             self.write(|record| record.secrets = None).await?;
             self.mark_config_current()?;
         }
-        if self.parameters.take().is_some() {
+
+        let is_in_parameter_store = self.parameters.take().is_some();
+        if is_in_parameter_store {
+            // The deletion of the parameters below needs the lock too.
             self.lock().await?;
         }
         self.delete_unused_keys().await?;
-        Box::pin(self.clear_shared_parameters(None)).await
+        let notice = None;
+        Box::pin(self.clear_shared_parameters(notice)).await
     }
 
     fn key_prefix(&self) -> String {
         format!("{}.shared/key.", self.target.name)
     }
 
+    /// Deletes the data keys that the record lists from Secrets Manager, except the one that encrypts the secrets now.
     async fn delete_unused_keys(&mut self) -> Result<(), CommandError> {
         let used = Vec::from_iter(self.record.secrets.as_ref().map(|shared| shared.key_name.clone()));
         if self.record.key_names == used {
             return Ok(());
         }
+
         self.lock().await?;
+        // The prefix limits the deletion to this cluster's keys, whatever names the record lists.
         let is_unused = |name: &&String| !used.contains(name) && name.starts_with(&self.key_prefix());
         for name in self.record.key_names.iter().filter(is_unused) {
             Box::pin(self.clients().delete_secret(name)).await.map_err(|failure| self.call_error(&failure))?;

@@ -103,31 +103,49 @@ impl RemoteState {
         let cached = CachedVersions::load(&self.target.dir)?;
         Box::pin(self.pull_config(&cached)).await?;
 
-        match (secrets, self.record.secrets.clone()) {
-            (SecretUse::None, _) | (SecretUse::IfCached, None) => return Ok(()),
-            (SecretUse::IfCached, _) if cached.secrets.is_none() => return Ok(()),
-            (_, Some(encrypted)) => match self.pull_encrypted(&encrypted, &cached).await {
-                // The data key could not be read. This early return keeps the partial secrets from being published.
-                Err(error) if secrets == SecretUse::Required && self.data_key.is_none() => {
-                    if self.read_tokens_parameter().await?.is_none() {
-                        return Err(error);
-                    }
-                    let reason = error.message();
-                    self.session.ui.warn(format!("warning: only the nodes' secrets are available: {reason}"));
-                    return Box::pin(self.pull_node_parameters(&cached)).await;
+        let wants_secrets = match secrets {
+            SecretUse::None => false,
+            SecretUse::IfCached => self.record.secrets.is_some() && cached.secrets.is_some(),
+            SecretUse::Required | SecretUse::All => true,
+        };
+        if !wants_secrets {
+            return Ok(());
+        }
+
+        if let Some(encrypted) = self.record.secrets.clone() {
+            if let Err(error) = self.pull_encrypted(&encrypted, &cached).await {
+                let is_key_unreadable = self.data_key.is_none();
+                if secrets == SecretUse::Required && is_key_unreadable {
+                    // The nodes have only some of the secrets. They are not marked current, so they are not published.
+                    return self.fall_back_to_node_parameters(error, &cached).await;
                 }
-                other => other?,
-            },
-            (_, None) => {
-                self.parameters = Box::pin(self.pull_shared_parameters(&cached)).await?;
-                if self.parameters.is_none() {
-                    Box::pin(self.pull_node_parameters(&cached)).await?;
-                }
+                return Err(error);
+            }
+        } else {
+            self.parameters = Box::pin(self.pull_shared_parameters(&cached)).await?;
+            if self.parameters.is_none() {
+                Box::pin(self.pull_node_parameters(&cached)).await?;
             }
         }
 
         self.has_current_secrets = true;
         if cached.secrets == self.record.secrets_digest { Ok(()) } else { self.mark_secrets_current() }
+    }
+
+    /// Fetches the nodes' secrets after the shared ones failed with `error`. Returns that error if the nodes have none.
+    async fn fall_back_to_node_parameters(
+        &self,
+        error: CommandError,
+        cached: &CachedVersions,
+    ) -> Result<(), CommandError> {
+        let nodes_have_secrets = self.read_tokens_parameter().await?.is_some();
+        if !nodes_have_secrets {
+            return Err(error);
+        }
+
+        let reason = error.message();
+        self.session.ui.warn(format!("warning: only the nodes' secrets are available: {reason}"));
+        Box::pin(self.pull_node_parameters(cached)).await
     }
 
     pub(super) fn mark_secrets_current(&self) -> Result<(), CommandError> {
@@ -167,8 +185,10 @@ impl RemoteState {
         if self.is_current(&local, cached) && bundle::is_complete(&local) {
             return Ok(());
         }
+
         let key = self.read_data_key(&shared.key_name).await?;
-        self.replace_secrets(&decrypt(&shared.data, key).ok_or_else(|| self.corrupt_error())?, cached)?;
+        let files = decrypt(&shared.data, key).ok_or_else(|| self.corrupt_error())?;
+        self.replace_secrets(&files, cached)?;
         self.mark_secrets_current()
     }
 
@@ -203,9 +223,14 @@ impl RemoteState {
         let Self { session, target, connected, .. } = self;
         let store = self.parameter_store();
         let seen = load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?;
-        let read = async { if seen.is_some() || store.exists().await? { store.read().await } else { Ok(None) } };
+        let was_fetched_before = seen.is_some();
+        let read = async {
+            let is_shared = was_fetched_before || store.exists().await?;
+            if is_shared { store.read().await } else { Ok(None) }
+        };
         let text = match read.await {
-            Err(failure) if failure.class == FailureClass::Denied && seen.is_none() => None,
+            // An operator who has never used the shared secrets need not have access to them.
+            Err(failure) if failure.class == FailureClass::Denied && !was_fetched_before => None,
             text => text.map_err(|failure| self.call_error(&failure))?,
         };
 
@@ -220,16 +245,18 @@ impl RemoteState {
 
         let current = ParameterRevision { revision: SharedStateStore::revision(&text), key };
         let is_seen = seen.is_some_and(|seen| seen.revision == current.revision);
-        if !is_seen || !bundle::is_complete(&FileSet::Secret.read(&target.dir)?) {
-            let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
-            let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
-            let (files, secrets) = bundle::split(files, &target.dir)?;
-            let config = ClusterConfig { network, existing, engine, endpoint, files };
-            cache::write_config(session, target, &connected.caller, &config)?;
-            self.replace_secrets(&secrets, cached)?;
-            save_json(&target.dir, REVISION_FILE, &current)?;
+        let is_up_to_date = is_seen && bundle::is_complete(&FileSet::Secret.read(&target.dir)?);
+        if is_up_to_date {
+            return Ok(Some(current));
         }
 
+        let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
+        let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
+        let (files, secrets) = bundle::split(files, &target.dir)?;
+        let config = ClusterConfig { network, existing, engine, endpoint, files };
+        cache::write_config(session, target, &connected.caller, &config)?;
+        self.replace_secrets(&secrets, cached)?;
+        save_json(&target.dir, REVISION_FILE, &current)?;
         Ok(Some(current))
     }
 
@@ -238,27 +265,34 @@ impl RemoteState {
         let target = &self.target;
         let is_recorded = self.record.secrets_digest.is_some();
         let local = FileSet::Secret.read(&target.dir)?;
-        // Without a record, only an unfinished delivery shows that the directory is ahead of the parameters.
-        let is_ahead = !is_recorded && local.get(UNDELIVERED_FILE).is_some_and(|items| !items.is_empty());
-        if is_ahead {
+        // Changes that have not reached the nodes yet are newer than the parameters, and must not be overwritten.
+        // If the record has a digest of the secrets, that decides instead which side is newer.
+        let has_undelivered_changes = local.get(UNDELIVERED_FILE).is_some_and(|items| !items.is_empty());
+        if has_undelivered_changes && !is_recorded {
             return Ok(());
         }
 
         if self.is_current(&local, cached) && local.contains_key(CA_FILE) {
+            // Release 0.3.0 may have changed the tokens without updating the record.
             return self.pull_tokens(local, cached).await;
         }
 
         let Some(fetched) = self.read_node_parameters().await? else {
-            return if is_recorded && !local.is_empty() { Err(self.outdated_secrets_error()) } else { Ok(()) };
+            let has_outdated_secrets = is_recorded && !local.is_empty();
+            return if has_outdated_secrets { Err(self.outdated_secrets_error()) } else { Ok(()) };
         };
 
         state_dir::copy_legacy_secrets(&target.state_entry)?;
         let mut files = FileSet::Secret.read(&target.dir)?;
-        if files.get(CA_FILE).zip(fetched.get(CA_FILE)).is_some_and(|(own, other)| own.trim() != other.trim()) {
+        if let Some(local_ca) = files.get(CA_FILE)
+            && let Some(nodes_ca) = fetched.get(CA_FILE)
+            && local_ca.trim() != nodes_ca.trim()
+        {
             return Err(self.outdated_secrets_error());
         }
 
-        if target.pinned.is_none() && self.record.config.is_none() {
+        let is_location_unrecorded = target.pinned.is_none() && self.record.config.is_none();
+        if is_location_unrecorded {
             // Claim the directory, so that a cluster of the same name in another region does not get these secrets.
             let account = self.store.account.clone();
             let region = target.network.region().to_owned();
@@ -266,7 +300,8 @@ impl RemoteState {
         }
 
         files.extend(fetched);
-        self.take_over_delivery(&mut files, local.is_empty())?;
+        let is_new_directory = local.is_empty();
+        self.take_over_delivery(&mut files, is_new_directory)?;
         self.replace_secrets(&files, cached)
     }
 
@@ -277,6 +312,7 @@ impl RemoteState {
 
     /// Fetches a token list that was changed without the record, as 0.3.0 does.
     async fn pull_tokens(&self, mut files: StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
+        // A local list that has not reached every node yet is the newer one.
         if bundle::undelivered_tokens(&files).is_some() {
             return Ok(());
         }
@@ -286,20 +322,25 @@ impl RemoteState {
         }
 
         // The first read may have missed a recent write.
-        clock::sleep(REREAD_DELAY.div_f64(self.session.settings.aws.haste)).await;
-        files.extend(self.read_tokens_parameter().await?.map(|list| (TOKENS.to_owned(), list)));
+        let test_speedup = self.session.settings.aws.haste;
+        clock::sleep(REREAD_DELAY.div_f64(test_speedup)).await;
+        if let Some(list) = self.read_tokens_parameter().await? {
+            files.insert(TOKENS.to_owned(), list);
+        }
         self.replace_secrets(&files, cached)
     }
 
-    /// Takes over another machine's unfinished change of tokens. If the parameter does not have it yet, only that
-    /// machine does. Then only a new directory continues, because that machine may be lost.
+    /// Marks the token list in `files` as undelivered, if another machine has not finished sending it to the nodes.
     fn take_over_delivery(&self, files: &mut StateFiles, is_new_directory: bool) -> Result<(), CommandError> {
-        let Some(pending) = &self.record.undelivered_tokens else { return Ok(()) };
+        let Some(pending_digest) = &self.record.undelivered_tokens else { return Ok(()) };
+        // Shared secrets include the pending list and its mark, so any machine that can read them can finish.
         if self.record.secrets.is_some() {
             return Ok(());
         }
 
-        if files.get(TOKENS).is_none_or(|list| digest(&list.trim()) != *pending) {
+        let has_pending_list = files.get(TOKENS).is_some_and(|list| digest(&list.trim()) == *pending_digest);
+        if !has_pending_list {
+            // Only the other machine has the list. A new directory discards it, because that machine may be lost.
             let message = format!("another machine has an unfinished change of tokens for {}", self.target.name);
             if !is_new_directory {
                 return Err(CommandError::new(Exit::Refused, message)
@@ -308,6 +349,7 @@ impl RemoteState {
             }
             self.session.ui.warn(format!("warning: {message}, which is discarded; check: kvctl token list"));
         }
+
         files.entry(UNDELIVERED_FILE.to_owned()).or_default().extend([TOKENS, "\n"]);
         Ok(())
     }
@@ -317,13 +359,18 @@ impl RemoteState {
         let saved = cache::saved_target(&self.session, &self.target)?;
         let AwsTarget { network, dir, .. } = saved.as_ref().unwrap_or(&self.target);
         let mut files = StateFiles::new();
-        for role in secret_paths(network) {
-            let value = self.clients().read_parameter(&network.parameter(&role)).await;
-            let path = material::secret_file(dir, &role).unwrap_or_default();
-            match (value.map_err(|failure| self.call_error(&failure))?, path.strip_prefix(dir.root())) {
-                (Some(value), Ok(name)) => drop(files.insert(name.display().to_string(), value.expose().to_owned())),
-                _ if COMMON_PARAMETERS.contains(&role.as_str()) => return Ok(None),
-                _ => {}
+        for secret in secret_paths(network) {
+            let value = self.clients().read_parameter(&network.parameter(&secret)).await;
+            let value = value.map_err(|failure| self.call_error(&failure))?;
+            let path = material::secret_file(dir, &secret).unwrap_or_default();
+            let is_in_every_cluster = COMMON_PARAMETERS.contains(&secret.as_str());
+
+            if let Some(value) = value
+                && let Ok(file_name) = path.strip_prefix(dir.root())
+            {
+                files.insert(file_name.display().to_string(), value.expose().to_owned());
+            } else if is_in_every_cluster {
+                return Ok(None);
             }
         }
         Ok(Some(files))

@@ -172,9 +172,12 @@ impl RemoteState {
             .contended())
     }
 
+    /// Explains a rejected write: the record is missing, the lock was lost, or another operator has changed the record.
     pub(super) fn conflict_error(&self) -> CommandError {
         if self.is_missing {
-            let exit = if self.status == LockStatus::NotHeld { Exit::Refused } else { Exit::Partial };
+            // A command takes the lock before its first change.
+            let is_cluster_unchanged = self.status == LockStatus::NotHeld;
+            let exit = if is_cluster_unchanged { Exit::Refused } else { Exit::Partial };
             return CommandError::new(exit, format!("S3 does not find {}", self.store.url())).hint(
                 "a new bucket can take 15 minutes to settle; unless the cluster was deleted, run the command again",
             );
@@ -190,20 +193,24 @@ impl RemoteState {
     }
 
     /// Takes the lock, or renews it if half of its lifetime has passed, as after a long prompt or a suspend.
+    /// If this identity may not create the bucket, the lock is `Unavailable` and the command continues without it.
     pub(super) async fn lock(&mut self) -> Result<(), CommandError> {
         let is_fresh = |lock: &StateLock| lock.expires_at > clock::wall_seconds() + LOCK_LIFETIME.as_secs() / 2;
         match self.status {
             LockStatus::Unavailable => return Ok(()),
             LockStatus::Held if self.record.lock.as_ref().is_some_and(is_fresh) => return Ok(()),
-            LockStatus::Held | LockStatus::Lost => return self.write(|_| ()).await,
+            LockStatus::Held | LockStatus::Lost => return self.renew_lock().await,
             LockStatus::NotHeld => {}
         }
 
-        if self.etag.is_none() && !Box::pin(self.create_bucket()).await? {
+        let has_record = self.etag.is_some();
+        let can_store_lock = has_record || Box::pin(self.create_bucket()).await?;
+        if !can_store_lock {
             self.status = LockStatus::Unavailable;
             return Ok(());
         }
 
+        // The owner id includes this random number. Reusing the number of a killed command takes over its lock.
         if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
             save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
         }
@@ -226,7 +233,8 @@ impl RemoteState {
         clock::sleep(BUCKET_RETRY_DELAY.div_f64(self.session.settings.aws.haste)).await;
     }
 
-    /// Returns false if this identity may not set up the bucket.
+    /// Sets up the bucket of the record. Returns false if this identity may not, so that the command runs without a
+    /// record. That is an error for a cluster with deletion protection, which is stored in the record.
     async fn create_bucket(&mut self) -> Result<bool, CommandError> {
         let reason = match self.store.ensure_bucket(self.clients(), async || self.pause().await).await {
             Ok(()) => {
@@ -246,6 +254,11 @@ impl RemoteState {
         }
         self.session.ui.warn(format!("warning: the cluster is not locked, and its state stays here: {reason}"));
         Ok(false)
+    }
+
+    /// Extends the lock's expiry, and changes nothing else. It fails if the lock was lost.
+    pub(super) async fn renew_lock(&mut self) -> Result<(), CommandError> {
+        self.write(|_| ()).await
     }
 
     /// Changes the record and renews the lock in it.
@@ -272,6 +285,7 @@ impl RemoteState {
                 return Ok(());
             }
 
+            // S3 rejected the conditional write. A new bucket may fail to find the record for some minutes.
             let (current, etag) = self.read().await?;
             is_missing = etag.is_none();
             if is_missing {
@@ -279,14 +293,17 @@ impl RemoteState {
                 continue;
             }
 
-            // If the changed record has this directory's lock, the conflict was an own write whose response was lost.
             let owner = self.owner()?;
-            if etag != self.etag && current.lock.as_ref().is_none_or(|lock| lock.owner != owner) {
+            let has_own_lock = current.lock.as_ref().is_some_and(|lock| lock.owner == owner);
+            let is_changed_by_other_operator = etag != self.etag && !has_own_lock;
+            if is_changed_by_other_operator {
                 if self.status == LockStatus::NotHeld {
                     self.refuse_locked(&current)?;
                 }
                 break;
             }
+
+            // Any change came from a write of this directory whose response was lost, so it is safe to overwrite.
             self.etag = etag;
         }
 
@@ -299,14 +316,20 @@ impl RemoteState {
 
     /// Releases the lock. A failure is only a warning, because the lock expires.
     pub(super) async fn unlock(&mut self) {
-        match self.write(|record| record.lock = None).await {
-            Err(error) if self.status == LockStatus::Held => self.session.ui.warn(format!(
+        let released = self.write(|record| record.lock = None).await;
+        if let Err(error) = released
+            && self.status == LockStatus::Held
+        {
+            self.session.ui.warn(format!(
                 "warning: the cluster stays locked for other operators for up to {} s: {}",
                 LOCK_LIFETIME.as_secs(),
                 error.message()
-            )),
-            // A claim that stays is harmless: the next command uses it again.
-            _ => drop(embedded::remove(&self.target.dir.root().join(CLAIM_FILE))),
+            ));
+            return;
         }
+
+        // The lock is released or lost, so the file that identifies its owner can go. The next command reuses a
+        // file that could not be deleted.
+        drop(embedded::remove(&self.target.dir.root().join(CLAIM_FILE)));
     }
 }

@@ -18,10 +18,10 @@ pub(crate) async fn with_ring_lock<T>(
     change: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
     let request = &ClusterRequest::recorded(cluster);
-    // 0.3.0 shared the specification only together with the secrets.
-    let is_bundled = cache::is_in_parameter_store(&resolve(session, request)?.dir);
-    let secrets = if is_bundled { SecretUse::Required } else { SecretUse::IfCached };
-    let target = Box::pin(resolve_current(session, request, secrets)).await?;
+    // A ring change needs the current specification. Release 0.3.0 shared that only together with the secrets.
+    let is_spec_stored_with_secrets = cache::is_in_parameter_store(&resolve(session, request)?.dir);
+    let secrets_to_refresh = if is_spec_stored_with_secrets { SecretUse::Required } else { SecretUse::IfCached };
+    let target = Box::pin(resolve_current(session, request, secrets_to_refresh)).await?;
 
     let locked = async |command: AwsCommand<'_>| {
         // Ctrl-C is the usual way to stop waiting for a rebalance, so it must release the lock.
@@ -34,6 +34,8 @@ pub(crate) async fn with_ring_lock<T>(
             done = change => done,
         }
     };
-    let secrets = if is_bundled { SecretUse::Required } else { SecretUse::None };
+
+    // The change modifies no secret, so the transaction need not fetch the cached ones again.
+    let secrets = if is_spec_stored_with_secrets { SecretUse::Required } else { SecretUse::None };
     Box::pin(in_transaction(session, &target, secrets, locked)).await
 }

@@ -56,7 +56,9 @@ async fn share(remote: &mut RemoteState, kms_key: Option<String>) -> Result<Stri
     }
     let what = format!("This gives the CA key and the admin token to anyone who can read the secrets {name}.shared/*");
     remote.session.ui.confirm(&what, &name)?;
+
     match remote.share(kms_key.clone()).await? {
+        // Without access to Secrets Manager, Parameter Store is used, unless the record already holds the secrets.
         Err(failure) if failure.class == FailureClass::Denied && remote.record.secrets.is_none() => {
             return Box::pin(share_in_parameter_store(remote, kms_key, &failure)).await;
         }
@@ -95,6 +97,7 @@ async fn share_in_parameter_store(
 /// Replaces the directory's content, even if it seems current, and selects the cluster's context.
 async fn fetch(remote: &mut RemoteState) -> Result<String, CommandError> {
     if remote.record.secrets.is_some() {
+        // Without the cached digests, `pull` treats the directory as outdated.
         CachedVersions::update(&remote.target.dir, |cached| (cached.config, cached.secrets) = (None, None))?;
     }
     remote.pull(SecretUse::All).await?;
@@ -110,6 +113,8 @@ async fn fetch(remote: &mut RemoteState) -> Result<String, CommandError> {
                 .hint("repairs work without that machine: kvctl cluster up"));
         }
     };
+
+    // Saving the state selects the cluster's context, which `pull` does not do.
     let engine = saved.pinned.as_ref().map(|place| place.engine).unwrap_or_default();
     saved.save_state_before_change(session, &connected.caller, engine)?;
     Ok(format!("This machine can operate {} now.\n  see it    kvctl cluster status", target.name))

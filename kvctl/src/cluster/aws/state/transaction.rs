@@ -64,7 +64,9 @@ pub(crate) async fn in_transaction<T>(
         result = &mut command => result,
         lost = Box::pin(renew_until_lost(session, &transaction.remote)) => {
             // Stop as after Ctrl-C, so that Terraform saves its state and no node stays drained.
-            if session.interruption.accept() {
+            let stops_gracefully = session.interruption.accept();
+            if stops_gracefully {
+                // The lost lock is reported, whatever the command returns.
                 drop((&mut command).await);
             }
             Err(lost)
@@ -75,6 +77,7 @@ pub(crate) async fn in_transaction<T>(
     drop(command);
     let mut remote = transaction.remote.lock().await;
     let published = match remote.status {
+        // A command that runs without a record in S3 may still have to update the copy in Parameter Store.
         LockStatus::Held | LockStatus::Unavailable => Box::pin(remote.publish()).await,
         LockStatus::NotHeld | LockStatus::Lost => Ok(()),
     };
@@ -115,16 +118,19 @@ async fn begin(remote: &mut RemoteState, secrets: SecretUse) -> Result<(), Comma
     Ok(())
 }
 
+/// Renews the cluster's lock periodically while it is held. Returns only when the lock is lost.
 async fn renew_until_lost(session: &Session, shared: &Mutex<RemoteState>) -> CommandError {
+    let test_speedup = session.settings.aws.haste;
     loop {
-        clock::sleep(RENEWAL_INTERVAL.div_f64(session.settings.aws.haste)).await;
+        clock::sleep(RENEWAL_INTERVAL.div_f64(test_speedup)).await;
         let mut remote = shared.lock().await;
-        // An empty write renews the lock. A failed renewal matters only once the lock has expired.
-        if remote.status == LockStatus::Held
-            && remote.write(|_| ()).await.is_err()
-            && remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= clock::wall_seconds())
-        {
-            remote.status = LockStatus::Lost;
+        if remote.status == LockStatus::Held {
+            let renewal = remote.renew_lock().await;
+            // A failed renewal is retried until the lock has expired.
+            let has_expired = remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= clock::wall_seconds());
+            if renewal.is_err() && has_expired {
+                remote.status = LockStatus::Lost;
+            }
         }
         if remote.status == LockStatus::Lost {
             return remote.conflict_error();
@@ -145,6 +151,7 @@ impl Transaction {
     pub(crate) async fn lock_secrets(&self) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;
         if let Some(encrypted) = remote.record.secrets.clone() {
+            // Publishing needs this key, so an unreadable one must fail the command before the secrets change.
             remote.read_data_key(&encrypted.key_name).await?;
         }
         if !remote.has_current_secrets {
@@ -168,11 +175,16 @@ impl Transaction {
     /// Records the binary of an `up` and publishes any changes. With `shares`, the secrets are shared from now on.
     pub(crate) async fn record_up(&self, connected: &AwsConnection, shares: bool) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;
-        binaries::record_binary(&remote.target, Some(&connected.binary.1))?;
+        let binary_digest = &connected.binary.1;
+        binaries::record_binary(&remote.target, Some(binary_digest))?;
         binaries::record_job_programs(&remote.target, connected.job_digests())?;
+
+        // Sharing by default is skipped if permissions are missing. With `share_secrets: true`, that is an error.
         let is_required = remote.target.network.draft().share_secrets == Some(true);
-        if shares && (is_required || remote.status != LockStatus::Unavailable) {
-            let shared = Box::pin(remote.share(None)).await?;
+        let can_write_record = remote.status != LockStatus::Unavailable;
+        if shares && (is_required || can_write_record) {
+            let kms_key = None;
+            let shared = Box::pin(remote.share(kms_key)).await?;
             match shared {
                 Err(failure) if failure.class == FailureClass::Denied && !is_required => {
                     let action = &failure.action;
@@ -188,15 +200,17 @@ impl Transaction {
         Box::pin(remote.publish()).await
     }
 
-    /// Takes the lock for the last steps of `down`, unless the cluster has no record. Without resources to delete, `down`
-    /// has neither locked nor asked yet.
+    /// Takes the lock for the last steps of `down`, unless the cluster has no record.
     pub(crate) async fn lock_for_cleanup(&self, delete_data: bool) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;
-        // The secrets may be all that is left of a lost cluster.
-        if delete_data && remote.status == LockStatus::NotHeld && remote.record.secrets.is_some() {
+        // If `down` found no resources to delete, it has neither asked for confirmation nor taken the lock.
+        let is_unconfirmed = remote.status == LockStatus::NotHeld;
+        let deletes_secrets = delete_data && remote.record.secrets.is_some();
+        if deletes_secrets && is_unconfirmed {
             let name = remote.target.name.as_str();
             remote.session.ui.confirm(&format!("This deletes the CA and the tokens of {name}"), name)?;
         }
+
         let has_record = remote.record.serial > 0;
         if has_record {
             Box::pin(remote.lock()).await?;
@@ -206,12 +220,16 @@ impl Transaction {
 
     /// Deletes the cluster's state in AWS, then its directory and its context.
     pub(crate) async fn delete_state(&self) -> Result<(), CommandError> {
-        self.lock_for_cleanup(true).await?;
+        let delete_data = true;
+        self.lock_for_cleanup(delete_data).await?;
+
         let mut remote = self.remote.lock().await;
         Box::pin(remote.stop_sharing()).await?;
         if remote.has_bucket {
             Box::pin(remote.store.delete(remote.clients())).await.map_err(|failure| remote.call_error(&failure))?;
         }
+
+        // The lock was deleted with the record, so the transaction must neither publish nor unlock at its end.
         remote.status = LockStatus::NotHeld;
         remote.target.delete_local_state(&remote.session)
     }

@@ -54,18 +54,22 @@ async fn assess_with_clients(clients: &NodeClients, target: &AwsTarget) -> Resul
 /// Advises a rolling restart of failed nodes. In AWS, `cluster up` does not start the daemon on a running instance.
 fn advise_restarts(health: &mut HealthDocument) {
     for condition in &mut health.conditions {
-        let kinds = [ConditionKind::NodeDown, ConditionKind::NodeUnreachable, ConditionKind::StoreFailing];
-        if kinds.contains(&condition.kind)
+        let is_node_failure = matches!(
+            condition.kind,
+            ConditionKind::NodeDown | ConditionKind::NodeUnreachable | ConditionKind::StoreFailing
+        );
+        if is_node_failure
             && let Some(node) = &condition.node
             && !condition.advice.commands.is_empty()
         {
+            // Advice is printed as "action: command", so the command completes this sentence.
             condition.advice.action.push_str("; if its instance is stopped or gone: kvctl cluster up; otherwise");
             condition.advice.commands = vec![format!("kvctl rolling-restart --node {node}")];
         }
     }
 }
 
-/// The checks of `kvctl doctor` for one cluster. A cluster that is down and has its data has none.
+/// The checks of `kvctl doctor` for one cluster. There are none for a cluster that was taken down with its data kept.
 pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck) -> Vec<DoctorCheck> {
     let target = match resolve(session, &ClusterRequest::recorded(name)) {
         Ok(target) => target,
@@ -74,6 +78,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
 
     let (mut checks, health) = match Box::pin(check_nodes(session, &target, check_data)).await {
         Ok(Some(from_nodes)) => from_nodes,
+        // The cluster has no instance or its nodes cannot be asked, so the resources in AWS are graded instead.
         not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
             Ok(Some(check)) => (vec![check], None),
             Ok(None) => return Vec::new(),
@@ -82,9 +87,10 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
     };
     checks.extend(token_expiry::doctor_checks(&target.dir));
 
-    // Without a record, the nodes cannot know that a backup is due.
+    // Nodes that know of no backup cannot tell that one is overdue, so a check of the bucket replaces theirs.
+    let nodes_report_backup = health.as_ref().and_then(HealthDocument::last_backup).is_some();
     if target.network.has_backups()
-        && health.as_ref().and_then(HealthDocument::last_backup).is_none()
+        && !nodes_report_backup
         && let Some(location) = &target.pinned
     {
         let newest = Box::pin(backups::find_newest(session, &target, &location.account)).await;
@@ -116,15 +122,27 @@ async fn check_resources(
 ) -> Result<Option<DoctorCheck>, CommandError> {
     let connected = target.connect_without_binary(session).await?;
     let observed = observe::read_resources(target, &connected, CommandStage::Untouched).await?;
-    let estimate = ServiceEstimate::of(&target.network, &observed);
-    let found = match estimate.level {
-        _ if lost_data::is_lost(target, &observed)? => format!("the data is lost: {}", lost_data::EVIDENCE),
-        _ if is_absent(&observed) => return Ok(None),
-        ServiceLevel::Down if observed.unseen.is_empty() => format!("UNAVAILABLE: {}", estimate.evidence),
-        ServiceLevel::Reduced if observed.unseen.is_empty() => format!("DEGRADED: {}", estimate.evidence),
-        _ => return Ok(Some(unknown_health(&nodes_error.unwrap_or_else(|| CommandError::failed("none was found"))))),
+    let failed_check = |found: String| {
+        DoctorCheck::new("health", CheckGrade::Fail, found).with_fix("see what is missing: kvctl cluster status")
     };
-    Ok(Some(DoctorCheck::new("health", CheckGrade::Fail, found).with_fix("see what is missing: kvctl cluster status")))
+    if lost_data::is_lost(target, &observed)? {
+        return Ok(Some(failed_check(format!("the data is lost: {}", lost_data::EVIDENCE))));
+    }
+    if is_absent(&observed) {
+        return Ok(None);
+    }
+
+    let estimate = ServiceEstimate::of(&target.network, &observed);
+    let has_read_all_resources = observed.unseen.is_empty();
+    let check = match estimate.level {
+        ServiceLevel::Down if has_read_all_resources => failed_check(format!("UNAVAILABLE: {}", estimate.evidence)),
+        ServiceLevel::Reduced if has_read_all_resources => failed_check(format!("DEGRADED: {}", estimate.evidence)),
+        _ => {
+            let why_nodes_not_asked = nodes_error.unwrap_or_else(|| CommandError::failed("none was found"));
+            unknown_health(&why_nodes_not_asked)
+        }
+    };
+    Ok(Some(check))
 }
 
 fn unknown_health(error: &CommandError) -> DoctorCheck {

@@ -92,12 +92,15 @@ impl AwsVerdict {
         if self.exit == Exit::Ok { worse } else { Self { exit: self.exit, ..worse } }
     }
 
+    /// Returns the worse of this verdict on the resources and the nodes' own verdict.
     fn with_nodes(self, nodes: &ClusterAssessment) -> Self {
+        let are_resources_healthy = self.exit == Exit::Ok;
         match nodes.evaluation.verdict {
             StatusVerdict::Unavailable => {
-                self.worsened_to(Self { exit: status::verdict_exit_code(nodes), ..Self::UNAVAILABLE })
+                let unavailable = Self { exit: status::verdict_exit_code(nodes), ..Self::UNAVAILABLE };
+                self.worsened_to(unavailable)
             }
-            StatusVerdict::Degraded if self.exit == Exit::Ok => Self::DEGRADED,
+            StatusVerdict::Degraded if are_resources_healthy => Self::DEGRADED,
             _ => self,
         }
     }
@@ -136,10 +139,12 @@ impl AwsStatus {
         }
         self.reasons.extend(expiries);
 
+        // The reasons about the service go before those about the resources.
+        let has_read_all_resources = observed.unseen.is_empty();
         if let Some(nodes) = &self.nodes {
             self.verdict = self.verdict.with_nodes(nodes);
             self.reasons.splice(..0, nodes.evaluation.reasons.clone());
-        } else if observed.unseen.is_empty() {
+        } else if has_read_all_resources {
             let estimate = ServiceEstimate::of(&target.network, observed);
             self.verdict = self.verdict.with_estimate(estimate.level);
             if estimate.level != ServiceLevel::Full {
@@ -166,6 +171,8 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
     let mut observation = observe::plan(target, &connected, CommandStage::Untouched).await?;
+
+    // Alarms that only later releases create are no fault either, so the plan is computed again without them.
     let observed_specs = observation.observed.found.iter().map(|found| &found.spec);
     infra::desired::accept_earlier_alarms(&mut connected.desired, observed_specs);
     observation.plan = observe::plan_as_current_manager(&connected.desired, &observation.observed);
@@ -212,14 +219,18 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     Ok(status.verdict.exit)
 }
 
-/// The verdict does not depend on the endpoint, so a failed read only costs a note.
+/// Returns the load balancer's URL. A failed read is only a note, because the verdict does not depend on it.
 async fn find_endpoint(
     session: &Session,
     target: &AwsTarget,
     connected: &AwsConnection,
     observed: &ObservedCluster,
 ) -> Option<String> {
-    observed.of(Kind::LoadBalancer).next()?;
+    let has_load_balancer = observed.of(Kind::LoadBalancer).next().is_some();
+    if !has_load_balancer {
+        return None;
+    }
+
     connected.endpoint(target, CommandStage::Untouched).await.unwrap_or_else(|error| {
         session.ui.note(format!("the endpoint is not known: {}", error.message()));
         None
@@ -229,12 +240,14 @@ async fn find_endpoint(
 /// Describes expiring certificates with their advice, if no node's health document does.
 fn unreported_expiries(target: &AwsTarget, nodes: Option<&ClusterAssessment>) -> Vec<String> {
     if let Some(nodes) = nodes {
+        // The assessment already lists the expiries. It holds their advice separately only if no node responded.
         return nodes.expiry_advice.iter().cloned().collect();
     }
+
     let conditions = certificates::conditions(&target.dir, &CertificatePlan::of_network(&target.network));
-    let warnings = conditions.iter().filter(|condition| condition.severity == Severity::Warning);
-    let advice = warnings.clone().next().map(|condition| certificates::format_advice(&condition.advice));
-    warnings.map(|condition| condition.summary.clone()).chain(advice).collect()
+    let warnings: Vec<_> = conditions.iter().filter(|condition| condition.severity == Severity::Warning).collect();
+    let advice = warnings.first().map(|condition| certificates::format_advice(&condition.advice));
+    warnings.iter().map(|condition| condition.summary.clone()).chain(advice).collect()
 }
 
 /// Prints the text below the headline.
@@ -285,7 +298,8 @@ fn print_kinds(session: &Session, rows: &[ResourceKindRow]) -> Result<(), Comman
     session.ui.advise(draw_table(["kind", "there", "differs", "not ready"], &cells))
 }
 
-/// Names the resources that are not ready. The rows have their ids, which may be ARNs wider than a screen.
+/// Returns a line for each kind with resources that are not ready. Their ids are replaced by the names from the plan,
+/// because an id may be an ARN that is wider than the screen.
 fn waiting_lines(rows: &[ResourceKindRow], plan: &Plan) -> Vec<String> {
     let line = |row: &ResourceKindRow| {
         let mut text = format!("{}: {}", row.kind, row.not_ready.join(", "));

@@ -65,7 +65,8 @@ impl ClusterIds {
         ids
     }
 
-    /// Returns a line for each kind that exists. They are indented, because scripts find the table's rows by kind.
+    /// Returns a line of ids for each kind that exists. `render_row` indents the lines, so that scripts do not mistake
+    /// them for rows of the resource table, which also begin with a kind.
     pub(super) fn lines(&self) -> Vec<String> {
         let groups: Vec<_> = self.security_groups.iter().map(|group| format!("{} {}", group.role, group.id)).collect();
         let instances: Vec<_> =

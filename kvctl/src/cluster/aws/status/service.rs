@@ -71,8 +71,11 @@ pub(crate) fn is_absent(observed: &ObservedCluster) -> bool {
 fn level_without(network: &Network, down: &[&AwsNode]) -> ServiceLevel {
     let replicas = usize::from(network.draft().replicas);
     let quorum = replicas / 2 + 1;
-    let zones: BTreeSet<&str> = down.iter().map(|node| node.zone.as_str()).collect();
-    let is_tolerated_zone_loss = zones.len() == 1 && !network.draft().accept_zone_outage;
+    let affected_zones: BTreeSet<&str> = down.iter().map(|node| node.zone.as_str()).collect();
+    // A layout must survive the loss of one zone, unless `accept_zone_outage` waives that rule.
+    let survives_zone_loss = !network.draft().accept_zone_outage;
+    let is_tolerated_zone_loss = affected_zones.len() == 1 && survives_zone_loss;
+
     if down.is_empty() {
         ServiceLevel::Full
     } else if network.nodes().len() - down.len() < quorum {

@@ -48,8 +48,8 @@ pub(crate) async fn run(
 ) -> Result<(), CommandError> {
     let cluster = DashboardBackend::new(name, EndpointTracker::new(session, context, REQUEST_TIMEOUT)?);
     let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)));
-    let bound = async { TcpListener::bind(desired).await.and_then(|listener| Ok((listener.local_addr()?, listener))) };
-    let (address, listener) = bound.await.map_err(|error| {
+    let bound = TcpListener::bind(desired).await.and_then(|listener| Ok((listener.local_addr()?, listener)));
+    let (address, listener) = bound.map_err(|error| {
         CommandError::failed(format!("cannot listen on {desired}")).because(&error).hint("choose another --port")
     })?;
 
