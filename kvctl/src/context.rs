@@ -109,11 +109,15 @@ impl Contexts {
                     .hint("move the file away; kvctl cluster up recreates the contexts of its clusters")
             })?,
         };
+
+        // If the selected context was deleted, a marker file holds its name.
         if contexts.current.is_none() {
             let name = read_bounded(&state_dir.join(DESELECTED_FILE), MAX_FILE_BYTES)?;
             contexts.deselected = name.map(|name| String::from_utf8_lossy(&name).into_owned());
         }
-        // Listing errors are ignored, because contexts do not depend on these directories.
+
+        // `others` are the clusters that have a state directory but no context. Errors in listing them are ignored,
+        // because the contexts work without these directories.
         let local = state::ClusterDir::all(state_dir).unwrap_or_default();
         let hosts = state::hosts::list_clusters(state_dir).unwrap_or_default();
         let names = local.iter().map(|dir| dir.cluster().to_string()).chain(hosts.iter().map(ToString::to_string));
@@ -130,7 +134,9 @@ impl Contexts {
         let bytes = serde_json::to_vec_pretty(self).expect("invariant: plain structs serialize");
         let marker = state_dir.join(DESELECTED_FILE);
         let deselected = if self.current.is_none() { self.deselected.as_deref() } else { None };
-        // The marker is written first and removed last, so that a crash never leaves neither it nor a selection.
+
+        // The marker file records that the selected context was deleted. It is written first and removed last, because
+        // after a crash that left no marker and no selection, commands would use the default cluster.
         if let Some(name) = deselected {
             certificates::write_private(&marker, name.as_bytes()).map_err(state::Error::from)?;
         }
@@ -147,7 +153,8 @@ impl Contexts {
     /// # Errors
     /// The context does not exist, or none is selected.
     pub fn find(&self, named: Option<&str>) -> Result<(&str, &ClusterContext), CommandError> {
-        let known: Vec<&str> = self.contexts.keys().chain(&self.others).map(String::as_str).collect();
+        let clusters_without_context = &self.others;
+        let known: Vec<&str> = self.contexts.keys().chain(clusters_without_context).map(String::as_str).collect();
         let add_creation_hints = |error: CommandError| {
             error.hint("create a cluster: kvctl cluster up").hint(
                 "or connect to an existing one: kvctl context add NAME --endpoint URL --ca-file FILE \
@@ -172,7 +179,7 @@ impl Contexts {
         let error = CommandError::usage(format!("there is no context {name}"));
         Err(match known[..] {
             [] => add_creation_hints(error),
-            _ if self.others.iter().any(|other| other == name) => error
+            _ if clusters_without_context.iter().any(|cluster| cluster == name) => error
                 .hint(format!("the cluster exists on this machine; to recreate its context: kvctl context use {name}")),
             _ => error.hint(format!("known contexts: {}", known.join(", "))),
         })
@@ -182,7 +189,8 @@ impl Contexts {
     pub fn remove(&mut self, name: &str) -> Option<ClusterContext> {
         if self.current.as_deref() == Some(name) {
             self.current = None;
-            // Without a selection, commands use the default cluster. So its own removal needs no marker.
+            // `deselected` keeps later commands from silently switching to the default cluster. There is no switch if
+            // the removed context is that of the default cluster.
             self.deselected = if name == DEFAULT_CLUSTER { None } else { Some(name.to_owned()) };
         }
         self.contexts.remove(name)

@@ -136,17 +136,20 @@ impl CommandError {
         if self.quiet {
             return String::new();
         }
-        let mut text = format!("error: {}", self.message.replace('\n', "\n       "));
-        let mut last = self.message.as_str();
+
+        // Further lines are aligned with the text after `error: `.
+        let indent = |text: &str| text.replace('\n', "\n       ");
+        let mut text = format!("error: {}", indent(&self.message));
+        let mut previous = self.message.as_str();
         for cause in self.causes.iter().filter(|cause| !cause.is_empty()) {
             // Some libraries repeat their source in their own text.
-            if !last.contains(cause.as_str()) {
-                let _infallible = write!(text, ": {}", cause.replace('\n', "\n       "));
+            if !previous.contains(cause.as_str()) {
+                let _infallible = write!(text, ": {}", indent(cause));
             }
-            last = cause;
+            previous = cause;
         }
         for hint in &self.hints {
-            let _infallible = write!(text, "\n       {}", hint.replace('\n', "\n       "));
+            let _infallible = write!(text, "\n       {}", indent(hint));
         }
         type_names::replace(&text)
     }
@@ -154,16 +157,15 @@ impl CommandError {
 
 impl From<kvclient::Error> for CommandError {
     fn from(error: kvclient::Error) -> Self {
+        const UNKNOWN_OUTCOME_HINT: &str =
+            "the operation may or may not have been applied; read the current state before you retry";
+
+        // A problem is the error document in a node's response. Other errors have no HTTP status.
         let Some(problem) = error.problem() else {
-            let exit =
-                if error.outcome() == kvnode_api::types::Outcome::Unknown { Exit::Undetermined } else { Exit::Error };
-            let hint = match exit {
-                Exit::Undetermined => {
-                    "the operation may or may not have been applied; read the current state before you retry"
-                }
-                _ => "nothing was changed; see: kvctl cluster status",
-            };
-            return Self::new(exit, error.to_string()).hint(hint);
+            if error.outcome() == kvnode_api::types::Outcome::Unknown {
+                return Self::new(Exit::Undetermined, error.to_string()).hint(UNKNOWN_OUTCOME_HINT);
+            }
+            return Self::new(Exit::Error, error.to_string()).hint("nothing was changed; see: kvctl cluster status");
         };
 
         let exit = match problem.status {
@@ -174,15 +176,13 @@ impl From<kvclient::Error> for CommandError {
         };
         let outcome = match problem.outcome {
             kvnode_api::types::Outcome::NotApplied => "the operation was not applied",
-            kvnode_api::types::Outcome::Unknown => {
-                "the operation may or may not have been applied; read the current state before you retry"
-            }
+            kvnode_api::types::Outcome::Unknown => UNKNOWN_OUTCOME_HINT,
         };
 
-        let command = Self::new(exit, error.to_string()).hint(outcome);
+        let converted = Self::new(exit, error.to_string()).hint(outcome);
         match &problem.hint {
-            Some(hint) => command.hint(hint.clone()),
-            None => command,
+            Some(hint) => converted.hint(hint.clone()),
+            None => converted,
         }
     }
 }

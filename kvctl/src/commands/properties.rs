@@ -75,18 +75,19 @@ impl<'a> CommandProperties<'a> {
                 tfstate::Command::List { .. } | tfstate::Command::Versions { .. } | tfstate::Command::Show { .. },
             ) => Self::through_api(Effect::Reads, ApiAccess::Keys),
             Command::Backup(args) if args.list => Self::without_cluster(Effect::Reads),
+            // Scheduling only sets up systemd units, so it needs no tunnel.
             Command::Backup(args) if args.schedule.is_some() => {
-                Self::through_api(Effect::Writes, ApiAccess::Keys).after(Preparation::None)
+                Self::through_api(Effect::Writes, ApiAccess::Keys).with_preparation(Preparation::None)
             }
             Command::Restore(_) => {
                 Self { may_work_offline: true, ..Self::through_api(Effect::Writes, ApiAccess::Keys) }
             }
             Command::Lock(_) | Command::Backup(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
             Command::Repair(_) | Command::Compact(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode),
-            Command::Top(_) => Self::through_api(Effect::Reads, ApiAccess::Nodes(None)).silent_if(true),
-            // In AWS the benchmark measures the load balancer.
+            Command::Top(_) => Self::through_api(Effect::Reads, ApiAccess::Nodes(None)).without_idle_notice(),
+            // The benchmark opens no SSM tunnels, because in AWS it measures the load balancer.
             Command::Bench(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode)
-                .after(Preparation::SshTunnels(ApiAccess::EachNode)),
+                .with_preparation(Preparation::SshTunnels(ApiAccess::EachNode)),
 
             Command::RollingRestart(_)
             | Command::Drill(
@@ -96,16 +97,15 @@ impl<'a> CommandProperties<'a> {
                 | drill::Command::Pause(_),
             ) => Self::from_state(Effect::Manages, ClusterArguments::default()),
             Command::Monitoring(_) => Self::from_state(Effect::Writes, ClusterArguments::default()),
-            Command::Logs(args) => {
-                Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref())).silent_if(args.follow)
-            }
+            Command::Logs(args) => Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref()))
+                .without_idle_notice_if(args.follow),
             Command::Inventory(args) => Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref())),
 
             Command::Doctor(_) => {
                 Self { connection_flags: ConnectionFlags::NeedEndpoint, ..Self::without_cluster(Effect::Reads) }
             }
             Command::Explain(_) | Command::Completions(_) | Command::Man(_) => Self::without_cluster(Effect::Reads),
-            Command::Complete(_) => Self::without_cluster(Effect::Reads).silent_if(true),
+            Command::Complete(_) => Self::without_cluster(Effect::Reads).without_idle_notice(),
             Command::Detach(_) | Command::Guard | Command::HelmHook(_) => Self::without_cluster(Effect::Writes),
         }
     }
@@ -168,7 +168,8 @@ impl<'a> CommandProperties<'a> {
             kv::Command::Get(_) | kv::Command::List(_) | kv::Command::Count(_) => {
                 Self::through_api(Effect::Reads, ApiAccess::Keys)
             }
-            kv::Command::Watch(_) => Self::through_api(Effect::Reads, ApiAccess::Keys).silent_if(true),
+            kv::Command::Watch(_) => Self::through_api(Effect::Reads, ApiAccess::Keys).without_idle_notice(),
+            // `Writes` includes local files, such as that of an export.
             kv::Command::Put(_)
             | kv::Command::Increment(_)
             | kv::Command::Renew(_)
@@ -188,14 +189,17 @@ impl<'a> CommandProperties<'a> {
             | node::Command::Undrain(_)
             | node::Command::Decommission(_)
             | node::Command::Replace(_) => Self::through_api(Effect::Manages, ApiAccess::AnyNode),
-            node::Command::Shell(_) => Self::from_state(Effect::Writes, ClusterArguments::default()).silent_if(true),
+            node::Command::Shell(_) => {
+                Self::from_state(Effect::Writes, ClusterArguments::default()).without_idle_notice()
+            }
         }
     }
 
     fn of_ring(command: &ring::Command) -> Self {
         let effect = match command {
             ring::Command::Show(_) | ring::Command::History(_) => Effect::Reads,
-            // The holder of the lock may be waiting for the very rebalance that these end.
+            // Unlike `Manages`, `Writes` does not wait for the cluster's lock. These commands must not, because the
+            // lock's holder may itself be waiting for the rebalance that they end.
             ring::Command::Abort(_) | ring::Command::ForceRecover(_) => Effect::Writes,
             ring::Command::Resume(_) => Effect::Manages,
         };
@@ -207,7 +211,7 @@ impl<'a> CommandProperties<'a> {
             token::Command::List => Effect::Reads,
             token::Command::Create(_) | token::Command::Rotate(_) | token::Command::Revoke(_) => Effect::Manages,
         };
-        Self::from_state(effect, ClusterArguments::default()).after(Preparation::RefreshCredentials)
+        Self::from_state(effect, ClusterArguments::default()).with_preparation(Preparation::RefreshCredentials)
     }
 
     fn of_certs(command: &certs::Command) -> Self {
@@ -218,7 +222,7 @@ impl<'a> CommandProperties<'a> {
             | certs::Command::RotateKeyring { .. }
             | certs::Command::Sync { .. } => Effect::Manages,
         };
-        Self::from_state(effect, ClusterArguments::default()).after(Preparation::RefreshCredentials)
+        Self::from_state(effect, ClusterArguments::default()).with_preparation(Preparation::RefreshCredentials)
     }
 
     fn of_context(command: &context::Command) -> Self {
@@ -240,34 +244,30 @@ impl<'a> CommandProperties<'a> {
     }
 
     pub(crate) fn of_terraform(command: &'a terraform::Command) -> Self {
-        let properties = match command {
-            terraform::Command::Vars(args) => Self::from_state(Effect::Writes, args.which.select(args.name.as_deref())),
-            terraform::Command::Bootstrap(args) => {
-                Self::from_state(Effect::Writes, args.which.select(args.name.as_deref()))
-            }
-            terraform::Command::Plan(args) => Self::from_state(Effect::Writes, args.which.select(args.name.as_deref())),
-            terraform::Command::Apply(args) => {
-                Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()).or_new())
-            }
+        let (effect, cluster) = match command {
+            // `Writes` covers any change that does not need the cluster's lock, including one to local files.
+            terraform::Command::Vars(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
+            terraform::Command::Bootstrap(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
+            terraform::Command::Plan(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
+            terraform::Command::Apply(args) => (Effect::Manages, args.which.select(args.name.as_deref()).or_new()),
             terraform::Command::Destroy(args) => {
                 let effect = manages_or_destroys(args.delete_data && !args.dry_run);
-                Self::from_state(effect, args.which.select(args.name.as_deref()))
+                (effect, args.which.select(args.name.as_deref()))
             }
-            terraform::Command::Unlock(args) => {
-                Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()))
-            }
+            terraform::Command::Unlock(args) => (Effect::Manages, args.which.select(args.name.as_deref())),
         };
-        properties.silent_if(true).with_end_event()
+        Self::from_state(effect, cluster).without_idle_notice().with_end_event()
     }
 
     pub(crate) fn of_verify(args: &'a verify::VerifyArgs) -> Self {
         let effect = if args.fix || args.undo.is_some() { Effect::Manages } else { Effect::Reads };
-        let properties = if args.all_groups || args.changes {
+        let checks_whole_account_or_plan = args.all_groups || args.changes;
+        let properties = if checks_whole_account_or_plan {
             Self::without_cluster(effect)
         } else {
             Self::from_state(effect, args.select())
         };
-        properties.silent_if(args.watch).with_end_event()
+        properties.without_idle_notice_if(args.watch).with_end_event()
     }
 
     fn of_dashboard(args: &'a dashboard::DashboardArgs) -> Self {
@@ -278,7 +278,7 @@ impl<'a> CommandProperties<'a> {
         } else {
             Self { cluster: Some(cluster), ..Self::through_api(Effect::Reads, ApiAccess::Nodes(name)) }
         };
-        properties.silent_if(true)
+        properties.without_idle_notice()
     }
 
     fn without_cluster(effect: Effect) -> Self {
@@ -296,7 +296,7 @@ impl<'a> CommandProperties<'a> {
     /// A command that calls the API of its context.
     fn through_api(effect: Effect, access: ApiAccess<'a>) -> Self {
         Self { cluster: Some(ClusterArguments::of_context()), ..Self::without_cluster(effect) }
-            .after(Preparation::Tunnels(access))
+            .with_preparation(Preparation::Tunnels(access))
     }
 
     /// A command that works from the cluster's state directory.
@@ -304,7 +304,7 @@ impl<'a> CommandProperties<'a> {
         Self { cluster: Some(cluster), connection_flags: ConnectionFlags::Ignored, ..Self::without_cluster(effect) }
     }
 
-    fn after(self, preparation: Preparation<'a>) -> Self {
+    fn with_preparation(self, preparation: Preparation<'a>) -> Self {
         Self { preparation, ..self }
     }
 
@@ -312,7 +312,11 @@ impl<'a> CommandProperties<'a> {
         Self { has_end_event: true, ..self }
     }
 
-    fn silent_if(self, may_be_silent: bool) -> Self {
+    fn without_idle_notice(self) -> Self {
+        Self { may_be_silent: true, ..self }
+    }
+
+    fn without_idle_notice_if(self, may_be_silent: bool) -> Self {
         Self { may_be_silent, ..self }
     }
 }

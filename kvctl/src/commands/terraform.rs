@@ -150,12 +150,15 @@ pub struct TerraformUnlockArgs {
 
 /// Runs `kvctl terraform`.
 pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
-    let (Command::Vars(TerraformVarsArgs { which, .. })
-    | Command::Bootstrap(TerraformBootstrapArgs { which, .. })
-    | Command::Plan(TerraformPlanArgs { which, .. })
-    | Command::Apply(TerraformApplyArgs { which, .. })
-    | Command::Destroy(TerraformDestroyArgs { which, .. })
-    | Command::Unlock(TerraformUnlockArgs { which, .. })) = command;
+    let common_flags = match command {
+        Command::Vars(args) => &args.which,
+        Command::Bootstrap(args) => &args.which,
+        Command::Plan(args) => &args.which,
+        Command::Apply(args) => &args.which,
+        Command::Destroy(args) => &args.which,
+        Command::Unlock(args) => &args.which,
+    };
+
     let step = match *command {
         Command::Vars(ref vars) => TerraformStep::Variables { kvnode: vars.kvnode.clone(), out: vars.out.clone() },
         Command::Bootstrap(TerraformBootstrapArgs { dry_run, .. }) => TerraformStep::Bootstrap { dry_run },
@@ -168,7 +171,7 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
         }
         Command::Unlock(ref unlock) => TerraformStep::Unlock { id: unlock.id.clone() },
     };
-    let options = TerraformOptions { terraform: which.terraform.clone(), step };
+    let options = TerraformOptions { terraform: common_flags.terraform.clone(), step };
     dispatch::terraform(session, target, &options).await
 }
 

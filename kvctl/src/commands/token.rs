@@ -234,7 +234,7 @@ fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
     if rows.iter().any(|row| row.expires_at.is_some() || row.rate.is_some() || row.pacing.is_some()) {
         let cells = |row: TokenRow| {
             let rate = row.rate.map_or_else(|| "unlimited".to_owned(), |rate| format!("{rate}/s"));
-            let rate = if row.pacing.is_some() { format!("{rate}, pacing off") } else { rate };
+            let rate = if row.pacing == Some("off") { format!("{rate}, pacing off") } else { rate };
             [row.name, row.role, keys(row.prefix), row.expires_at.unwrap_or_else(|| "never".to_owned()), rate]
         };
         let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();

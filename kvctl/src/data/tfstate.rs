@@ -83,12 +83,19 @@ impl StateDetails {
         let (header, compressed) = terraform::split_value(value)?;
         let bytes = terraform::state_length(value)?;
         let compressed_bytes = compressed?.len();
-        let limit = header.written.as_ref().map_or(MAX_VALUE_BYTES - HEADER_BYTES, |written| written.limit_bytes);
+
+        // A state has one size limit before compression and one after it. The nearer one is reported.
+        let default_limit = MAX_VALUE_BYTES - HEADER_BYTES;
+        let compressed_limit = header.written.as_ref().map_or(default_limit, |written| written.limit_bytes);
+        let compressed_percent = compressed_bytes * 100 / compressed_limit.max(1);
+        let uncompressed_percent = bytes * 100 / MAX_STATE_BYTES;
+
+        let start_of_state = decompress(value, SERIAL_WITHIN).ok()?;
         Some(Self {
-            serial: terraform::serial_of(&decompress(value, SERIAL_WITHIN).ok()?),
+            serial: terraform::serial_of(&start_of_state),
             bytes,
             compressed_bytes,
-            percent_of_limit: (compressed_bytes * 100 / limit.max(1)).max(bytes * 100 / MAX_STATE_BYTES),
+            percent_of_limit: compressed_percent.max(uncompressed_percent),
             written_at: header.written.as_ref().and_then(|written| times::moment(written.at_micros)),
             written_by: header.written.and_then(|written| written.who),
         })
@@ -166,6 +173,7 @@ pub(crate) async fn list(client: &Client, prefix: &[u8]) -> Result<Vec<StateSumm
         Ok::<_, Error>(StateSummary { name: name_from_key(&key), current, saved_versions: saved.len(), lock })
     });
     let mut states: Vec<_> = summaries.buffered(CONCURRENT_READS).try_collect().await?;
+    // A key with no state, lock or history has nothing to show. It may hold a value of another application.
     states.retain(|state| state.current.is_some() || state.lock.is_some() || state.saved_versions > 0);
     Ok(states)
 }
@@ -175,9 +183,12 @@ async fn numbered_versions(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Opt
     let list_saved = async || list_keys(client, key.to_vec()).await.map(|mut all| all.remove(key).unwrap_or_default());
     for _ in 0..MAX_READ_ATTEMPTS {
         let mut saved = list_saved().await.map_err(read_error)?;
-        let current = get(client, key).await.map_err(read_error)?.filter(|value| compressed_payload(value).is_some());
+        let value = get(client, key).await.map_err(read_error)?;
+        // A value without a payload holds no state, but at most a lock.
+        let current = value.filter(|value| compressed_payload(value).is_some());
+        let saved_afterwards = list_saved().await.map_err(read_error)?;
         // A write between the two listings would give the current value the wrong number.
-        if list_saved().await.map_err(read_error)?.last() != saved.last() {
+        if saved_afterwards.last() != saved.last() {
             continue;
         }
 
@@ -185,7 +196,8 @@ async fn numbered_versions(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Opt
         let Some(&newest) = saved.last() else { return Ok((saved, Some((1, current)))) };
         let newest_value =
             get(client, &terraform::version_key(key, newest)).await.map_err(read_error)?.unwrap_or_default();
-        // A write that failed half-way has already saved the current version.
+        // A write copies the current value to the history before it replaces it. If it failed in between, the newest
+        // saved version is the current one, and must not be listed twice.
         if compressed_payload(&newest_value) == compressed_payload(&current) {
             saved.pop();
             return Ok((saved, Some((newest, current))));
@@ -220,12 +232,16 @@ pub(crate) async fn list_versions(client: &Client, key: &[u8]) -> Result<Vec<Sta
 pub(crate) async fn read(client: &Client, key: &[u8], version: Option<u64>) -> Result<Vec<u8>, CommandError> {
     let name = name_from_key(key);
     let (saved, current) = numbered_versions(client, key).await?;
+    if current.is_none() && saved.is_empty() {
+        return Err(no_such_state(key));
+    }
+
     let value = match (version, current) {
-        (_, None) if saved.is_empty() => return Err(no_such_state(key)),
-        (Some(number), _) if saved.contains(&number) => {
-            get(client, &terraform::version_key(key, number)).await.map_err(read_error)?
+        (Some(wanted), _) if saved.contains(&wanted) => {
+            get(client, &terraform::version_key(key, wanted)).await.map_err(read_error)?
         }
-        (_, Some((number, value))) if version.is_none_or(|wanted| wanted == number) => Some(value),
+        (Some(wanted), Some((current_number, current_value))) if wanted == current_number => Some(current_value),
+        (None, Some((_, current_value))) => Some(current_value),
         _ => None,
     };
 
@@ -236,7 +252,7 @@ pub(crate) async fn read(client: &Client, key: &[u8], version: Option<u64>) -> R
     let missing = version.map_or("was deleted".to_owned(), |number| format!("has no version {number}"));
     let value = value.ok_or_else(|| failed(&missing))?;
 
-    // Reading past the end verifies the checksum.
+    // The extra byte lets the decoder reach the end of even the largest state, where it verifies the gzip checksum.
     match decompress(&value, MAX_STATE_BYTES + 1) {
         Ok(state) if state.len() <= MAX_STATE_BYTES => Ok(state),
         _ => Err(failed("is corrupt in this version")),

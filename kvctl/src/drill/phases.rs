@@ -90,14 +90,15 @@ fn compute_phase_stats(samples: &[RequestSample], from: Duration, to: Duration) 
     let mut last_success = from;
     let mut longest_stall = Duration::ZERO;
     for sample in samples {
+        let went_to_faulted_node = sample.hit;
         match &sample.failure {
             Some(kind) => {
-                let failed = if sample.hit { &mut phase.failed_at_hit } else { &mut phase.failed_elsewhere };
+                let failed = if went_to_faulted_node { &mut phase.failed_at_hit } else { &mut phase.failed_elsewhere };
                 *failed.entry(kind.clone()).or_default() += 1;
             }
             None => {
                 latencies.push(sample.took);
-                if !sample.hit {
+                if !went_to_faulted_node {
                     longest_stall = longest_stall.max(sample.at.saturating_sub(last_success));
                     last_success = sample.at;
                 }

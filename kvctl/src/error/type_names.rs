@@ -32,14 +32,15 @@ pub(super) fn replace(text: &str) -> String {
     })
 }
 
-/// Replaces each `phrase` and the identifier after it with `plain(identifier)`, unless that returns `None`.
-fn replace_word_after(text: &str, phrase: &str, plain: impl Fn(&str) -> Option<String>) -> String {
+/// Replaces each `phrase` and the identifier after it with `replacement_for(identifier)`, unless that returns `None`.
+fn replace_word_after(text: &str, phrase: &str, replacement_for: impl Fn(&str) -> Option<String>) -> String {
+    let is_identifier_char = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, ':' | '_');
     let mut pieces = text.split(phrase);
     let mut result = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let end = piece.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != ':' && letter != '_');
-        let (word, rest) = piece.split_at(end.unwrap_or(piece.len()));
-        result += &plain(word).unwrap_or_else(|| format!("{phrase}{word}"));
+        let word_end = piece.find(|letter| !is_identifier_char(letter)).unwrap_or(piece.len());
+        let (word, rest) = piece.split_at(word_end);
+        result += &replacement_for(word).unwrap_or_else(|| format!("{phrase}{word}"));
         result += rest;
     }
     result

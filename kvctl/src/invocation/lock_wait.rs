@@ -16,7 +16,8 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT_HINT: &str = "the lock was not free within --lock-timeout";
 
-/// Runs `command`. When the time is up, it runs once more and reports the lock as it does without the flag.
+/// Runs `command` once the cluster's lock is free. After the timeout it runs the command anyway, which then fails with
+/// its usual error for a held lock.
 pub(super) async fn run(
     session: &Session,
     cluster: Option<&Target>,
@@ -25,20 +26,21 @@ pub(super) async fn run(
     let (Some(cluster), Some(timeout)) = (cluster, session.settings.lock_timeout) else {
         return Box::pin(command())
             .await
-            .map_err(|error| add_hint(error, "to wait for the lock, add --lock-timeout 10m"));
+            .map_err(|error| hint_if_contended(error, "to wait for the lock, add --lock-timeout 10m"));
     };
 
     let began = clock::monotonic_now();
     let waited = || clock::monotonic_now().duration_since(began);
     let remaining = || timeout.saturating_sub(waited());
-    let pause = || clock::sleep((waited() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL).min(remaining()));
+    let pause = || clock::sleep(poll_interval(waited()).min(remaining()));
 
     let mut announced = None;
     loop {
         while let Some(holder) = dispatch::find_lock_holder(session, cluster).await {
             if remaining().is_zero() {
                 if holder.is_lease {
-                    // Most commands do not ask for the lease, and would run in the middle of the other operator's roll.
+                    // The holder has only the nodes' maintenance lease, which most commands do not check. They would
+                    // not fail by themselves, but run in the middle of the holder's rolling restart.
                     let error = CommandError::new(Exit::Refused, holder.description).hint("nothing was changed");
                     return Err(error.hint(TIMEOUT_HINT));
                 }
@@ -56,19 +58,26 @@ pub(super) async fn run(
             Ok(exit) => *exit,
             Err(error) => error.exit(),
         };
-        // A roll or a drill may notice the other command's work before its lock. A refusal has changed nothing.
+        // A rolling restart or a drill may refuse to start because of another command's effects, before it tries the
+        // lock. Such a refusal has changed nothing, so it is retried too.
         let is_contended = result.as_ref().is_err_and(CommandError::is_contended)
             || (exit == Exit::Refused && dispatch::find_lock_holder(session, cluster).await.is_some());
-        if !is_contended || remaining().is_zero() || session.interruption.is_requested() {
-            return result.map_err(|error| add_hint(error, TIMEOUT_HINT));
+        let should_retry = is_contended && !remaining().is_zero() && !session.interruption.is_requested();
+        if !should_retry {
+            return result.map_err(|error| hint_if_contended(error, TIMEOUT_HINT));
         }
 
-        // The attempt may have made the first Ctrl-C a mere request, which the wait does not check.
+        // The command may have switched Ctrl-C to a graceful stop, which this loop would not notice.
         session.interruption.end_at_once();
         pause().await;
     }
 }
 
-fn add_hint(error: CommandError, hint: &str) -> CommandError {
+/// Backs off to a tenth of the time that has been spent waiting.
+fn poll_interval(waited: Duration) -> Duration {
+    (waited / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
+}
+
+fn hint_if_contended(error: CommandError, hint: &str) -> CommandError {
     if error.is_contended() { error.hint(hint) } else { error }
 }

@@ -37,6 +37,7 @@ pub(crate) fn run_guard() -> ExitCode {
 
 fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
     match &cli.command {
+        // `detach` replaces this process with the daemon, and returns only on failure.
         Command::Detach(detach) => return Err(commands::detach(detach)),
         Command::Guard => return Ok(run_guard()),
         _ => check_global_options(&cli)?,
@@ -60,7 +61,8 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
     }
     let interruption = session.interruption.clone();
     signals::supervise(&start_runtime()?, &interruption, move || {
-        // Reading the specification from a pipe can block, so a signal must be able to end it.
+        // The target is selected in here, where a signal can end kvctl, because reading its specification from a pipe
+        // can block.
         let result = select_target(&mut session, &cli.command).and_then(|target| {
             run_until_aborted(&session, target.as_ref(), &cli.command)
                 .map_err(|error| complete_error(&session, target.as_ref(), error))
@@ -76,23 +78,24 @@ fn select_target(session: &mut Session, command: &Command) -> Result<Option<Targ
 fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     let interruption = &session.interruption;
     let properties = CommandProperties::of(command);
-    let shows_waits = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
+    let shows_idle_notice = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
     warn_of_unused_connection_flags(session, properties.connection_flags);
     let target_to_lock = if properties.effect.takes_lock() { target } else { None };
     let run = async || commands::run_on(session, target, command).await;
 
-    let mut cleanup = None;
+    let mut cleanup_guard = None;
     let result = start_runtime()?.block_on(async {
         let aborted = async {
             interruption.wait_for_drop().await;
-            // Dropping the command can take seconds, for example to stop a job.
-            cleanup = Some(interruption.postpone_abort());
+            // `select!` now drops the command, which can take seconds, for example to stop a job. The guard makes the
+            // signal thread wait for that before it ends the process.
+            cleanup_guard = Some(interruption.postpone_abort());
         };
         tokio::select! {
             biased;
             () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
             done = Box::pin(lock_wait::run(session, target_to_lock, run)) => done,
-            never = ui::idle_notice::show_when_idle(), if shows_waits => match never {},
+            never = ui::idle_notice::show_when_idle(), if shows_idle_notice => match never {},
             never = acknowledge_interruption(session), if session.settings.terminal => match never {},
         }
     });
@@ -117,8 +120,10 @@ fn warn_of_unused_connection_flags(session: &Session, usage: ConnectionFlags) {
         ConnectionFlags::Ignored => true,
         ConnectionFlags::NeedEndpoint => session.settings.reach.endpoints.is_empty(),
     };
-    let typed = session.settings.repeated.iter().filter(|(flag, _)| *flag != "state-dir");
-    let flags: Vec<String> = typed.map(|(flag, _)| format!("--{flag}")).collect();
+    // These are the flags that suggested commands repeat: the connection flags and `--state-dir`.
+    let typed_flags = &session.settings.repeated;
+    let connection_flags = typed_flags.iter().filter(|(flag, _)| *flag != "state-dir");
+    let flags: Vec<String> = connection_flags.map(|(flag, _)| format!("--{flag}")).collect();
     if are_unused && !flags.is_empty() {
         let flags = flags.join(" and ");
         session.ui.warn(format!("warning: this command uses the credentials in the state directory, not {flags}"));
@@ -142,7 +147,8 @@ fn report(error: &CommandError) -> Exit {
 
 /// Rejects the global options that this command would ignore or misread.
 fn check_global_options(cli: &Cli) -> Result<(), CommandError> {
-    if cli.global.output.is_of_reports() && !matches!(cli.command, Command::Verify(_)) {
+    let is_report_format = cli.global.output.is_of_reports();
+    if is_report_format && !matches!(cli.command, Command::Verify(_)) {
         return Err(CommandError::usage("only kvctl verify supports the formats sarif, junit and markdown")
             .hint("use -o table, -o json or -o jsonl"));
     }

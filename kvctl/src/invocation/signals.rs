@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::oneshot;
 
-use crate::data::job::signals::{self, SignalListeners};
+use crate::data::job::signals::{self, SIGNAL_EXIT_BASE, SignalListeners};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::interruption::Interruption;
@@ -67,10 +67,11 @@ pub(super) fn supervise(
     };
 
     match requests.last {
-        // A supervisor expects a process to die of the signal that it sent.
+        // A supervisor that sent SIGTERM or SIGHUP expects the process to die of that signal, so `defer` has it raised
+        // again just before kvctl exits. The exit code is the fallback if that fails.
         Some(StopRequest { signal, .. }) if exit == Exit::Interrupted && signal != Signal::SIGINT => {
             signals::defer(signal);
-            Ok(ExitCode::from(128 + signal as u8))
+            Ok(ExitCode::from(SIGNAL_EXIT_BASE + signal as u8))
         }
         _ => Ok(exit.into()),
     }
@@ -79,9 +80,12 @@ pub(super) fn supervise(
 /// Passes requests on to the command. Returns when kvctl must exit without waiting for it any longer.
 async fn stop(requests: &mut StopRequests, interruption: &Interruption) {
     requests.next().await;
+    // A command that can stop gracefully accepts the first signal, and is aborted only by the next one.
     while interruption.accept() {
         requests.next().await;
     }
+
+    // The command gets a moment to notice the abort, and more time if it is cleaning up. Another signal ends that time.
     interruption.abort();
     clock::sleep(NOTICE_TIMEOUT).await;
     if interruption.has_cleanup() {
@@ -89,6 +93,7 @@ async fn stop(requests: &mut StopRequests, interruption: &Interruption) {
     }
 }
 
+/// Tries to tell the user that kvctl exits although the command has not stopped. kvctl must exit even if this fails.
 fn report_abandoned(interruption: &Interruption) {
     if interruption.is_quiet() {
         return;
@@ -104,7 +109,7 @@ fn report_abandoned(interruption: &Interruption) {
         ui::print_error(&error);
         drop(printing);
     }));
-    let _late = printed.recv_timeout(MESSAGE_TIMEOUT);
+    let _closed_or_timed_out = printed.recv_timeout(MESSAGE_TIMEOUT);
 }
 
 #[derive(Clone, Copy)]

@@ -41,13 +41,18 @@ pub fn check<'a>(path: &Path, machines: impl IntoIterator<Item = (String, &'a Ma
     let bytes = std::fs::read(path).map_err(|source| Error::Unreadable { path: path.to_owned(), source })?;
     let binary = elf::read(&bytes).map_err(|source| Error::Strange { path: path.to_owned(), source })?;
 
-    let incompatible =
-        machines.into_iter().filter_map(|(name, machine)| Some((incompatibility(binary, machine, &name)?, machine)));
-    let (reasons, platforms): (Vec<String>, Vec<&MachinePlatform>) = incompatible.unzip();
-    match platforms.first() {
-        None => Ok(()),
-        Some(first) => Err(Error::Misfit { path: path.to_owned(), machines: reasons, processor: first.processor }),
+    let mut reasons = Vec::new();
+    let mut incompatible_machines = Vec::new();
+    for (name, machine) in machines {
+        if let Some(reason) = incompatibility(binary, machine, &name) {
+            reasons.push(reason);
+            incompatible_machines.push(machine);
+        }
     }
+
+    // The error's hint suggests a build for the processor of the first incompatible machine.
+    let Some(first) = incompatible_machines.first() else { return Ok(()) };
+    Err(Error::Misfit { path: path.to_owned(), machines: reasons, processor: first.processor })
 }
 
 /// Returns the reason why a machine cannot run a binary, if one is known.

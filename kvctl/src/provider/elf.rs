@@ -11,6 +11,9 @@ use object::{LittleEndian as LE, ReadRef};
 
 /// Maximum length of a symbol version name.
 const MAX_VERSION_NAME_BYTES: u64 = 64;
+/// The bytes of an ELF header that give its word size and its byte order (`EI_CLASS` and `EI_DATA`).
+const CLASS_AND_BYTE_ORDER: std::ops::Range<usize> = 4..6;
+const LITTLE_ENDIAN_64_BIT: [u8; 2] = [2, 1];
 
 /// The platform requirements of an executable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +111,7 @@ pub fn read(bytes: &[u8]) -> Result<BinaryRequirements, ElfError> {
         return Err(ElfError::Unknown);
     }
     // All supported architectures are 64-bit and little-endian.
-    if bytes.get(4..6).ok_or(ElfError::Damaged)? != [2, 1] {
+    if bytes.get(CLASS_AND_BYTE_ORDER).ok_or(ElfError::Damaged)? != LITTLE_ENDIAN_64_BIT {
         return Ok(BinaryRequirements::Binary { processor: Architecture::Other, glibc: None });
     }
     let header = FileHeader64::<LE>::parse(bytes).map_err(corruption_error)?;
@@ -130,48 +133,62 @@ fn corruption_error<E>(_: E) -> ElfError {
 
 /// Returns the newest glibc version that the binary requires, and checks that every segment lies within the file.
 fn required_glibc(bytes: &[u8], segments: &[ProgramHeader64<LE>]) -> Result<Option<Glibc>, ElfError> {
-    let mut dynamic = None;
+    let mut dynamic_section = None;
     for segment in segments {
-        segment.data(LE, bytes).map_err(corruption_error)?;
-        dynamic = dynamic.or(segment.dynamic(LE, bytes).map_err(corruption_error)?);
+        let _within_file = segment.data(LE, bytes).map_err(corruption_error)?;
+        dynamic_section = dynamic_section.or(segment.dynamic(LE, bytes).map_err(corruption_error)?);
     }
 
     let address_of = |tag| {
-        let mut entries = dynamic?.iter().take_while(|entry| entry.d_tag(LE) != elf::DT_NULL);
+        let mut entries = dynamic_section?.iter().take_while(|entry| entry.d_tag(LE) != elf::DT_NULL);
         Some(entries.find(|entry| entry.d_tag(LE) == tag)?.d_val(LE))
     };
-    // The dynamic section holds virtual addresses, which must be mapped to the file.
-    let data_at = |address: u64| {
-        segments.iter().filter(|segment| segment.p_type(LE) == elf::PT_LOAD).find_map(|segment| {
-            let offset = usize::try_from(address.checked_sub(segment.p_vaddr(LE))?).ok()?;
-            segment.data(LE, bytes).ok()?.get(offset..).filter(|data| !data.is_empty())
-        })
-    };
+    let data_at = |address| data_at_virtual_address(bytes, segments, address);
 
+    // `DT_VERNEED` points to the required symbol versions, and `DT_STRTAB` to the string table with their names.
     let Some(versions_address) = address_of(elf::DT_VERNEED) else { return Ok(None) };
     let versions = data_at(versions_address).ok_or(ElfError::Damaged)?;
     let names = address_of(elf::DT_STRTAB).and_then(data_at).ok_or(ElfError::Damaged)?;
     newest_glibc(versions, names).map_err(corruption_error)
 }
 
-/// Walks the `Verneed` list, for which `object` has an iterator only if the file has sections.
+/// Returns the bytes of the file that are loaded at `address`, up to the end of their segment.
+fn data_at_virtual_address<'a>(bytes: &'a [u8], segments: &[ProgramHeader64<LE>], address: u64) -> Option<&'a [u8]> {
+    let mut loaded_segments = segments.iter().filter(|segment| segment.p_type(LE) == elf::PT_LOAD);
+    loaded_segments.find_map(|segment| {
+        let offset = usize::try_from(address.checked_sub(segment.p_vaddr(LE))?).ok()?;
+        let segment_data = segment.data(LE, bytes).ok()?;
+        segment_data.get(offset..).filter(|rest| !rest.is_empty())
+    })
+}
+
+/// Reads the NUL-terminated name at offset `start` of a string table.
+fn read_version_name(names: &[u8], start: u64) -> Result<&str, ()> {
+    let end = (start + MAX_VERSION_NAME_BYTES).min(names.len() as u64);
+    let name = names.read_bytes_at_until(start..end, b'\0')?;
+    str::from_utf8(name).map_err(drop)
+}
+
+/// Returns the newest glibc among the required symbol versions, or an error if the tables are corrupt.
+///
+/// `versions` is a list of libraries (`Verneed`), each with a list of versions (`Vernaux`), linked by relative offsets.
+/// The `object` crate has an iterator for them only if the file has sections.
 fn newest_glibc(versions: &[u8], names: &[u8]) -> Result<Option<Glibc>, ()> {
     let mut newest = None;
     let mut library_offset = 0;
     // The loop terminates, because each step advances the offset.
     loop {
         let library: &Verneed<LE> = versions.read_at(library_offset)?;
-        let mut offset = library_offset + u64::from(library.vn_aux.get(LE));
+        let mut version_offset = library_offset + u64::from(library.vn_aux.get(LE));
         for _ in 0..library.vn_cnt.get(LE) {
-            let version: &Vernaux<LE> = versions.read_at(offset)?;
+            let version: &Vernaux<LE> = versions.read_at(version_offset)?;
+            // The loader runs the binary even if a weak version is missing.
             let is_weak = version.vna_flags.get(LE).0 & elf::VER_FLG_WEAK.0 != 0;
             if !is_weak {
-                let start = u64::from(version.vna_name.get(LE));
-                let end = (start + MAX_VERSION_NAME_BYTES).min(names.len() as u64);
-                let name = names.read_bytes_at_until(start..end, b'\0')?;
-                newest = newest.max(Glibc::from_symbol_version(str::from_utf8(name).map_err(drop)?));
+                let name = read_version_name(names, u64::from(version.vna_name.get(LE)))?;
+                newest = newest.max(Glibc::from_symbol_version(name));
             }
-            offset += u64::from(version.vna_next.get(LE));
+            version_offset += u64::from(version.vna_next.get(LE));
         }
         match library.vn_next.get(LE) {
             0 => return Ok(newest),

@@ -25,9 +25,9 @@ pub fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
     let manifest = dir.join(MANIFEST_FILE);
     let old_manifest = read_bounded(&manifest, MAX_FILE_BYTES)?.unwrap_or_default();
     let old_manifest = String::from_utf8_lossy(&old_manifest);
-    for obsolete in
-        old_manifest.lines().filter(|line| is_safe_relative_path(line) && texts.iter().all(|(path, _)| path != line))
-    {
+    let is_still_embedded = |old_path: &str| texts.iter().any(|(path, _)| *path == old_path);
+    let old_paths = old_manifest.lines().filter(|line| is_safe_relative_path(line));
+    for obsolete in old_paths.filter(|path| !is_still_embedded(path)) {
         remove(&dir.join(obsolete))?;
     }
 

@@ -69,8 +69,11 @@ pub(super) fn build_command(program: &Path, removed: &[&str]) -> Command {
 /// Runs a command that changes nothing and collects its output; none if it writes more than `limit` bytes.
 pub(super) async fn capture(command: Command, limit: u64) -> Result<Option<Output>, IoError> {
     let mut run = ToolProcess::spawn(command, Stdio::piped(), Stdio::piped(), |group| killpg(group, Signal::SIGKILL))?;
-    let stdout = read_up_to(run.child.stdout.take(), limit + 1);
-    let (stdout, stderr) = join(stdout, read_up_to(run.child.stderr.take(), READ_BUFFER_BYTES as u64)).await;
+    // One byte more than the limit shows whether the output exceeds it.
+    let read_stdout = read_up_to(run.child.stdout.take(), limit + 1);
+    let read_stderr = read_up_to(run.child.stderr.take(), READ_BUFFER_BYTES as u64);
+    let (stdout, stderr) = join(read_stdout, read_stderr).await;
+
     let stdout = stdout.map_err(map_io_error("read the output of", &run.program))?;
     let stderr = stderr.map_err(map_io_error("read the output of", &run.program))?;
     if stdout.len() as u64 > limit {
@@ -202,13 +205,13 @@ impl<'a> LineSplitter<'a> {
         Self { max_line_bytes, partial: Vec::new(), sink }
     }
 
+    /// Passes each completed line to the sink, truncated to `max_line_bytes`, and buffers the unfinished one.
     fn push(&mut self, bytes: &[u8]) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             let room = self.max_line_bytes.saturating_sub(self.partial.len());
-            let line = piece.strip_suffix(b"\n");
-            let kept = line.unwrap_or(piece);
-            self.partial.extend_from_slice(&kept[..kept.len().min(room)]);
-            if line.is_some() {
+            let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+            self.partial.extend_from_slice(&text[..text.len().min(room)]);
+            if piece.ends_with(b"\n") {
                 (self.sink)(&String::from_utf8_lossy(&self.partial));
                 self.partial.clear();
             }

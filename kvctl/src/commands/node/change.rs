@@ -97,7 +97,7 @@ async fn change(
     let options = RebalanceOptions { dry_run: flags.dry_run, no_wait: flags.no_wait, timeout: flags.timeout };
     let request = nodes::request_ring_change(session, node, kind, flags.accept_risk, &options);
     let (change, stage, finished_text) =
-        if flags.dry_run { request.await } else { with_ring_lock(session, request).await }?;
+        if flags.dry_run { request.await? } else { with_ring_lock(session, request).await? };
 
     let text: &str = match &stage {
         RebalanceStage::Previewed { text, .. } => text,
@@ -109,8 +109,8 @@ async fn change(
     let is_done = matches!(stage, RebalanceStage::Finished | RebalanceStage::Started { done: true });
     print_change(session, &change, is_done, text)?;
 
-    let is_pending = matches!(stage, RebalanceStage::Previewed { pending: true, .. });
-    Ok(if is_pending { Exit::Findings } else { Exit::Ok })
+    let dry_run_found_changes = matches!(stage, RebalanceStage::Previewed { pending: true, .. });
+    Ok(if dry_run_found_changes { Exit::Findings } else { Exit::Ok })
 }
 
 fn print_change(session: &Session, change: &RingChangeResponse, done: bool, text: &str) -> Result<(), CommandError> {

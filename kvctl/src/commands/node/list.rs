@@ -33,7 +33,13 @@ pub(super) async fn run(session: &Session) -> Result<Exit, CommandError> {
                 "zone", "node", "state", "in ring", "epoch", "hints", "api", "version", "id", "keys", "free", "engine",
             ];
             let rows: Vec<_> = rows.into_iter().map(row_cells).collect();
-            let columns_by_priority = [1, 2, 0, 3, 10, 9, 6, 7, 11, 4, 5, 8];
+            // A narrow terminal drops the columns at the end of this list first.
+            let headings_by_priority = [
+                "node", "state", "zone", "in ring", "free", "keys", "api", "version", "engine", "epoch", "hints", "id",
+            ];
+            let columns_by_priority = headings_by_priority.map(|wanted| {
+                headings.iter().position(|heading| *heading == wanted).expect("invariant: both lists have all headings")
+            });
             session.ui.line(draw_ranked_table(headings, columns_by_priority, &rows))?;
         }
     }

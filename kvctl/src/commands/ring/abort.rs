@@ -16,9 +16,11 @@ pub struct RingAbortArgs {}
 pub(super) async fn run(session: &Session, _abort: &RingAbortArgs) -> Result<Exit, CommandError> {
     let abort = async { change::abort(&members::ring_client(session, TIMEOUT, "the ring").await?).await };
     let (ring, revert_command) = with_ring_lock_if_free(session, abort).await?;
+    let has_aborted_rebalance = ring.change.as_ref().is_some_and(|change| change.held);
+
     if session.is_machine_readable() {
         session.ui.json(&ring)?;
-    } else if ring.change.as_ref().is_some_and(|change| change.held) {
+    } else if has_aborted_rebalance {
         session.ui.line(
             "The rebalance is aborted. Partitions that have moved stay on their new nodes; the others \
             stay where they were.",

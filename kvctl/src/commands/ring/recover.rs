@@ -51,8 +51,14 @@ fn format_loss(recovery: &RecoveryResponse) -> String {
         (*at_risk, "may lose their latest writes and deletes: too few replicas survive to be sure"),
         (*without_copy, "lose their keys: no complete replica survives"),
     ];
-    let rows = rows.iter().filter(|(count, _)| *count > 0).map(|(count, outcome)| format!("\n{count:>6} {outcome}"));
-    format!("{} came back without data. Of {partitions} partitions{}", lost.join(", "), rows.collect::<String>())
+
+    let mut text = format!("{} came back without data. Of {partitions} partitions", lost.join(", "));
+    for (count, outcome) in rows {
+        if count > 0 {
+            text.push_str(&format!("\n{count:>6} {outcome}"));
+        }
+    }
+    text
 }
 
 #[cfg(test)]

@@ -20,14 +20,15 @@ pub(super) fn literal_key(argument: &Path) -> Option<&str> {
     if looks_like_key && !argument.exists() { Some(text) } else { None }
 }
 
+/// Loads the values of `--encrypt-to`, each of which is a public key or a file of them.
 pub(super) fn load_recipients(arguments: &[PathBuf]) -> Result<Recipients, CommandError> {
     let mut recipients = Recipients::default();
     for argument in arguments {
-        let (name, added) = match literal_key(argument) {
+        let (source_name, result) = match literal_key(argument) {
             Some(key) => ("--encrypt-to".to_owned(), recipients.add(key)),
             None => (argument.display().to_string(), recipients.add(&read(argument)?)),
         };
-        added.map_err(|reason| CommandError::usage(format!("{name}: {reason}")))?;
+        result.map_err(|reason| CommandError::usage(format!("{source_name}: {reason}")))?;
     }
     Ok(recipients)
 }

@@ -22,6 +22,7 @@ fn marker_name(file: &str, contents: BackupContents) -> String {
     format!("{MARKER_DIRECTORY}{}{MARKER_SUFFIX}", contents.add_to(file))
 }
 
+/// Records a backup's key count in the name of an empty object. A directory needs none, since files can be renamed.
 pub(super) async fn write_marker(
     store: &BackupStore,
     file: &str,
@@ -48,10 +49,13 @@ async fn read_markers(store: &BackupStore) -> BTreeMap<(u64, BackupSeries), Back
     let BackupStore::Bucket { bucket, prefix, .. } = store else { return BTreeMap::new() };
     let directory = format!("{prefix}{MARKER_DIRECTORY}");
     let parse = |key: &str| {
-        let label = name::parse(key.strip_prefix(&directory)?.strip_suffix(MARKER_SUFFIX)?)?;
-        Some(((label.micros, label.series?), label.contents?))
+        let parsed = name::parse(key.strip_prefix(&directory)?.strip_suffix(MARKER_SUFFIX)?)?;
+        Some(((parsed.micros, parsed.series?), parsed.contents?))
     };
-    bucket.list(&directory).await.into_iter().flatten().filter_map(|(key, ..)| parse(&key)).collect()
+
+    // If the markers cannot be listed, the counts stay unknown.
+    let markers = bucket.list(&directory).await.unwrap_or_default();
+    markers.into_iter().filter_map(|(key, ..)| parse(&key)).collect()
 }
 
 /// Adds the missing counts that can be found cheaply, and sorts the entries newest first.
@@ -64,9 +68,10 @@ pub(super) async fn fill_missing(store: &BackupStore, entries: &mut [BackupEntry
         }
     }
 
-    // A small file is read completely to count its keys.
-    let limit = if matches!(store, BackupStore::Bucket { .. }) { MAX_DOWNLOADS } else { entries.len() };
-    for entry in entries.iter_mut().filter(|entry| entry.contents.is_none() && entry.bytes <= HEAD_BYTES).take(limit) {
+    // Files of up to `HEAD_BYTES` are read completely to count their keys. In a bucket, each read is a download.
+    let max_reads = if matches!(store, BackupStore::Bucket { .. }) { MAX_DOWNLOADS } else { entries.len() };
+    let small_uncounted = entries.iter_mut().filter(|entry| entry.contents.is_none() && entry.bytes <= HEAD_BYTES);
+    for entry in small_uncounted.take(max_reads) {
         entry.contents = count_keys(store, &entry.name, identities).await;
     }
 }

@@ -64,7 +64,8 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let request =
         DestinationRequest { head: &head, name: &name, resume: options.resume, needs_store: options.keep.is_some() };
     let mut target = BackupDestination::open(session, &options.to, &request).await?;
-    // A file or an upload needs `abandon` after Ctrl-C. A stream has nothing to clean up.
+    // Ctrl-C must stop the command gracefully, so that a partial file or upload is cleaned up. A stream has no
+    // location, and nothing to clean up.
     if target.location.is_some() {
         session.interruption.end_orderly();
     }
@@ -73,7 +74,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let begun = clock::monotonic_now();
     let resumed = target.resumed.take();
     // A resumed backup keeps its original header, and so its start time.
-    let head = resumed.as_ref().and_then(|checker| checker.head.clone()).unwrap_or(head);
+    let head = resumed.as_ref().and_then(|verifier| verifier.head.clone()).unwrap_or(head);
     let transfer = BackupTransfer { session, options, task: &task, packer, sink: &mut target.sink };
     let checksum = match transfer.run(client, &head, resumed).await {
         Ok(checksum) => checksum,
@@ -89,21 +90,18 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let location_suffix = location.as_ref().map(|location| format!(": {location}")).unwrap_or_default();
     task.done(&format!("{} in {seconds:.1} s{location_suffix}", pluralize(checksum.keys, "key")));
 
-    // Only a quorum read of all keys counts as the cluster's latest backup.
     if head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
-    } else if options.prefix.is_empty()
-        && let Err(error) = record_backup_time(session, &head, options.warn_after).await
-    {
+    }
+    // Only a quorum read of all keys counts as the cluster's latest backup.
+    let counts_as_latest = options.prefix.is_empty() && !head.without_quorum;
+    if counts_as_latest && let Err(error) = record_backup_time(session, &head, options.warn_after).await {
         session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
     }
 
     let Some(file) = location else { return Ok(None) };
-    if options.prefix.is_empty()
-        && !head.without_quorum
-        && let Ok(managed) = ClusterHandle::of_session(session)
-    {
-        managed.note_backup(&file, head.micros() / 1_000_000);
+    if counts_as_latest && let Ok(managed_cluster) = ClusterHandle::of_session(session) {
+        managed_cluster.note_backup(&file, Duration::from_micros(head.micros()).as_secs());
     }
 
     let deleted = match store.zip(options.keep) {
@@ -115,18 +113,21 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
 }
 
-/// Records a complete backup of all keys in the cluster.
+/// Tells the cluster when its latest full backup began, so that it can warn once that is older than `warn_after`.
 async fn record_backup_time(
     session: &Session,
     head: &BackupHeader,
     warn_after: Option<Duration>,
 ) -> Result<(), CommandError> {
-    // A backup that was resumed after seven weeks is too old to count.
-    let Ok(age_millis) = u32::try_from(clock::wall_micros().saturating_sub(head.micros()) / 1000) else {
+    // The API takes the age as `u32` milliseconds, about seven weeks. A resumed backup that is older is not recorded.
+    let age = Duration::from_micros(clock::wall_micros().saturating_sub(head.micros()));
+    let Ok(age_millis) = u32::try_from(age.as_millis()) else {
         return Ok(());
     };
     let max_age_seconds = warn_after.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX));
-    // The load balancer of a cluster in AWS forwards only key requests.
+
+    // The load balancer of a cluster in AWS forwards only key requests, so this request needs a tunnel there.
+    // `client_of_nodes` fails in that case. Its client and its error text are not used, so its arguments are dummies.
     let is_behind_balancer = session.client_of_nodes(Duration::ZERO, "").is_err();
     let _tunnels = if is_behind_balancer { dispatch::open_access(session, ApiAccess::AnyNode).await? } else { None };
 
@@ -143,7 +144,8 @@ async fn record_backup_time(
                 .warn("warning: the backup was recorded, but not --warn-after; more than 35 days need an admin token");
             Ok(())
         }
-        recorded => Ok(recorded.map(drop)?),
+        Ok(_) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -161,26 +163,28 @@ struct BackupTransfer<'a> {
 }
 
 impl BackupTransfer<'_> {
+    /// Writes all keys to the sink. `resumed` describes the intact part that an earlier run has written, if any.
     async fn run(
         mut self,
         client: Client,
         head: &BackupHeader,
         resumed: Option<backup::BackupVerifier>,
     ) -> Result<ChecksumLine, CommandError> {
-        let (mut writer, mut pending, last_key) = match resumed {
+        let (mut writer, mut unwritten, last_key) = match resumed {
             // The earlier run was killed after writing the last line, but before the rename.
             Some(backup::BackupVerifier { end: Some(checksum), .. }) => return Ok(checksum),
-            Some(checker) => (BackupWriter::resume(checker.verified.clone()), Vec::new(), checker.verified.last),
+            Some(verifier) => (BackupWriter::resume(verifier.verified.clone()), Vec::new(), verifier.verified.last),
             None => {
                 let (writer, first_line) = BackupWriter::begin(head.clone());
                 (writer, first_line, String::new())
             }
         };
 
+        // In byte order, the successor of a key is that key with a zero byte appended.
+        let start = if last_key.is_empty() { None } else { Some([backup::decode_key(&last_key), vec![0]].concat()) };
         let query = ListQuery {
             prefix: self.options.prefix.clone(),
-            // The first key that can follow the last one.
-            start: if last_key.is_empty() { None } else { Some([backup::decode_key(&last_key), vec![0]].concat()) },
+            start,
             form: Some(Form::Records),
             consistency: Some(self.options.consistency),
             ..ListQuery::default()
@@ -191,16 +195,17 @@ impl BackupTransfer<'_> {
             let items = tokio::select! {
                 biased;
                 () = self.session.interruption.wait() => {
-                    return Err(CommandError::new(Exit::Interrupted, format!("interrupted after {}", pluralize(writer.keys(), "key"))));
+                    let message = format!("interrupted after {}", pluralize(writer.keys(), "key"));
+                    return Err(CommandError::new(Exit::Interrupted, message));
                 }
                 page = pages.next() => page?,
             };
             let Some(items) = items else { break };
 
             let page = writer.page(items, clock::wall_micros());
-            pending
-                .extend_from_slice(&page.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?);
-            self.put(std::mem::take(&mut pending)).await?;
+            let page = page.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
+            unwritten.extend_from_slice(&page);
+            self.put(std::mem::take(&mut unwritten)).await?;
             // Once a page is written, the part is worth keeping, but `--resume` can continue only a plain backup.
             if let BackupSink::File(part) = self.sink {
                 part.keep_on_drop = !self.options.compress && self.options.encrypt_to.is_empty();
@@ -209,8 +214,9 @@ impl BackupTransfer<'_> {
         }
 
         let (checksum, last_line) = writer.end(clock::wall_micros());
-        self.put([pending, last_line].concat()).await?;
-        self.sink.write(self.session, &self.packer.finish().map_err(|error| pack_error(&error))?).await?;
+        self.put([unwritten, last_line].concat()).await?;
+        let trailer = self.packer.finish().map_err(|error| pack_error(&error))?;
+        self.sink.write(self.session, &trailer).await?;
         Ok(checksum)
     }
 

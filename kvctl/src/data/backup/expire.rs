@@ -24,8 +24,9 @@ pub(super) async fn run(
     keep: usize,
 ) -> Result<Vec<String>, CommandError> {
     let identities = Identities::default();
-    // The names of release 0.2.0 have no series. Those backups have no cluster id, so they never expire.
-    let has_series = |file: &str| name::parse(file).is_some_and(|label| label.series.is_some());
+    // A series is the backups with one cluster name, cluster id and key prefix. Release 0.2.0 put none into its file
+    // names and recorded no cluster id, so its backups never expire.
+    let has_series = |file: &str| name::parse(file).is_some_and(|parsed| parsed.series.is_some());
     let mut entries = store.catalog(&identities, has_series).await?.entries;
     let Some(position) = entries.iter().position(|entry| entry.name == file) else {
         session.ui.warn("warning: --keep deletes nothing, because the target does not list the new backup");
@@ -46,22 +47,26 @@ pub(super) async fn run(
     counts::fill_missing(store, &mut same_series, &identities).await;
     let plan = retention::plan(&same_series, &new, keep);
 
-    for drop in &plan.drops {
-        let kept = store.display_path(&drop.before.name);
-        session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(drop)));
+    for sharp_drop in &plan.drops {
+        let kept = store.display_path(&sharp_drop.before.name);
+        session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(sharp_drop)));
     }
+
+    // `is_future_dated` is also true for a backup dated after its file was written. This warning is only about dates
+    // that still lie ahead.
     let now = clock::wall_micros();
     if let Some(entry) = same_series.iter().find(|entry| entry.micros > now && choice::is_future_dated(entry, now)) {
         let kept = describe_with_size(store, entry);
         session.ui.warn(format!("warning: {kept} is dated in the future; check this machine's clock"));
     }
-    for (count, reason) in
-        [(other_series.len(), "with another cluster id or none"), (plan.uncounted.len(), "whose keys it cannot count")]
-    {
+
+    let note_kept = |count: usize, reason: &str| {
         if count > 0 {
             session.ui.note(format!("note: --keep leaves {} {reason} for you to delete", pluralize(count, "backup")));
         }
-    }
+    };
+    note_kept(other_series.len(), "with another cluster id or none");
+    note_kept(plan.uncounted.len(), "whose keys it cannot count");
 
     let mut deleted = Vec::new();
     for entry in plan.expired {

@@ -52,7 +52,7 @@ pub(crate) async fn run(
     let entries = &catalog.entries;
     let now = clock::wall_micros();
     let newest = choice::newest_per_series(entries).into_iter();
-    let drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
+    let key_count_drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
 
     let describe = |entry: &BackupEntry| {
         let flags = [
@@ -61,8 +61,12 @@ pub(crate) async fn run(
             (entry.series.id.is_none(), "no cluster id"),
             (choice::is_future_dated(entry, now), "dated in the future"),
         ];
-        let flags = flags.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
-        let drop = drops.iter().find(|drop| drop.before == entry).map(|drop| format!("before {}", describe_drop(drop)));
+        let mut notes: Vec<String> =
+            flags.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()).collect();
+        if let Some(drop) = key_count_drops.iter().find(|drop| drop.before == entry) {
+            notes.push(format!("before {}", describe_drop(drop)));
+        }
+
         ListedBackup {
             file: store.display_path(&entry.name),
             cluster: entry.series.cluster.clone(),
@@ -71,7 +75,7 @@ pub(crate) async fn run(
             begun: times::moment(entry.micros).unwrap_or_default(),
             keys: entry.keys(),
             bytes: entry.bytes,
-            notes: flags.chain(drop).collect(),
+            notes,
         }
     };
     // `fill_missing` has sorted the entries newest first.

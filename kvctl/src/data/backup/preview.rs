@@ -45,19 +45,23 @@ pub(super) async fn compare(
             task.waiting(&pluralize(read, "key"));
         }
 
-        match current.get(&decode_key(&line.key)).await? {
-            _ if bulk::has_expired(&line) => preview.expired += 1,
-            None => preview.created += 1,
-            Some(item) => {
-                if overwrite {
-                    preview.overwritten += 1;
-                } else {
-                    preview.kept += 1;
-                }
-                if item.value.as_ref() != Some(&line.value) {
-                    preview.differing += 1;
-                }
-            }
+        let existing = current.get(&decode_key(&line.key)).await?;
+        if bulk::has_expired(&line) {
+            preview.expired += 1;
+            continue;
+        }
+        let Some(existing) = existing else {
+            preview.created += 1;
+            continue;
+        };
+
+        if overwrite {
+            preview.overwritten += 1;
+        } else {
+            preview.kept += 1;
+        }
+        if existing.value.as_ref() != Some(&line.value) {
+            preview.differing += 1;
         }
     }
     Ok(preview)

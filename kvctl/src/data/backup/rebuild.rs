@@ -37,11 +37,12 @@ pub(crate) async fn run(
         cluster: None,
         identities: identities.to_vec(),
     };
-    let backup =
-        restore::prepare(&restore_session, &options, async || Some(BackupSeries::new(&cluster, None, b""))).await;
-    // `up` has no options that choose among backups.
-    let without_options = |text: &str| text.split(", or choose with --").next().unwrap_or(text).to_owned();
-    let backup = backup.map_err(|error| error.map_text(without_options))?;
+    // The new cluster has no id yet, so backups are matched by its name alone.
+    let find_target = async || Some(BackupSeries::new(&cluster, None, b""));
+    let backup = restore::prepare(&restore_session, &options, find_target).await;
+    // An error may end by suggesting `--cluster` or `--prefix`. That advice is cut off, because `up` lacks these flags.
+    let without_flag_advice = |text: &str| text.split(", or choose with --").next().unwrap_or(text).to_owned();
+    let backup = backup.map_err(|error| error.map_text(without_flag_advice))?;
 
     let file = quote_path(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
@@ -52,7 +53,7 @@ pub(crate) async fn run(
         return Ok(if up_exit == Exit::Ok { Exit::Findings } else { up_exit });
     }
 
-    // `up` may have made the first Ctrl-C a mere request, which the steps before the first write do not check.
+    // `up` may have switched Ctrl-C to a graceful stop, which the restore would not notice before its first write.
     session.interruption.end_at_once();
     let identity_flags: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
     let loaded = Box::pin(load(&restore_session, &options, backup)).await;
@@ -69,7 +70,12 @@ async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBacku
         return Err(CommandError::new(Exit::Refused, "the cluster still has the data from which the backup was taken")
             .hint("nothing was restored, because keys that were deleted since then would come back"));
     }
-    let RestoreOutcome::Restored(counts) = restore::load(session, options, backup).await? else { return Ok(Exit::Ok) };
+
+    let counts = match restore::load(session, options, backup).await? {
+        RestoreOutcome::Restored(counts) => counts,
+        // A dry run has no counts to report.
+        RestoreOutcome::Checked(..) => return Ok(Exit::Ok),
+    };
     session.ui.note(format!("restored {}", pluralize(counts.done, "key")));
     bulk::report_write_counts(session, &counts, options.overwrite)
 }

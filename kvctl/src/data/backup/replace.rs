@@ -28,10 +28,11 @@ fn open(path: &Path) -> Result<Option<Result<BackupReader<'static>, backup::Erro
 /// Refuses a file that the backup with this header may not replace.
 pub(super) fn check_replaceable(path: &Path, head: &BackupHeader) -> Result<(), CommandError> {
     let Some(reader) = open(path)? else { return Ok(()) };
-    let what = match reader.map(|reader| reader.head) {
+    let old_file_kind = match reader.map(|reader| reader.head) {
         Ok(old) if old.undo => "an undo file",
         Ok(old) if !BackupSeries::of(&old).is_same(&BackupSeries::of(head)) => "a backup of another cluster or prefix",
-        // Keeping the old file instead would add one at every run.
+        // The new backup has no cluster id to compare. If kvctl saved the old file under a second name instead
+        // of refusing, every later run would leave another copy.
         Ok(_) if BackupSeries::of(head).id.is_none() => {
             "possibly a backup of an earlier cluster with this name (a cluster id is missing)"
         }
@@ -40,12 +41,13 @@ pub(super) fn check_replaceable(path: &Path, head: &BackupHeader) -> Result<(), 
         Err(backup::Error::NotBackup) => "no backup",
         Err(_) => "encrypted or unreadable",
     };
-    Err(CommandError::new(Exit::Refused, format!("{} is {what} and is not replaced", path.display()))
+    Err(CommandError::new(Exit::Refused, format!("{} is {old_file_kind} and is not replaced", path.display()))
         .hint("nothing was changed; name another file, or a directory, which gets a new file each time"))
 }
 
 /// Gives the file a second name if it has no cluster id or more than twice `new_keys`, and says so.
 pub(super) fn keep_if_valuable(ui: &Ui, path: &Path, new_keys: u64) -> Result<(), CommandError> {
+    // A missing file needs no copy, and `check_replaceable` has already refused an unreadable one.
     let Some(Ok(mut reader)) = open(path)? else { return Ok(()) };
     let (label, reason) = if BackupSeries::of(&reader.head).id.is_none() {
         ("without-id", "it has no cluster id, so it may be the backup of an earlier cluster")

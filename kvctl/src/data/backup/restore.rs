@@ -152,6 +152,7 @@ pub(super) async fn load(
     let (cluster, _) = session.context()?;
     let client = bulk::client(session)?;
     let keys = verified.selection.keys;
+    // The common prefix is `None` only if there are no keys to restore, which needs no permission.
     if let Some(common_prefix) = common_prefix {
         preflight::check_scope(&client, common_prefix).await.map_err(suggest_prefix)?;
         preflight::check_role(session, &client, preflight::PreflightMode::RealRun).await?;
@@ -212,6 +213,8 @@ async fn target_series(session: &Session) -> Option<BackupSeries> {
     Some(BackupSeries::new(&cluster, bulk::cluster_id(&client).await.as_deref(), b""))
 }
 
+/// Opens the backup that `options.from` names, or picks one if that is a directory or an S3 prefix. Also returns the
+/// result of `find_target`, which identifies the cluster to restore into.
 async fn open(
     session: &Session,
     options: &RestoreOptions,
@@ -231,9 +234,11 @@ async fn open(
             if prefix != key {
                 match store::download(session, &bucket, key).await {
                     Ok(Some(file)) => return Ok((single_backup(file), find_target().await)),
-                    // A policy for `prefix/*` denies the key `prefix` itself.
-                    Err(error) if error.exit() != Exit::Credentials || key.contains(".jsonl") => return Err(error),
-                    _ => {}
+                    Ok(None) => {}
+                    // An IAM policy for `prefix/*` denies reading the key `prefix` itself. So a denied key is tried as
+                    // a directory, unless it is named like a backup.
+                    Err(error) if error.exit() == Exit::Credentials && !key.contains(".jsonl") => {}
+                    Err(error) => return Err(error),
                 }
             }
             BackupStore::Bucket { bucket, name: name.to_owned(), prefix }
@@ -296,11 +301,18 @@ async fn verify(
 /// Refuses a backup whose header contradicts its name or the flags.
 fn refuse_mismatch(source: &BackupSource, head: &BackupHeader, options: &RestoreOptions) -> Result<(), CommandError> {
     let series = BackupSeries::of(head);
-    let reason = if source.expected.as_ref().is_some_and(|expected| head.undo || *expected != series) {
+    // A file that was chosen by its name must be a regular backup of the cluster and prefix in that name.
+    let contradicts_name = source.expected.as_ref().is_some_and(|expected| head.undo || *expected != series);
+    let is_other_cluster = options.cluster.as_ref().is_some_and(|cluster| !choice::matches_cluster(&series, cluster));
+    // An undo file holds only the values that one command replaced, so it need not cover a whole prefix.
+    let covers_prefix =
+        head.undo || options.prefix.as_ref().is_none_or(|prefix| prefix.starts_with(&head.prefix_bytes()));
+
+    let reason = if contradicts_name {
         "does not match its file name; to restore it anyway, give the path of the file"
-    } else if options.cluster.as_ref().is_some_and(|cluster| !choice::matches_cluster(&series, cluster)) {
+    } else if is_other_cluster {
         "is not from the cluster given with --cluster"
-    } else if options.prefix.as_ref().is_some_and(|prefix| !head.undo && !prefix.starts_with(&head.prefix_bytes())) {
+    } else if !covers_prefix {
         "does not cover the prefix given with --prefix"
     } else {
         return Ok(());
@@ -313,7 +325,8 @@ fn refuse_mismatch(source: &BackupSource, head: &BackupHeader, options: &Restore
 fn corruption_error(source: &BackupSource, reader: &BackupReader<'_>, error: &backup::Error) -> CommandError {
     let intact = &reader.checker.verified;
     let mut failed = unusable_error(&source.location, error);
-    if source.expected.is_some() {
+    let was_chosen_automatically = source.expected.is_some();
+    if was_chosen_automatically {
         failed = failed.hint("to restore an older backup, name its file");
     }
     if intact.keys > 0 { failed.hint(bulk::salvage_hint(intact.lines)) } else { failed }

@@ -82,6 +82,7 @@ pub(crate) fn run(
     };
 
     let user_name = user.map_or_else(|| geteuid().to_string(), |user| user.name);
+    // `BackupSeries` reduces the cluster's name to the characters that are safe in a file name.
     let safe_cluster = BackupSeries::new(&cluster, None, b"").cluster;
     let job = BackupJob {
         name: unit_name(&directory, &safe_cluster, &to, &options.prefix),
@@ -110,16 +111,30 @@ pub(crate) fn run(
     Ok(units)
 }
 
-/// A cluster, target and prefix have one timer, because the `--keep` of a second would delete the backups of the first.
-/// So the name of an existing timer is reused, even if that spells the target differently.
+/// Returns the name of the units for this cluster, target and key prefix.
+///
+/// An existing timer's name is reused even if it spells the target differently, because the `--keep` of a second timer
+/// would delete the backups of the first.
 fn unit_name(directory: &Path, cluster: &str, to: &OsStr, prefix: &[u8]) -> String {
-    let name = |to: &[u8]| format!("kvctl-backup-{cluster}-{}", name::short_hash(&[to, prefix].join(&0)));
-    let canonical = std::fs::canonicalize(to).map_or_else(|_| to.to_owned(), |path| path.join("").into_os_string());
+    let name_for = |target: &[u8]| {
+        let hash = name::short_hash(&[target, prefix].join(&b'\0'));
+        format!("kvctl-backup-{cluster}-{hash}")
+    };
+
     let without_slash = to.as_bytes().strip_suffix(b"/").unwrap_or(to.as_bytes());
-    let mut spellings = [name(to.as_bytes()), name(without_slash), name(&[without_slash, b"/"].concat())].into_iter();
-    spellings
-        .find(|name| directory.join(format!("{name}.timer")).exists())
-        .unwrap_or_else(|| name(canonical.as_bytes()))
+    let with_slash = [without_slash, b"/"].concat();
+    for spelling in [to.as_bytes(), without_slash, with_slash.as_slice()] {
+        let name = name_for(spelling);
+        if directory.join(format!("{name}.timer")).exists() {
+            return name;
+        }
+    }
+
+    // A new timer is named after the canonical path with a trailing slash. A URL or a missing directory has none.
+    match std::fs::canonicalize(to) {
+        Ok(canonical) => name_for(canonical.join("").as_os_str().as_bytes()),
+        Err(_) => name_for(to.as_bytes()),
+    }
 }
 
 /// Returns the value of a setting in the existing unit file, if the new text changes it.
@@ -169,6 +184,7 @@ fn check_calendar(session: &Session, calendar: &str) -> Result<(), CommandError>
     let analyze = find_binary(session, "systemd-analyze").ok_or_else(|| {
         usage_error(format!("cannot check the schedule {calendar:?}: systemd-analyze is not installed"))
     })?;
+    // The schedule goes into the timer unit unquoted, so it must not contain characters such as a line break.
     let is_plain = calendar.chars().all(|letter| letter.is_ascii_alphanumeric() || " *,./:~_+-".contains(letter));
     let check = || Command::new(analyze).args(["calendar", "--", calendar]).output();
     if is_plain && check().is_ok_and(|output| output.status.success()) {
@@ -212,6 +228,7 @@ fn backup_command_line(
     let connection = &session.settings.reach;
     let (name, context) = session.context()?;
     add_flag("state-dir", session.settings.state_dir.as_os_str());
+    // `--ca-file` means a cluster other than the context's, which is then named by its CA and its endpoints.
     match &connection.ca_file {
         Some(_) => add_flag("ca-file", context.ca_file.as_os_str()),
         None => add_flag("context", name.as_ref()),
@@ -242,7 +259,8 @@ fn backup_command_line(
     }
 
     let default_age = CALENDAR_SHORTHANDS.iter().find(|(name, _)| *name == calendar).map(|(_, age)| (*age).to_owned());
-    if let Some(age) = options.warn_after.map(|age| format!("{}s", age.as_secs())).or(default_age) {
+    let explicit_age = options.warn_after.map(|age| format!("{}s", age.as_secs()));
+    if let Some(age) = explicit_age.or(default_age) {
         add_flag("warn-after", age.as_ref());
     }
 
@@ -286,12 +304,13 @@ impl BackupJob {
             .environment
             .iter()
             .map(|variable| format!("Environment={}\n", quote_unit_word(variable, UnitSetting::Environment)));
+        let optional_lines: String = user.chain(environment).collect();
+
         let service = format!(
             "[Unit]\nDescription=Backup of the kvstore cluster {cluster}\n\
              Wants=network-online.target\nAfter=network-online.target\n\n\
-             [Service]\nType=oneshot\n{}ExecStart={}\n\
+             [Service]\nType=oneshot\n{optional_lines}ExecStart={}\n\
              Nice=10\nNoNewPrivileges=yes\n",
-            user.chain(environment).collect::<String>(),
             command.join(" ")
         );
         let timer = format!(

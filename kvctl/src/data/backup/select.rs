@@ -39,29 +39,44 @@ pub(super) async fn pick(
         return Err(error.hint("it may be the newest backup; to restore another one, name its file"));
     }
 
-    let location = store.display_path("");
-    let newest = choice::newest_per_series(&catalog.entries);
-    let (what, advice) = match chosen {
-        Ok(entry) => {
-            let concerns = choice::find_restore_concerns(&catalog.entries, entry, wanted, clock::wall_micros());
-            report_concerns(session, store, entry, &concerns)?;
-            for other in newest.iter().filter(|other| !other.series.is_same(&entry.series)).take(MAX_LISTED) {
-                session.ui.note(format!("not chosen: {}", choice_line(store, other, identities).await));
-            }
-            return Ok(entry.clone());
-        }
-        Err(_) if newest.is_empty() => return Err(CommandError::failed(format!("there is no backup in {location}"))),
-        Err(ChoiceError::NoSuchCluster) => ("no backup of that cluster", "--cluster NAME_OR_ID"),
-        Err(ChoiceError::SeveralClusters) => ("backups of several clusters", "--cluster NAME_OR_ID"),
-        Err(ChoiceError::NoSuchPrefix) => ("no backup that covers that prefix", "--prefix PREFIX"),
-        Err(ChoiceError::SeveralPrefixes) => ("backups of several prefixes, and none of all keys", "--prefix PREFIX"),
+    let entry = match chosen {
+        Ok(entry) => entry,
+        Err(reason) => return Err(no_choice_error(store, &catalog.entries, reason, identities).await),
     };
+    let concerns = choice::find_restore_concerns(&catalog.entries, entry, wanted, clock::wall_micros());
+    report_concerns(session, store, entry, &concerns)?;
 
-    let mut error = CommandError::new(Exit::Refused, format!("{location} has {what}"));
+    let newest = choice::newest_per_series(&catalog.entries);
+    for other in newest.iter().filter(|other| !other.series.is_same(&entry.series)).take(MAX_LISTED) {
+        session.ui.note(format!("not chosen: {}", choice_line(store, other, identities).await));
+    }
+    Ok(entry.clone())
+}
+
+/// Explains why no backup was chosen, and lists the newest one of each cluster and prefix.
+async fn no_choice_error(
+    store: &BackupStore,
+    entries: &[BackupEntry],
+    reason: ChoiceError,
+    identities: &Identities,
+) -> CommandError {
+    let location = store.display_path("");
+    let newest = choice::newest_per_series(entries);
+    if newest.is_empty() {
+        return CommandError::failed(format!("there is no backup in {location}"));
+    }
+
+    let (contents, flag) = match reason {
+        ChoiceError::NoSuchCluster => ("no backup of that cluster", "--cluster NAME_OR_ID"),
+        ChoiceError::SeveralClusters => ("backups of several clusters", "--cluster NAME_OR_ID"),
+        ChoiceError::NoSuchPrefix => ("no backup that covers that prefix", "--prefix PREFIX"),
+        ChoiceError::SeveralPrefixes => ("backups of several prefixes, and none of all keys", "--prefix PREFIX"),
+    };
+    let mut error = CommandError::new(Exit::Refused, format!("{location} has {contents}"));
     for entry in newest.iter().take(MAX_LISTED) {
         error = error.hint(choice_line(store, entry, identities).await);
     }
-    Err(error.hint(format!("nothing was changed; name one of these files, or choose with {advice}")))
+    error.hint(format!("nothing was changed; name one of these files, or choose with {flag}"))
 }
 
 /// Warns of each concern, or fails if another backup may be better. Choosing that one automatically could bring back

@@ -22,6 +22,7 @@ pub(super) const HEAD_BYTES: u64 = 512 * 1024;
 /// URL schemes that are recognised even without their two slashes.
 const SCHEMES: [&str; 7] = ["s3", "s3a", "gs", "file", "http", "https", "arn"];
 const MICROS_PER_SECOND: u64 = 1_000_000;
+const BYTES_PER_MIB: usize = 1024 * 1024;
 
 /// A target or source as the user named it.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,10 +43,13 @@ impl<'a> BackupLocation<'a> {
         match text.split_once("://").filter(is_scheme) {
             None if text == "-" => Ok(Self::Stream),
             None => check_path(text).map(|()| Self::Path(named)),
-            Some(("s3" | "S3", rest)) => match rest.split_once('/').unwrap_or((rest, "")) {
-                ("", _) => Err(CommandError::usage(format!("{text} names no bucket")).hint("write s3://BUCKET/PREFIX")),
-                (bucket, key) => Ok(Self::S3 { bucket, key }),
-            },
+            Some(("s3" | "S3", rest)) => {
+                let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+                if bucket.is_empty() {
+                    return Err(CommandError::usage(format!("{text} names no bucket")).hint("write s3://BUCKET/PREFIX"));
+                }
+                Ok(Self::S3 { bucket, key })
+            }
             Some((scheme, _)) => Err(CommandError::usage(format!("{scheme}:// is not supported"))
                 .hint("name a file, a directory or s3://BUCKET/PREFIX, or use - and a pipe")),
         }
@@ -55,12 +59,14 @@ impl<'a> BackupLocation<'a> {
 /// Refuses a relative path that looks like a URL, a remote path or an unexpanded home directory.
 fn check_path(text: &str) -> Result<(), CommandError> {
     let first_component = text.split('/').next().unwrap_or_default().to_ascii_lowercase();
-    let host = first_component.split_once(':').map(|(host, _)| host);
-    let (problem, fix) = if text.starts_with("s3//") || host.is_some_and(|host| SCHEMES.contains(&host)) {
+    let before_colon = first_component.split_once(':').map(|(before, _)| before);
+    let is_mistyped_url = text.starts_with("s3//") || before_colon.is_some_and(|scheme| SCHEMES.contains(&scheme));
+    // `user@host:path` is remote, but `kv@2030-01-31T02:30.jsonl` is an ordinary file name.
+    let has_user_and_host = before_colon.is_some_and(|login| login.contains('@')) && !has_time_of_day(&first_component);
+
+    let (problem, fix) = if is_mistyped_url {
         ("is not a valid S3 URL", "write s3://BUCKET/PREFIX")
-    } else if first_component.ends_with(':')
-        || (host.is_some_and(|host| host.contains('@')) && !has_time_of_day(&first_component))
-    {
+    } else if first_component.ends_with(':') || has_user_and_host {
         ("looks like a path on another host", "use - and a pipe through ssh")
     } else if first_component == "~" {
         ("starts with a ~ that the shell did not expand", "write $HOME instead")
@@ -155,15 +161,16 @@ impl BackupStore {
                 continue;
             }
 
-            let label = name::parse(&name);
+            let parsed_name = name::parse(&name);
             // The listed time is in whole seconds, so it is rounded up to be no earlier than the write.
             let modified_micros = modified.saturating_add(1).saturating_mul(MICROS_PER_SECOND);
-            if let Some(ParsedBackupName { micros, series: Some(series), contents }) = label {
+            if let Some(ParsedBackupName { micros, series: Some(series), contents }) = parsed_name {
                 catalog.entries.push(BackupEntry { name, micros, series, contents, bytes, modified_micros });
                 continue;
             }
 
             let error = match self.head(&name, identities).await? {
+                // An undo file has the format of a backup, but holds only the values that one command replaced.
                 Ok(head) if head.undo => continue,
                 Ok(head) => {
                     let micros = head.micros();
@@ -174,13 +181,14 @@ impl BackupStore {
                 Err(error) => error,
             };
 
+            // An unreadable file is reported only if its name or its encryption suggests that it is a backup.
             let seems_backup = match error {
-                backup::Error::NotBackup => label.is_some(),
+                backup::Error::NotBackup => parsed_name.is_some(),
                 backup::Error::Open(UnpackError::Encrypted | UnpackError::WrongKey) => true,
                 _ => name.contains(".jsonl"),
             };
             if seems_backup {
-                let micros = label.map_or(modified_micros, |label| label.micros);
+                let micros = parsed_name.map_or(modified_micros, |parsed_name| parsed_name.micros);
                 catalog.unreadable.push(UnreadableBackup { name, micros, error });
             }
         }
@@ -197,6 +205,8 @@ impl BackupStore {
     }
 
     /// A reader for at least the first [`HEAD_BYTES`] of a file.
+    ///
+    /// The outer error is a failed request to the bucket. The inner one means that this file is no readable backup.
     pub(super) async fn peek(
         &self,
         file: &str,
@@ -267,9 +277,14 @@ pub(super) async fn download(
 ) -> Result<Option<File>, CommandError> {
     let mut file = bulk::temp_file(session)?;
     let task = session.ui.progress().task("download");
-    let mut counted =
-        ProgressWriter { file: &mut file, bytes: 0, report: |bytes| task.waiting(&format!("{} MiB", bytes >> 20)) };
-    if !bucket.download(key, u64::MAX, &mut counted).await? {
+    let mut counted = ProgressWriter {
+        file: &mut file,
+        bytes: 0,
+        report: |bytes: usize| task.waiting(&format!("{} MiB", bytes / BYTES_PER_MIB)),
+    };
+    let no_size_limit = u64::MAX;
+    let exists = bucket.download(key, no_size_limit, &mut counted).await?;
+    if !exists {
         return Ok(None);
     }
     file.rewind().map_err(|error| CommandError::failed("cannot read the download").because(&error))?;

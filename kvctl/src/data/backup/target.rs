@@ -64,9 +64,10 @@ impl BackupDestination {
         request: &DestinationRequest<'_>,
     ) -> Result<Self, CommandError> {
         let not_resumable = || CommandError::usage("only a backup to a file or a directory can be resumed");
-        let stream = |sink| Self { sink, location: None, store: None, resumed: None };
+        let with_sink = |sink| Self { sink, location: None, store: None, resumed: None };
 
-        // The order matters: each `_ if` arm refuses its option for all kinds of target below it.
+        // `needs_store` (for `--keep`) requires a directory or an S3 prefix, and `resume` a directory or a regular
+        // file. So the order matters: each `_ if` arm refuses its option for all kinds of target below it.
         match BackupLocation::parse(to)? {
             BackupLocation::Path(path) if is_directory(path, request.needs_store) => {
                 open_in_directory(session, path, request)
@@ -78,25 +79,26 @@ impl BackupDestination {
             _ if request.needs_store => Err(store_required_error()),
             BackupLocation::S3 { bucket, key } => {
                 let upload = BackupBucket::connect(session, bucket).await?.upload(key.to_owned());
-                Ok(Self { location: Some(to.display().to_string()), ..stream(BackupSink::Object(Box::new(upload))) })
+                Ok(Self { location: Some(to.display().to_string()), ..with_sink(BackupSink::Object(Box::new(upload))) })
             }
             BackupLocation::Path(path) if path.is_file() || !path.exists() => {
                 // Follow a symbolic link, so that the file is replaced and not the link.
-                let real = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };
+                let link_target = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };
                 replace::check_replaceable(path, request.head)?;
-                Self::file(real.as_deref().unwrap_or(path), request)
+                Self::file(link_target.as_deref().unwrap_or(path), request)
             }
             _ if request.resume => Err(not_resumable()),
-            BackupLocation::Stream => Ok(stream(BackupSink::Stdout)),
+            BackupLocation::Stream => Ok(with_sink(BackupSink::Stdout)),
             BackupLocation::Path(path) => {
                 let device = OpenOptions::new().write(true).open(path).map_err(|error| write_error(path, &error))?;
-                Ok(stream(BackupSink::Device(device, path.to_owned())))
+                Ok(with_sink(BackupSink::Device(device, path.to_owned())))
             }
         }
     }
 
     /// Makes the backup durable and visible. A name that kvctl chose gets the key count.
     pub(super) async fn finish(&mut self, session: &Session, contents: BackupContents) -> Result<(), CommandError> {
+        // `store` is set if kvctl chose the file's name, and is `None` if the user did.
         match (&mut self.sink, &mut self.store) {
             (BackupSink::Stdout | BackupSink::Device(..), _) => {}
             (BackupSink::File(part), None) => {
@@ -106,7 +108,8 @@ impl BackupDestination {
             (BackupSink::File(part), Some((_, file))) => {
                 *file = contents.add_to(file);
                 let path = part.path.with_file_name(file);
-                // Only the holder of the part's lock can create this name, so no other backup can outdate the check.
+                // No other backup can create this name between the check and the rename, because it would need the lock
+                // that we hold on the `.part` file.
                 if path.symlink_metadata().is_ok() {
                     part.keep_on_drop = false;
                     let error =

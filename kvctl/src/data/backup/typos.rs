@@ -29,23 +29,29 @@ const SUBCOMMANDS: [(&[&str], &str); 7] = [
 /// Refuses a word that was meant as a subcommand, and a second argument.
 pub(crate) fn check_arguments(target: &Path, extra: Option<&Path>) -> Result<(), CommandError> {
     let word = target.to_string_lossy();
-    match (SUBCOMMANDS.iter().find(|(words, _)| words.contains(&&*word)), extra) {
-        (Some((_, advice)), _) if extra.is_some() || !target.exists() => {
-            Err(CommandError::usage(format!("there is no backup subcommand \"{word}\""))
-                .hint(*advice)
-                .hint(format!("for a file with this name, write ./{word}")))
-        }
-        (_, Some(extra)) => Err(CommandError::usage(format!("unexpected argument {}", extra.display()))
-            .hint("name one target; to back up only some keys, add --prefix PREFIX")),
-        _ => Ok(()),
+    let subcommand = SUBCOMMANDS.iter().find(|(spellings, _)| spellings.contains(&&*word));
+    // Such a word is accepted as a target only if it is the sole argument and that path exists.
+    if let Some((_, advice)) = subcommand
+        && (extra.is_some() || !target.exists())
+    {
+        return Err(CommandError::usage(format!("there is no backup subcommand \"{word}\""))
+            .hint(*advice)
+            .hint(format!("for a file with this name, write ./{word}")));
     }
+    if let Some(extra) = extra {
+        return Err(CommandError::usage(format!("unexpected argument {}", extra.display()))
+            .hint("name one target; to back up only some keys, add --prefix PREFIX"));
+    }
+    Ok(())
 }
 
 /// Checks the extension of a named file against the flags, and returns whether it asks for compression.
-/// `needs_store` means that the flags make a new path a directory.
+/// With `needs_store`, as for `--keep`, a path that does not exist yet is taken as a directory.
 pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: bool) -> Result<bool, CommandError> {
     let FileExtension { is_zstd, is_age, is_foreign, promises_encryption } = FileExtension::of(&options.to);
     let shown = options.to.display();
+
+    // The extension of a directory, a device, a pipe or an S3 prefix says nothing about the backup's format.
     match BackupLocation::parse(&options.to)? {
         BackupLocation::Path(path) if target::is_directory(path, needs_store) => return Ok(false),
         BackupLocation::Path(path) if path.exists() && !path.is_file() => return Ok(false),
@@ -68,8 +74,9 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
         );
     }
 
-    // `.enc` names no particular format.
-    if is_foreign && !options.to.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("enc")) {
+    // `.enc` only says that the file is encrypted, which was checked above.
+    let is_generic = options.to.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("enc"));
+    if is_foreign && !is_generic {
         ui.warn(format!("warning: {shown} names a format that kvctl does not write; a restore reads the file anyway"));
     }
     Ok(is_zstd)

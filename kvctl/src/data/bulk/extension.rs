@@ -19,12 +19,13 @@ pub(crate) struct FileExtension {
 impl FileExtension {
     pub(crate) fn of(path: &Path) -> Self {
         let text = path.to_string_lossy().to_ascii_lowercase();
-        let inner = text.trim_end_matches(".age").rsplit_once('.').map_or("", |(_, extension)| extension);
+        // Encryption with age wraps another format: the inner extension of `backup.jsonl.zst.age` is `zst`.
+        let inner_extension = text.trim_end_matches(".age").rsplit_once('.').map_or("", |(_, extension)| extension);
         Self {
-            is_zstd: matches!(inner, "zst" | "zstd"),
+            is_zstd: matches!(inner_extension, "zst" | "zstd"),
             is_age: text.ends_with(".age"),
-            is_foreign: FOREIGN_EXTENSIONS.contains(&inner),
-            promises_encryption: text.ends_with(".age") || ENCRYPTED_EXTENSIONS.contains(&inner),
+            is_foreign: FOREIGN_EXTENSIONS.contains(&inner_extension),
+            promises_encryption: text.ends_with(".age") || ENCRYPTED_EXTENSIONS.contains(&inner_extension),
         }
     }
 }

@@ -46,8 +46,8 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     let file_name = from.file_name().unwrap_or_default().to_string_lossy();
     let convert_options = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
     let source = open_stream(from)?;
-    let file = temp_file(session)?;
-    let report = import::convert(source, &convert_options, &mut BufWriter::new(&file))
+    let staging_file = temp_file(session)?;
+    let report = import::convert(source, &convert_options, &mut BufWriter::new(&staging_file))
         .map_err(|error| import_error(from, &error))?;
     refuse_invalid(from, &report)?;
 
@@ -59,7 +59,7 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     }
 
     let staging_error = |error| temp_file_error(&error);
-    let mut staged = StagedEntries::open(file, &report).map_err(staging_error)?;
+    let mut staged = StagedEntries::open(staging_file, &report).map_err(staging_error)?;
     let duplicates = staged.duplicates();
     if duplicates > 0 {
         session.ui.note(format!("{duplicates} entries are skipped, because a later entry has the same key"));
@@ -76,6 +76,7 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     }
 
     let client = super::client(session)?;
+    // The keys have a common prefix, possibly an empty one, unless there are no keys at all.
     if let Some(prefix) = prefix {
         preflight::check_scope(&client, prefix).await?;
     }
@@ -125,6 +126,7 @@ fn refuse_invalid(from: &Path, report: &ConversionReport) -> Result<(), CommandE
 fn import_error(from: &Path, error: &Error) -> CommandError {
     let refused = |exit| CommandError::new(exit, format!("cannot import {}: {error}", from.display()));
     match error {
+        // A read error without an OS error code comes from decoding, and so means invalid input.
         Error::Open(UnpackError::Read(cause)) if cause.raw_os_error().is_some() => read_error(from, cause),
         Error::Open(UnpackError::Encrypted) => refused(Exit::Usage)
             .hint("restore a backup with: kvctl restore FILE --identity KEYFILE")

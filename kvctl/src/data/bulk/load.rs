@@ -68,7 +68,9 @@ pub(crate) async fn load_entries(
     let saved =
         write_undo_file(session, &client, entries, options.prefix, path).await.map_err(undo::add_not_saved_hint)?;
     let stored = store_entries(session, client, entries, options, Some(saved)).await;
-    undo::add_restore_advice(session, path, " --overwrite", stored)
+    // The keys now have new values, which a restore of the undo file must overwrite.
+    let restore_flags = " --overwrite";
+    undo::add_restore_advice(session, path, restore_flags, stored)
 }
 
 /// Writes the current values of the entries' keys to an undo file.
@@ -179,13 +181,14 @@ pub(crate) fn report_write_counts(
     }
 
     // With `--overwrite`, a key is kept only if it changed after the undo file was written.
-    let conflicts = if overwrite { undo::check_conflicts(tally) } else { Ok(Exit::Ok) };
+    let conflict_result = if overwrite { undo::check_conflicts(tally) } else { Ok(Exit::Ok) };
     if refused > 0 {
-        if let Err(error) = conflicts {
+        // Only one error can be returned, so conflicts become a warning when there are refusals too.
+        if let Err(error) = conflict_result {
             session.ui.warn(format!("warning: {}", error.message()));
         }
         let error = CommandError::failed(format!("the cluster refused to store {}", pluralize(refused, "key")));
         return Err(tally.refusal_examples.iter().fold(error, |error, example| error.hint(example.as_str())));
     }
-    conflicts
+    conflict_result
 }

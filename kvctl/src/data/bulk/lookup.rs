@@ -29,6 +29,7 @@ impl RecordLookup {
             self.pages.seek(key);
             self.start = Some(key.to_vec());
             self.page = Vec::new();
+            // A listing may return empty pages before its end.
             while self.page.is_empty()
                 && let Some(items) = self.pages.next().await?
             {

@@ -48,6 +48,7 @@ impl PageCursor {
         let page = loop {
             match attempts.client.list(&self.query).await {
                 Ok(page) => break page,
+                // `back_off` sleeps before the next attempt, or returns false if the time for retries is up.
                 Err(error) if is_retryable(&error) && attempts.back_off().await => {}
                 Err(error) if is_form_unsupported(&error) => {
                     let hint =

@@ -7,6 +7,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use formats::backup::{BackupHeader, BackupReader, BackupVerifier};
 use formats::name::{self, BackupSeries, ParsedBackupName};
@@ -73,21 +74,19 @@ impl PartFile {
         else {
             let reason =
                 "it is from another or an unknown cluster, has another prefix or consistency, or is not a plain backup";
-            return Err(CommandError::new(
-                Exit::Refused,
-                format!("cannot resume {}: {reason}", part_path(path).display()),
-            )
-            .hint("to start a new backup, omit --resume"));
+            let message = format!("cannot resume {}: {reason}", part_path(path).display());
+            return Err(CommandError::new(Exit::Refused, message).hint("to start a new backup, omit --resume"));
         };
 
-        // An interrupted backup normally ends in a read error. The verifier remembers the last valid checksum.
+        // Reading all keys makes the verifier find the last valid checksum. The read error that ends the loop is
+        // expected, because the file was cut off.
         while let Ok(Some(_)) = reader.next_key() {}
-        let checker = std::mem::take(&mut reader.checker);
+        let verifier = std::mem::take(&mut reader.checker);
         drop(reader);
 
-        let truncated = file.set_len(checker.verified.offset).and_then(|()| file.seek(SeekFrom::End(0)));
+        let truncated = file.set_len(verifier.verified.offset).and_then(|()| file.seek(SeekFrom::End(0)));
         truncated.map_err(|error| write_error(path, &error))?;
-        Ok((Self { file, path: path.to_owned(), keep_on_drop: true }, checker))
+        Ok((Self { file, path: path.to_owned(), keep_on_drop: true }, verifier))
     }
 
     /// Opens and locks the part of `path`. `options` says whether to create it.
@@ -153,16 +152,17 @@ pub(crate) fn nothing_to_resume(place: &Path) -> CommandError {
         .hint("to start a new backup, omit --resume")
 }
 
-/// Returns the final paths and labels of the parts in a directory that kvctl named, oldest first.
+/// Lists the `.part` files with generated backup names, oldest first. Returns each one's path without the suffix, and
+/// its parsed name. An unreadable directory counts as empty.
 fn list_part_files(directory: &Path) -> Vec<(PathBuf, ParsedBackupName)> {
     let names =
         fs::read_dir(directory).into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let labelled = |part: String| {
+    let parse_part = |part: String| {
         let name = part.strip_suffix(PART_SUFFIX)?;
         Some((directory.join(name), name::parse(name)?))
     };
-    let mut parts: Vec<_> = names.filter_map(labelled).collect();
-    parts.sort_by_key(|(_, label)| label.micros);
+    let mut parts: Vec<_> = names.filter_map(parse_part).collect();
+    parts.sort_by_key(|(_, parsed_name)| parsed_name.micros);
     parts
 }
 
@@ -177,14 +177,19 @@ pub(crate) fn find_resumable(directory: &Path, head: &BackupHeader) -> Option<Pa
 
 /// Removes the unlocked parts that are stale or belong to the new backup's series. Returns their paths.
 pub(crate) fn remove_leftovers(directory: &Path, head: &BackupHeader) -> Vec<PathBuf> {
-    let is_obsolete = |label: &ParsedBackupName| {
-        label.series.as_ref().is_some_and(|series| retention::supersedes_series(&BackupSeries::of(head), series))
-            || label.micros.saturating_add(STALE_MICROS) < head.micros()
+    let new_series = BackupSeries::of(head);
+    let now_seconds = Duration::from_micros(head.micros()).as_secs();
+    let is_obsolete = |parsed_name: &ParsedBackupName| {
+        let is_superseded =
+            parsed_name.series.as_ref().is_some_and(|series| retention::supersedes_series(&new_series, series));
+        let is_stale = parsed_name.micros.saturating_add(STALE_MICROS) < head.micros();
+        is_superseded || is_stale
     };
+
     let mut removed = Vec::new();
-    for (path, label) in list_part_files(directory) {
+    for (path, parsed_name) in list_part_files(directory) {
         let part = part_path(&path);
-        if is_obsolete(&label) && remove_if_unused(&part, head.micros() / 1_000_000) {
+        if is_obsolete(&parsed_name) && remove_if_unused(&part, now_seconds) {
             removed.push(part);
         }
     }

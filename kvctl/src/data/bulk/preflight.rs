@@ -41,29 +41,38 @@ pub(crate) async fn check_scope(client: &Client, prefix: &[u8]) -> Result<(), Co
 /// Returns whether the token may write. If not, a real run fails. A dry run only warns, because backups and files
 /// are often verified with a read token.
 pub(crate) async fn check_role(session: &Session, client: &Client, mode: PreflightMode) -> Result<bool, CommandError> {
-    // The empty key is invalid, so it never fails a token's prefix check.
+    // `accepts_size` sends a put that is never applied, and fails if the token may not write. The key is empty because
+    // a node does not check an invalid key against the token's prefix, so only the role is tested.
     match accepts_size(client, "", 0).await {
         Err(error) if mode == PreflightMode::DryRun && error.exit() == Exit::Credentials => {
             session.ui.warn(format!("warning: the real run needs a write token: {}", error.message()));
             Ok(false)
         }
-        result => result.map(|_| true),
+        Err(error) => Err(error),
+        Ok(_) => Ok(true),
     }
 }
 
 /// The client of a dry run whose keys have this prefix; none if there is no cluster to check against.
 pub(crate) async fn dry_run_client(session: &Session, prefix: Option<&[u8]>) -> Result<Option<Client>, CommandError> {
-    let (level, error) = match (super::client(session), prefix) {
-        (Err(error), _) => ("note", error),
-        (Ok(client), None) => return Ok(Some(client)),
-        (Ok(client), Some(prefix)) => match check_scope(&client, prefix).await {
-            Ok(()) => return Ok(Some(client)),
-            Err(error) if error.exit() == Exit::Credentials => return Err(error),
-            Err(error) => ("warning", error),
-        },
+    // A dry run can check the file without a cluster, so only refused credentials are an error.
+    let client = match super::client(session) {
+        Ok(client) => client,
+        Err(error) => {
+            session.ui.warn(format!("note: the file was not compared with a cluster: {}", error.message()));
+            return Ok(None);
+        }
     };
-    session.ui.warn(format!("{level}: the file was not compared with a cluster: {}", error.message()));
-    Ok(None)
+    let Some(prefix) = prefix else { return Ok(Some(client)) };
+
+    match check_scope(&client, prefix).await {
+        Ok(()) => Ok(Some(client)),
+        Err(error) if error.exit() == Exit::Credentials => Err(error),
+        Err(error) => {
+            session.ui.warn(format!("warning: the file was not compared with a cluster: {}", error.message()));
+            Ok(None)
+        }
+    }
 }
 
 /// The entries that a cluster would refuse.
@@ -73,7 +82,7 @@ pub(crate) struct RefusedEntries {
     /// The key and reason of the first [`MAX_LISTED_KEYS`] refusals.
     pub(crate) examples: Vec<String>,
     /// The key and size of the largest value that is not refused.
-    largest: Option<(String, usize)>,
+    largest_valid: Option<(String, usize)>,
 }
 
 /// Checks the token's role and all entries. Without a client that may write, the highest size limit is assumed.
@@ -84,7 +93,9 @@ pub(crate) async fn check_entries(
     mode: PreflightMode,
 ) -> Result<RefusedEntries, CommandError> {
     let refusals = validate(entries, put::MAX_VALUE_BYTES).await?;
-    let (Some(client), Some((key, size))) = (client, &refusals.largest) else { return Ok(refusals) };
+
+    // The cluster may have a lower size limit. That matters only if it refuses the largest value that has passed.
+    let (Some(client), Some((key, size))) = (client, &refusals.largest_valid) else { return Ok(refusals) };
     let may_write = check_role(session, client, mode).await?;
     if !may_write || accepts_size(client, key, *size).await? {
         return Ok(refusals);
@@ -108,6 +119,7 @@ async fn find_size_limit(client: &Client, key: &str, mut refused: usize) -> Resu
     Ok(accepted)
 }
 
+/// Finds the entries that a node with this size limit would refuse, and the largest one that it would accept.
 async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Result<RefusedEntries, CommandError> {
     let mut refusals = RefusedEntries::default();
     let mut read = 0;
@@ -118,13 +130,18 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
         let validated_size = put::parse(&line.value, media, line.expires_at.as_deref(), max_value_bytes, || now)
             .map(|put| put.bytes.len());
         match validated_size {
+            // An expired entry is never sent, so it cannot be refused.
             _ if has_expired(&line) => {}
-            Ok(size) if refusals.largest.as_ref().is_some_and(|(_, largest)| *largest >= size) => {}
-            Ok(size) => refusals.largest = Some((line.key, size)),
+            Ok(size) => {
+                let is_largest = refusals.largest_valid.as_ref().is_none_or(|(_, largest)| size > *largest);
+                if is_largest {
+                    refusals.largest_valid = Some((line.key, size));
+                }
+            }
             Err(reason) => {
                 refusals.count += 1;
                 if refusals.examples.len() < MAX_LISTED_KEYS {
-                    // The node calls this field `ttl`.
+                    // The node's message speaks of `ttl`, but in the user's file that field is `expires_at`.
                     let is_expiry = matches!(reason, put::InvalidPut::Expired | put::InvalidPut::Ttl(_));
                     let field = if is_expiry { "expires_at is too far in the future: " } else { "" };
                     refusals.examples.push(format!("{}: {field}{reason}", line.key.escape_debug()));
@@ -140,7 +157,8 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
     Ok(refusals)
 }
 
-/// Whether a node accepts values of this size. It checks the token and the size before it rejects the rest.
+/// Whether a node accepts values of this size. The test is a put that cannot be applied: the node checks the token and
+/// the size (413) before it rejects the put for its other fields.
 async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, CommandError> {
     let operations = vec![BatchOperation::Put {
         key: key.to_owned(),

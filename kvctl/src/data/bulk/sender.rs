@@ -46,7 +46,7 @@ pub(crate) struct BatchSender {
     client: Client,
     batch: Vec<BatchOperation>,
     bytes: usize,
-    sent: usize,
+    batches_sent: usize,
     in_flight: FuturesUnordered<InFlightBatch>,
     /// The outcomes of the batches that have completed.
     pub(crate) tally: WriteCounts,
@@ -56,7 +56,7 @@ impl BatchSender {
     /// Creates a sender that spreads batches over all of the client's endpoints.
     pub(crate) fn new(client: Client) -> Self {
         let in_flight = FuturesUnordered::new();
-        Self { client, batch: Vec::new(), bytes: 0, sent: 0, in_flight, tally: WriteCounts::default() }
+        Self { client, batch: Vec::new(), bytes: 0, batches_sent: 0, in_flight, tally: WriteCounts::default() }
     }
 
     /// Queues an operation, waiting if [`MAX_IN_FLIGHT`] batches are in flight.
@@ -97,26 +97,27 @@ impl BatchSender {
 
         debug_assert!(self.batch.len() <= MAX_BATCH_OPERATIONS, "a batch stays within the server's bound");
         let request = BatchRequest { operations: std::mem::take(&mut self.batch) };
-        self.in_flight.push(Box::pin(send_with_retries(self.client.preferring(self.sent), request)));
+        // Batches go to the nodes in round-robin order.
+        let client = self.client.preferring(self.batches_sent);
+        self.in_flight.push(Box::pin(send_with_retries(client, request)));
         self.bytes = 0;
-        self.sent += 1;
+        self.batches_sent += 1;
         Ok(())
     }
 }
 
 fn estimated_bytes(operation: &BatchOperation) -> usize {
-    OPERATION_OVERHEAD_BYTES
-        + match operation {
-            BatchOperation::Put { key, value, content_type, content_encoding, .. } => {
-                // JSON escapes can double a content type.
-                key.len()
-                    + value.len()
-                    + 2 * content_type.iter().chain(content_encoding).map(String::len).sum::<usize>()
-            }
-            BatchOperation::Get { key } | BatchOperation::Renew { key, .. } | BatchOperation::Delete { key, .. } => {
-                key.len()
-            }
+    let payload_bytes = match operation {
+        BatchOperation::Put { key, value, content_type, content_encoding, .. } => {
+            let header_bytes: usize = content_type.iter().chain(content_encoding).map(String::len).sum();
+            // JSON escaping can double the length of the content type and encoding.
+            key.len() + value.len() + 2 * header_bytes
         }
+        BatchOperation::Get { key } | BatchOperation::Renew { key, .. } | BatchOperation::Delete { key, .. } => {
+            key.len()
+        }
+    };
+    OPERATION_OVERHEAD_BYTES + payload_bytes
 }
 
 /// Sends a batch, and retries until every operation has a final outcome.
@@ -124,6 +125,7 @@ async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<
     let options = Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() };
     let mut tally = WriteCounts::default();
     let mut attempts = RetryState::begin(client, RETRY_TIMEOUT);
+    // All attempts share their idempotency keys and their issue time, so that a node recognises a retry.
     let issued = IssueTime::default();
     request.operations.iter_mut().for_each(add_idempotency_key);
     loop {
@@ -164,7 +166,7 @@ impl WriteCounts {
             let is_delete = matches!(operation, BatchOperation::Delete { .. });
             match result.status {
                 200..=299 => self.done += 1,
-                // The key is gone, as intended. As with a plain delete, it does not matter who removed it.
+                // The precondition failed without a current ETag, so the key is already gone, as the delete intended.
                 412 if is_delete && result.etag.is_none() => self.done += 1,
                 412 => {
                     self.kept += 1;
@@ -172,7 +174,8 @@ impl WriteCounts {
                         self.kept_keys.push(result.key);
                     }
                 }
-                // 409 is a stale issue time, which the client replaces if that is safe.
+                // 409 means that the node rejected the request's timestamp as stale. The client renews the timestamp
+                // for the retry if that is safe.
                 status if is_temporary(status) || status == 409 => {
                     retry_reason = Some(failure_reason(&result));
                     to_retry.push(operation);

@@ -30,25 +30,37 @@ use crate::ui::progress::ProgressTask;
 /// Checks that an undo file can be created at `path`, without creating it.
 pub(crate) fn check_path(path: &Path) -> Result<(), CommandError> {
     let text = path.to_string_lossy();
+    if let Some(reason) = unsuitable_path_reason(path) {
+        return Err(CommandError::usage(format!("cannot use {text} as the undo file: {reason}"))
+            .hint("choose a name such as undo.jsonl or undo.jsonl.zst"));
+    }
+    refuse_existing(path)?;
+
+    // Missing directories are created later, so a temporary file tests the nearest one that exists.
+    let directory = path.ancestors().skip(1).find(|directory| directory.exists()).unwrap_or(Path::new("."));
+    unnamed_file(directory).map(drop).map_err(|error| {
+        CommandError::failed(format!("cannot create the undo file {text}"))
+            .because(&error)
+            .hint("nothing was changed; name a file in a writable directory with --undo-file")
+    })
+}
+
+/// Returns the reason why an undo file may not have this path, if there is one.
+fn unsuitable_path_reason(path: &Path) -> Option<&'static str> {
+    let text = path.to_string_lossy();
     let file_name = path.file_name().unwrap_or_default().to_string_lossy();
     let extension = FileExtension::of(path);
-    let reason = if text == "-" || text.contains(":/") || text.ends_with('/') || path.is_dir() {
-        "it must be a local file"
+    let is_stream_or_url = text == "-" || text.contains(":/");
+
+    if is_stream_or_url || text.ends_with('/') || path.is_dir() {
+        Some("it must be a local file")
     } else if extension.is_age || extension.is_foreign {
-        "undo files are not encrypted, and are compressed only with zstd"
+        Some("undo files are not encrypted, and are compressed only with zstd")
     } else if name::parse(&file_name).is_some() || text.ends_with(".part") {
-        "backups have such names, so a later backup could delete it"
+        Some("backups have such names, so a later backup could delete it")
     } else {
-        refuse_existing(path)?;
-        let directory = path.ancestors().skip(1).find(|directory| directory.exists()).unwrap_or(Path::new("."));
-        return unnamed_file(directory).map(drop).map_err(|error| {
-            CommandError::failed(format!("cannot create the undo file {text}"))
-                .because(&error)
-                .hint("nothing was changed; name a file in a writable directory with --undo-file")
-        });
-    };
-    Err(CommandError::usage(format!("cannot use {text} as the undo file: {reason}"))
-        .hint("choose a name such as undo.jsonl or undo.jsonl.zst"))
+        None
+    }
 }
 
 /// An earlier undo file may be the only copy of its values. An empty file, as `mktemp` creates it, is accepted.
@@ -123,11 +135,11 @@ impl<'a> UndoWriter<'a> {
         let mut versions = self.versions.into_inner().map_err(|error| temp_file_error(error.error()))?;
         versions.rewind().map_err(|error| temp_file_error(&error))?;
 
-        let (sum, last_line) = self.writer.end(clock::wall_micros());
+        let (checksum_line, last_line) = self.writer.end(clock::wall_micros());
         self.part.write(&map_pack_error(self.packer.pack(last_line))?)?;
         self.part.write(&map_pack_error(self.packer.finish())?)?;
         self.part.finish()?;
-        self.task.done(&format!("{}: {}", pluralize(sum.keys, "key"), self.path.display()));
+        self.task.done(&format!("{}: {}", pluralize(checksum_line.keys, "key"), self.path.display()));
         Ok(SavedVersions { lines: BufReader::new(versions).lines(), next: None })
     }
 }

@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::RawFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -34,15 +34,22 @@ const LEFTOVER_NOTE_DELAY: Duration = Duration::from_secs(3);
 const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 /// A shell reports the death by a signal as this number plus the signal's.
 const SIGNAL_EXIT_BASE: i32 = 128;
+/// The exit code of a command whose status cannot be read.
+const UNKNOWN_EXIT_CODE: i32 = 1;
+/// A grace period between SIGTERM and SIGKILL that only the lease's deadline ends.
+const UNTIL_LEASE_DEADLINE: Duration = Duration::MAX;
 
 /// The main function of the guard process.
 pub(crate) async fn serve() -> io::Result<()> {
     let pipes = std::env::var(messages::PIPES_VARIABLE).unwrap_or_default();
     let mut pipes = pipes.split(' ');
-    let (input, output) =
-        pipes.next().zip(pipes.next()).ok_or_else(|| io::Error::other("it is only for use by kvctl"))?;
-    // Handled rather than blocked or ignored, which the command would inherit.
-    let _discarded = SignalListeners::install_for(&FORWARDED_SIGNALS)?;
+    let (Some(input), Some(output)) = (pipes.next(), pipes.next()) else {
+        return Err(io::Error::other("it is only for use by kvctl"));
+    };
+
+    // The guard survives these signals through handlers that do nothing. If it blocked or ignored the signals instead,
+    // the command would inherit that setting.
+    let _signal_handlers = SignalListeners::install_for(&FORWARDED_SIGNALS)?;
     let mut requests = MessageReader::new(reopen(input, OpenOptions::new().read(true))?.into())?;
     let reports = reopen(output, OpenOptions::new().write(true))?;
     let watchdog = match pipes.next() {
@@ -50,6 +57,7 @@ pub(crate) async fn serve() -> io::Result<()> {
         None => None,
     };
 
+    // kvctl may exit without sending a job, for example if it did not get the lock.
     let Some(spec) = requests.receive::<JobSpec>().await else { return Ok(()) };
     let outcome = run_job(&spec, &mut requests, &reports, watchdog.as_ref()).await?;
     if let Some(watchdog) = watchdog {
@@ -57,7 +65,8 @@ pub(crate) async fn serve() -> io::Result<()> {
     }
     report(&reports, &GuardReport::Ended(outcome));
 
-    // kvctl closes the pipe once it is no longer a subreaper.
+    // The guard stays until kvctl has stopped being a subreaper and closes the pipe. If it exited sooner, kvctl would
+    // inherit the job's daemons.
     while requests.receive::<GuardRequest>().await.is_some() {}
     Ok(())
 }
@@ -97,6 +106,7 @@ async fn run_job(
         command.process_group(group);
     }
 
+    // The command must not start if its lock is already about to expire.
     if lease.is_some_and(LeaseDeadlines::must_terminate) {
         return Ok(JobOutcome::Stopped);
     }
@@ -119,6 +129,11 @@ async fn run_job(
     let mut job =
         GuardedJob { command, child_exits, group, session, lease, linger, exit_code: None, is_interrupted: false };
     Ok(job.supervise(requests, reports).await)
+}
+
+/// Returns the exit code as a shell reports it.
+fn shell_exit_code(status: ExitStatus) -> Option<i32> {
+    status.code().or(status.signal().map(|signal| SIGNAL_EXIT_BASE + signal))
 }
 
 fn pipe_from(bytes: Vec<u8>) -> io::Result<Stdio> {
@@ -180,51 +195,55 @@ impl LeftoverWait {
 }
 
 impl GuardedJob {
+    /// Serves kvctl's requests and enforces the lease's deadline, until the job has ended.
     async fn supervise(&mut self, requests: &mut MessageReader, reports: &File) -> JobOutcome {
         let mut next_tick = clock::monotonic_now();
         let mut leftover_wait = None;
         loop {
             tokio::select! {
-                // A renewal that is already in the pipe counts before the clock is read.
+                // Requests come first, so that a pending renewal is applied before the deadline is checked.
                 biased;
                 request = requests.receive() => match request {
                     Some(GuardRequest::Extend(lease)) => self.lease = Some(lease),
                     Some(GuardRequest::Forward { signal, reached_group }) => self.forward(signal, reached_group),
                     Some(GuardRequest::Stop { grace }) => return self.stop(grace).await,
-                    // kvctl was killed. Only a lease keeps its successor from starting at once.
-                    None if self.lease.is_some() => return self.stop(Duration::MAX).await,
+                    // The pipe has closed, so kvctl was killed. A job under a lock may use the rest of its lease to
+                    // stop. Any other job is killed now, because a new kvctl could start it again at once.
+                    None if self.lease.is_some() => return self.stop(UNTIL_LEASE_DEADLINE).await,
                     None => return self.stop(Duration::ZERO).await,
                 },
                 () = clock::sleep_until(next_tick) => {
                     if self.lease.is_some_and(LeaseDeadlines::must_terminate) {
-                        return self.stop(Duration::MAX).await;
+                        return self.stop(UNTIL_LEASE_DEADLINE).await;
                     }
                     next_tick = clock::monotonic_now() + POLL_INTERVAL;
                 }
                 _ = self.child_exits.recv() => {}
             }
 
-            let has_children = self.reap();
+            let has_children = self.has_children_after_reaping();
             let Some(exit_code) = self.exit_code else { continue };
             // Processes that outlive the command are awaited only if the job holds a lock.
             let wait = leftover_wait.get_or_insert_with(|| LeftoverWait::new(clock::monotonic_now()));
-            if !has_children || self.lease.is_none() || !self.check_leftovers(wait, reports) {
+            let keeps_waiting = has_children && self.lease.is_some() && self.check_leftovers(wait, reports);
+            if !keeps_waiting {
                 return JobOutcome::Exited(exit_code);
             }
         }
     }
 
     /// Reaps the children that have exited, and returns whether any are left.
-    fn reap(&mut self) -> bool {
+    fn has_children_after_reaping(&mut self) -> bool {
         loop {
-            // Unlike nix, std can report a real-time signal.
+            // std reaps the command itself, because nix's `waitpid` cannot report a death by a real-time signal.
             if self.exit_code.is_none()
                 && let Some(status) = self.command.try_wait().transpose()
             {
-                let code =
-                    status.ok().and_then(|exit| exit.code().or(exit.signal().map(|signal| SIGNAL_EXIT_BASE + signal)));
-                self.record_exit(code.unwrap_or(1));
+                let code = status.ok().and_then(shell_exit_code);
+                self.record_exit(code.unwrap_or(UNKNOWN_EXIT_CODE));
             }
+
+            // `waitpid` reaps adopted orphans, and also the command if it has exited since the check above.
             let (pid, code) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
                 Ok(WaitStatus::Exited(pid, code)) => (pid, code),
                 Ok(WaitStatus::Signaled(pid, signal, _)) => (pid, SIGNAL_EXIT_BASE + signal as i32),
@@ -250,8 +269,9 @@ impl GuardedJob {
 
     /// Lists the job's processes. Without `/proc`, only the command is known.
     fn list_processes(&self) -> Vec<ProcessInfo> {
-        let mut all = processes::descendants(|_| true);
-        if all.is_empty() && self.exit_code.is_none() {
+        let mut all = processes::descendants(|_any_child| true);
+        let is_command_running = self.exit_code.is_none();
+        if all.is_empty() && is_command_running {
             let pid = self.command_pid();
             let name = "the command".to_owned();
             let group = getpgid(Some(Pid::from_raw(pid))).map_or(self.group, Pid::as_raw);
@@ -265,12 +285,18 @@ impl GuardedJob {
         ![self.session, self.command_pid()].contains(&process.session)
     }
 
-    fn forward(&mut self, signal: i32, reached_group: bool) {
+    /// Passes a signal that kvctl received on to the job. `was_sent_to_group` means that the sender addressed kvctl's
+    /// whole process group, as Ctrl-C does, so the members of that group have the signal already.
+    fn forward(&mut self, signal: i32, was_sent_to_group: bool) {
         let Ok(signal) = Signal::try_from(signal) else { return };
         self.is_interrupted |= processes::is_termination(signal);
+
         let mut targets = self.list_processes();
-        let has_received = |process: &ProcessInfo| reached_group && process.group == self.group;
-        targets.retain(|process| !self.is_daemon(process) && !has_received(process));
+        // A daemon has started its own session in order to run independently of the command and its signals.
+        targets.retain(|process| !self.is_daemon(process));
+        if was_sent_to_group {
+            targets.retain(|process| process.group != self.group);
+        }
         processes::signal_all(&targets, signal);
     }
 
@@ -282,11 +308,13 @@ impl GuardedJob {
         }
         wait.next_check = now + LEFTOVER_POLL_INTERVAL;
 
+        // Daemons may outlive the lock, unless the command was interrupted.
         let is_awaited = |process: &ProcessInfo| self.is_interrupted || !self.is_daemon(process);
         let (awaited, daemons): (Vec<_>, Vec<_>) = self.list_processes().into_iter().partition(is_awaited);
         if awaited.is_empty() {
-            // One listing can miss the child of a process that exits meanwhile.
-            if daemons.is_empty() || self.list_processes().iter().any(is_awaited) {
+            // A listing can miss a process whose parent exits meanwhile, so a second listing must confirm the first.
+            let has_only_daemons = !daemons.is_empty() && !self.list_processes().iter().any(is_awaited);
+            if !has_only_daemons {
                 return true;
             }
             let text = format!("the command's daemons continue without the lock: {}", processes::describe(&daemons));
@@ -300,7 +328,8 @@ impl GuardedJob {
             let text = format!("the command has exited; holding the lock for {}", processes::describe(&awaited));
             report(reports, &GuardReport::Note(text));
         }
-        if waited >= self.linger.saturating_add(LEFTOVER_GRACE + KILL_TIMEOUT) && wait.has_sent_sigkill {
+        let give_up_after = self.linger.saturating_add(LEFTOVER_GRACE + KILL_TIMEOUT);
+        if waited >= give_up_after && wait.has_sent_sigkill {
             let text = format!("cannot stop {}, which continues without the lock", processes::describe(&awaited));
             report(reports, &GuardReport::Warning(text));
             return false;
@@ -332,12 +361,12 @@ impl GuardedJob {
         if has_time() {
             processes::signal_all(&self.list_processes(), Signal::SIGTERM);
         }
-        while has_time() && self.reap() {
+        while has_time() && self.has_children_after_reaping() {
             clock::sleep(POLL_INTERVAL).await;
         }
 
         let deadline = clock::monotonic_now() + KILL_TIMEOUT;
-        while self.reap() {
+        while self.has_children_after_reaping() {
             let survivors = self.list_processes();
             processes::signal_all(&survivors, Signal::SIGKILL);
             if clock::monotonic_now() >= deadline {

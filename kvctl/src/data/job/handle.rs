@@ -70,7 +70,8 @@ impl JobHandle {
         if self.guard.try_wait()?.is_none() {
             return Ok(self);
         }
-        // The guard's process id is free again, so it must not be signalled.
+        // `drop` signals the guard unless `requests` is `None`. It must not do so here, because another process may
+        // have reused the id of the reaped guard.
         self.requests = None;
         drop(self);
         Self::spawn_guard()
@@ -138,13 +139,15 @@ impl JobHandle {
         let Some(guard) = ProcessInfo::read(self.guard.id().cast_signed()) else {
             return JobOutcome::Survived("its processes, which cannot be listed".to_owned());
         };
+        // Start times are in coarse clock ticks, so the process id breaks ties.
+        let started_since_guard = |child: &ProcessInfo| (child.started_at, child.pid) >= (guard.started_at, guard.pid);
+
         let deadline = clock::monotonic_now() + KILL_TIMEOUT;
         let mut previous = Vec::new();
         loop {
-            let mut orphans =
-                processes::descendants(|child| (child.started_at, child.pid) >= (guard.started_at, guard.pid));
+            let mut orphans = processes::descendants(started_since_guard);
             processes::signal_all(&orphans, Signal::SIGKILL);
-            // One listing can miss the child of a process that exits meanwhile.
+            // A listing can miss a process whose parent exits meanwhile, so two listings in a row must agree.
             if orphans == previous && orphans.iter().all(|process| process.is_zombie) {
                 return JobOutcome::Stopped;
             }
@@ -160,11 +163,13 @@ impl JobHandle {
 
 impl Drop for JobHandle {
     fn drop(&mut self) {
-        // kvctl would never reap the daemons that a finished job has started.
+        // As a subreaper, kvctl would inherit the job's daemons when the guard exits, and it would never reap them.
         drop(processes::set_subreaper(false));
         if self.requests.is_some() {
             self.stop(GRACE_ON_DROP);
         }
+
+        // Closing the request pipe lets the guard exit.
         self.requests = None;
         drop(self.guard.wait());
     }

@@ -43,17 +43,21 @@ pub(super) enum LeftoverAction {
     LeaveToDaemons,
 }
 
+/// Decides which of the `awaited` processes to stop now.
+///
 /// `awaited` must list parents first. `daemon_pipes` are the pipes that the job's daemons have open for writing.
 pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: LeftoverTime) -> LeftoverAction {
     let is_time_up = time.waited >= time.linger || (time.is_interrupted && time.waited >= INTERRUPTED_TIMEOUT);
-    if !is_time_up && time.waited < BACKGROUND_TIMEOUT {
+    let may_stop_any = is_time_up || time.waited >= BACKGROUND_TIMEOUT;
+    if !may_stop_any {
         return LeftoverAction::Stop(Vec::new());
     }
 
     // Possible readers of a pipe, and their descendants, may still be finishing the command's output.
     let mut spared = HashSet::new();
     for Leftover { process, input, .. } in awaited {
-        if spared.contains(&process.parent) || *input != StandardInput::Other {
+        let may_read_pipe = matches!(input, StandardInput::Pipe(_) | StandardInput::Unknown);
+        if may_read_pipe || spared.contains(&process.parent) {
             spared.insert(process.pid);
         }
     }
@@ -69,11 +73,13 @@ pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: Leftov
 fn only_daemons_feed(readers: &[Leftover], daemon_pipes: &[PipeId]) -> bool {
     let has_writer =
         |pipe| daemon_pipes.contains(&pipe) || readers.iter().any(|other| other.written_pipes.contains(&pipe));
+    // A pipe without a writer gives its reader end-of-file, so that reader will exit by itself.
     let may_be_finishing = |reader: &Leftover| match reader.input {
         StandardInput::Pipe(pipe) => !has_writer(pipe),
         StandardInput::Unknown => true,
         StandardInput::Other => false,
     };
+
     let reads_daemon = |reader: &Leftover| daemon_pipes.iter().any(|pipe| reader.input == StandardInput::Pipe(*pipe));
     readers.iter().any(reads_daemon) && !readers.iter().any(may_be_finishing)
 }

@@ -61,18 +61,25 @@ impl ProcessInfo {
         Self::parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
     }
 
+    /// Parses `/proc/PID/stat`, which has the form `PID (NAME) FIELDS`. The name may contain spaces and parentheses.
     fn parse(stat: &str) -> Option<Self> {
+        const STATE: usize = 0;
+        const PARENT: usize = 1;
+        const GROUP: usize = 2;
+        const SESSION: usize = 3;
+        const START_TIME: usize = 19;
+
         let (pid, rest) = stat.split_once(" (")?;
         let (name, fields) = rest.rsplit_once(") ")?;
         let field = |index| fields.split(' ').nth(index);
         Some(Self {
             pid: pid.parse().ok()?,
             name: name.to_owned(),
-            is_zombie: field(0)? == "Z",
-            parent: field(1)?.parse().ok()?,
-            group: field(2)?.parse().ok()?,
-            session: field(3)?.parse().ok()?,
-            started_at: field(19)?.parse().ok()?,
+            is_zombie: field(STATE)? == "Z",
+            parent: field(PARENT)?.parse().ok()?,
+            group: field(GROUP)?.parse().ok()?,
+            session: field(SESSION)?.parse().ok()?,
+            started_at: field(START_TIME)?.parse().ok()?,
         })
     }
 
@@ -84,11 +91,14 @@ impl ProcessInfo {
 
     pub(super) fn standard_input(&self) -> StandardInput {
         let input = format!("/proc/{}/fd/0", self.pid);
-        match PipeId::of(Path::new(&input)) {
-            Some(pipe) if PipeId::of(Path::new("/proc/self/fd/0")) != Some(pipe) => StandardInput::Pipe(pipe),
-            None if fs::metadata(&input).is_err() => StandardInput::Unknown,
-            _ => StandardInput::Other,
-        }
+        let Some(pipe) = PipeId::of(Path::new(&input)) else {
+            let is_visible = fs::metadata(&input).is_ok();
+            return if is_visible { StandardInput::Other } else { StandardInput::Unknown };
+        };
+
+        // A pipe that the process has inherited from us carries the job's input, not output that it must finish.
+        let is_inherited = PipeId::of(Path::new("/proc/self/fd/0")) == Some(pipe);
+        if is_inherited { StandardInput::Other } else { StandardInput::Pipe(pipe) }
     }
 
     /// Returns the pipes that it has open for writing, or none if its descriptors are hidden.
@@ -120,14 +130,16 @@ pub(super) fn descendants(select_child: impl Fn(&ProcessInfo) -> bool) -> Vec<Pr
 /// it can react to the death of its child.
 pub(super) fn subtrees(select_root: impl Fn(&ProcessInfo) -> bool) -> Vec<ProcessInfo> {
     // The `/proc` of another PID namespace has other processes under the same numbers.
-    if !fs::read_link("/proc/self").is_ok_and(|link| link.to_string_lossy() == getpid().to_string()) {
+    let is_own_namespace = fs::read_link("/proc/self").is_ok_and(|link| link.to_string_lossy() == getpid().to_string());
+    if !is_own_namespace {
         return Vec::new();
     }
 
     let entries = fs::read_dir("/proc").into_iter().flatten();
+    let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok());
     let mut children: HashMap<i32, Vec<ProcessInfo>> = HashMap::new();
     let mut found = Vec::new();
-    for process in entries.filter_map(|entry| ProcessInfo::read(entry.ok()?.file_name().to_str()?.parse().ok()?)) {
+    for process in pids.filter_map(ProcessInfo::read) {
         if select_root(&process) {
             found.push(process);
         } else {

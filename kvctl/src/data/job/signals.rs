@@ -16,6 +16,11 @@ use tokio::signal::unix::{self, SignalKind};
 pub(super) const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
 
+/// A shell reports the death by a signal as this number plus the signal's.
+pub(crate) const SIGNAL_EXIT_BASE: u8 = 128;
+/// The field of `/proc/PID/status` with the mask of the signals that are pending for the whole process.
+const PENDING_SIGNALS_FIELD: &str = "ShdPnd:";
+
 static DEFERRED_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
 /// Makes kvctl die of `signal` instead of exiting. bash continues a script after Ctrl-C unless its child does so.
@@ -26,8 +31,8 @@ pub(crate) fn defer(signal: Signal) {
 /// Ends this process with the deferred signal. Returns if there is none, or no shell.
 pub(crate) fn raise_deferred() {
     if let Some(signal) = DEFERRED_SIGNAL.get() {
-        // `exec` is the only way to remove a signal handler in safe Rust. The first process of a container cannot
-        // kill itself, so it exits.
+        // kvctl's handler would catch the signal, and in safe Rust only `exec` removes a handler. So kvctl becomes a
+        // shell that signals itself. Process 1 of a container survives that, and exits with the equivalent code.
         let script = format!("kill -{0} $$; exit $((128 + {0}))", *signal as i32);
         drop(Command::new("/bin/sh").arg("-c").arg(script).env_clear().exec());
     }
@@ -88,11 +93,14 @@ impl SignalListeners {
         }
     }
 
-    /// Returns the mask of handled signals that the probe has received, and defers Ctrl-C if it is among them.
+    /// Returns the mask of handled signals that are pending in the probe (the idle process), and so were sent to the
+    /// whole group.
     fn read_probe(&self) -> u64 {
         let handled = self.streams.iter().fold(0, |mask, (signal, _)| mask | mask_of(*signal));
-        let pending = self.probe.as_ref().and_then(|probe| read_mask(&probe.0.id().to_string(), "ShdPnd:"));
-        let pending = pending.unwrap_or(0) & handled;
+        let Some(GroupProbe(probe)) = &self.probe else { return 0 };
+        let pending = read_mask(&probe.id().to_string(), PENDING_SIGNALS_FIELD).unwrap_or(0) & handled;
+
+        // After Ctrl-C, kvctl must die of SIGINT once it has cleaned up, or a calling bash script would continue.
         if pending & mask_of(Signal::SIGINT) != 0 {
             defer(Signal::SIGINT);
         }
@@ -111,13 +119,13 @@ impl Drop for SignalListeners {
 struct GroupProbe(Child);
 
 impl GroupProbe {
-    /// Without a probe, every signal is forwarded.
+    /// Starts the idle process: a `cat` whose input stays empty. If that fails, kvctl forwards every signal.
     fn start() -> Option<Self> {
-        // A child inherits the signal mask.
-        let previous = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK).ok()?;
+        // This thread blocks all signals during the spawn, so that the child inherits that mask.
+        let previous_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK).ok()?;
         let spawn = |path| Command::new(path).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         let probe = spawn("/bin/cat").or_else(|_| spawn("cat")).ok().map(Self);
-        previous.thread_set_mask().ok()?;
+        previous_mask.thread_set_mask().ok()?;
         probe
     }
 }

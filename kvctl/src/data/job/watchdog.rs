@@ -66,9 +66,11 @@ impl WatchdogPipe {
 
     /// Starts the command so that the watchdog can find its processes.
     pub(super) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
+        // The watchdog gets the job's id first, in case the guard is killed right after the spawn.
         self.send(&self.job_id);
         let child = command.env(format!("{VARIABLE_PREFIX}{}", self.job_id), "1").spawn()?;
-        // The command may clear its environment, as `env -i` does.
+
+        // The command may clear its environment, as `env -i` does, so the watchdog also gets its process identity.
         if let Some(process) = ProcessInfo::read(child.id().cast_signed()) {
             self.send(&format!("{} {}", self.job_id, identify(&process)));
         }
@@ -92,16 +94,20 @@ fn identify(process: &ProcessInfo) -> String {
 }
 
 /// The main function of `kvctl __sweep`: kills the command, the processes with the job's variable, and their descendants.
+///
+/// `job` is the job's id, followed by a space and the command's `PID@START_TIME` if that is known.
 pub(crate) fn sweep(job: &OsStr) {
     let job = job.to_string_lossy();
-    let (job_id, command) = job.split_once(' ').unwrap_or((&job, ""));
+    let (job_id, command_identity) = job.split_once(' ').unwrap_or((&job, ""));
     let job_variable = format!("{VARIABLE_PREFIX}{job_id}=1");
     let deadline = clock::monotonic_now() + KILL_TIMEOUT;
+
+    // A listing can miss a process whose parent exits meanwhile, so two in a row must show no live process.
     let mut empty_listings = 0;
-    // One listing can miss the child of a process that exits meanwhile.
     while empty_listings < 2 && clock::monotonic_now() < deadline {
-        let survivors =
-            processes::subtrees(|process| identify(process) == command || process.has_in_environment(&job_variable));
+        let survivors = processes::subtrees(|process| {
+            identify(process) == command_identity || process.has_in_environment(&job_variable)
+        });
         processes::signal_all(&survivors, Signal::SIGKILL);
         empty_listings = if survivors.iter().all(|process| process.is_zombie) { empty_listings + 1 } else { 0 };
         std::thread::sleep(POLL_INTERVAL);

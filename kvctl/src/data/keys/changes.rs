@@ -57,6 +57,7 @@ impl ChangeTracker {
                 self.known.values_mut().for_each(|known| known.is_stale = true);
                 Vec::new()
             }
+            // A snapshot has ended. From now on a new key is a change, and a key that it did not repeat was deleted.
             Event::Complete => {
                 self.skips_new_keys = false;
                 let deleted = self.known.extract_if(.., |_, known| known.is_stale);

@@ -28,7 +28,7 @@ pub(crate) enum DeleteMode {
     If(Precondition),
 }
 
-/// Deletes a key. The flag is true if a read before it found no value.
+/// Deletes a key. Also returns whether the key was already missing, which only `DeleteMode::Checked` finds out.
 pub(crate) async fn delete_key(
     client: &Client,
     key: &[u8],
@@ -38,7 +38,9 @@ pub(crate) async fn delete_key(
     let was_missing = match mode {
         DeleteMode::If(precondition) => {
             let options = PutOptions { options, ..PutOptions::default() };
-            return Ok((client.compare_and_set(key, &precondition, None, &options).await?, false));
+            let no_value = None;
+            let changed = client.compare_and_set(key, &precondition, no_value, &options).await?;
+            return Ok((changed, false));
         }
         // A read that fails says nothing about the key.
         DeleteMode::Checked => matches!(client.get(key, options).await, Ok(None)),
@@ -95,7 +97,8 @@ pub(crate) async fn delete_prefix(
     if let Some(path) = undo_file {
         let saved = write_undo_file(session, &client, query, &path).await.map_err(undo::add_not_saved_hint)?;
         let deleted = delete_saved(session, BatchSender::new(client.deleting_prefix(prefix)), saved, count).await;
-        return undo::add_restore_advice(session, &path, "", deleted).map(PrefixDeleteOutcome::Done);
+        let restore_flags = "";
+        return undo::add_restore_advice(session, &path, restore_flags, deleted).map(PrefixDeleteOutcome::Done);
     }
 
     let task = session.ui.progress().task("delete");
@@ -113,8 +116,11 @@ pub(crate) async fn delete_prefix(
 }
 
 fn offer_undo_file(session: &Session) -> Result<Option<PathBuf>, CommandError> {
-    let time = times::moment(clock::wall_micros()).unwrap_or_default().replace(['-', ':'], "");
-    let path = PathBuf::from(format!("deleted-{}Z.undo.jsonl", time.split('.').next().unwrap_or_default()));
+    // The name has the form `deleted-20300131T023000Z.undo.jsonl`.
+    let timestamp = times::moment(clock::wall_micros()).unwrap_or_default().replace(['-', ':'], "");
+    let whole_seconds = timestamp.split('.').next().unwrap_or_default();
+    let path = PathBuf::from(format!("deleted-{whole_seconds}Z.undo.jsonl"));
+
     let question = format!("Save the values to {} first, so that you can undo this? [Y/n]", path.display());
     match session.ui.ask(&question)?.to_lowercase().as_str() {
         "" | "y" | "yes" => undo::check_path(&path).map(|()| Some(path)),

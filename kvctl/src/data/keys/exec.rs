@@ -39,7 +39,9 @@ pub(crate) async fn run(
     let mut tracker = ChangeTracker::new(actions.changes_only);
     let mut is_first_event = true;
     let on_event = async |event: &Event| {
-        if is_first_event && *event == Event::Complete && file.is_some() {
+        // A watch first sends the current values, and then `Complete`.
+        let has_no_values = is_first_event && *event == Event::Complete;
+        if has_no_values && file.is_some() {
             session.ui.note("the key does not exist; waiting for its first value");
         }
         is_first_event = false;
@@ -55,6 +57,7 @@ pub(crate) async fn run(
 
     // The tracker needs the current values even with `--changes-only`.
     let with_values = true;
+    // The watch returns only with an error, so its success type has no value to match.
     match watch::run(session, target, with_values, on_event).await? {}
 }
 

@@ -13,8 +13,10 @@ use crate::error::CommandError;
 const PAGE_SIZE: usize = 1000;
 const PAGE_SIZE_WITH_VALUES: usize = 100;
 
-/// Lists the range. `query.limit` bounds the whole listing. Unless `needs_form` is set, a node of release 0.1.0 is
-/// asked again without `query.form`.
+/// Lists the range. `query.limit` bounds the whole listing.
+///
+/// `query.form` asks for extra fields, such as sizes, which a node of release 0.1.0 rejects. That is an error if
+/// `needs_form` is set. Otherwise the keys are listed without those fields.
 pub(crate) async fn run(
     client: &Client,
     mut query: ListQuery,
@@ -44,6 +46,17 @@ pub(crate) enum DelimitedEntry {
     Prefix(CommonPrefix),
 }
 
+impl DelimitedEntry {
+    /// Returns the bytes of the key or prefix, which sort differently from their percent-encoded text.
+    fn decoded_key(&self) -> Vec<u8> {
+        let encoded = match self {
+            Self::Key(item) => &item.key,
+            Self::Prefix(common) => &common.prefix,
+        };
+        key_text::decode(encoded.as_bytes()).unwrap_or_default().into_owned()
+    }
+}
+
 /// Lists the range with a delimiter, keys and common prefixes in one byte order. `query.limit` counts both.
 pub(crate) async fn run_delimited(
     client: &Client,
@@ -58,18 +71,20 @@ pub(crate) async fn run_delimited(
         let page = client.list_delimited(&query, delimiter).await?;
         let mut entries: Vec<DelimitedEntry> = page.items.into_iter().map(DelimitedEntry::Key).collect();
         entries.extend(page.prefixes.into_iter().map(DelimitedEntry::Prefix));
-        entries.sort_by_cached_key(|entry| {
-            let (DelimitedEntry::Key(ListItem { key: text, .. })
-            | DelimitedEntry::Prefix(CommonPrefix { prefix: text, .. })) = entry;
-            key_text::decode(text.as_bytes()).unwrap_or_default().into_owned()
-        });
-        remaining = if page.next.is_some() { remaining.saturating_sub(entries.len()) } else { 0 };
+        entries.sort_by_cached_key(DelimitedEntry::decoded_key);
+
+        remaining = remaining.saturating_sub(entries.len());
         entries.into_iter().try_for_each(&mut on_entry)?;
-        query.cursor = page.next;
+        match page.next {
+            Some(next) => query.cursor = Some(next),
+            None => break,
+        }
     }
     Ok(())
 }
 
+/// Fetches a page. If an old node rejects `query.form`, the request for extra fields, and the caller can do without
+/// them, this page and all later ones are listed without it.
 async fn next_page(client: &Client, query: &mut ListQuery, needs_form: bool) -> Result<Page, CommandError> {
     match client.list(query).await {
         Err(error) if is_form_unsupported(&error) && !needs_form => {

@@ -15,8 +15,9 @@ const MAX_LINKS: usize = 40;
 pub(crate) fn write(path: &Path, value: &[u8]) -> io::Result<()> {
     match metadata_if_exists(path)? {
         Some(metadata) if !metadata.is_file() => OpenOptions::new().write(true).open(path)?.write_all(value),
-        // Replace a symlink's target, not the link. The target of a dangling link is created.
+        // Replace a symlink's target, not the link.
         Some(metadata) => replace(&fs::canonicalize(path)?, Some(&metadata), value),
+        // The path is a dangling link, and writing through it creates its target.
         None if fs::symlink_metadata(path).is_ok() => File::create(path)?.write_all(value),
         None => replace(path, None, value),
     }
@@ -27,9 +28,12 @@ fn replace(path: &Path, metadata: Option<&Metadata>, value: &[u8]) -> io::Result
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
         file.write_all(value)
     };
+
+    // A rename would separate the file from its other hard links, or change its owner.
     if metadata.is_some_and(|metadata| metadata.nlink() > 1 || metadata.uid() != nix::unistd::geteuid().as_raw()) {
         return in_place();
     }
+    // The file may be writable even if its directory is not.
     let Ok(mut temporary) = TemporaryFile::beside(path, metadata) else { return in_place() };
     temporary.file.write_all(value)?;
     fs::rename(&temporary.path, path)

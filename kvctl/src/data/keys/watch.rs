@@ -54,7 +54,7 @@ async fn follow(
                 has_reported_loss = false;
                 on_event(&event).await?;
             }
-            // A node sends a cursor as soon as it accepts a watch, even if there is no event.
+            // Only a watch that has started is retried. It has a cursor from the moment that a node accepts it.
             Err(error) if watching.cursor().is_some() && is_temporary(&error) => {
                 if !has_reported_loss {
                     has_reported_loss = true;

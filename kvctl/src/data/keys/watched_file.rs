@@ -38,7 +38,10 @@ impl<'a> WatchedFile<'a> {
             }
             output_file::replace_atomically(self.path, value).map_err(|error| write_error(self.path, &error))?;
         }
-        Ok(std::mem::take(&mut self.has_unapplied_change) || differs)
+
+        // An earlier watch may have replaced the file without running the command. That change is reported once.
+        let had_unapplied_change = std::mem::take(&mut self.has_unapplied_change);
+        Ok(differs || had_unapplied_change)
     }
 
     /// Records that the command has succeeded for the current contents.

@@ -16,7 +16,7 @@ use crate::session::Session;
 /// How long the first attempt and the release may take.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that an attempt or a cleanup gets even if `--wait` is over.
-const GRACE: Duration = Duration::from_secs(1);
+const MIN_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
 pub(super) async fn acquire(
     session: &Session,
@@ -26,41 +26,42 @@ pub(super) async fn acquire(
     wait: Option<Duration>,
 ) -> Result<Lock, CommandError> {
     let holder = format!("{}:{}", platform::hostname(), std::process::id());
-    let started = clock::monotonic_now();
     let holder = holder.as_bytes();
+    let started = clock::monotonic_now();
     let name = key_text::encode(key);
-    let not_run =
+    let not_acquired_error =
         |exit, state| CommandError::new(exit, format!("the lock {name} {state}")).hint("the command was not run");
 
     if wait == Some(Duration::ZERO) {
-        return client.try_lock(key, holder, ttl).await?.ok_or_else(|| not_run(Exit::Refused, "is held"));
+        return client.try_lock(key, holder, ttl).await?.ok_or_else(|| not_acquired_error(Exit::Refused, "is held"));
     }
 
-    // The first attempt reports a cluster that cannot be reached, instead of waiting for it.
-    let deadline = wait.and_then(|wait| started.checked_add(wait));
-    let limit = wait.map_or(REQUEST_TIMEOUT, |wait| wait.clamp(GRACE, REQUEST_TIMEOUT));
-    if let Some(lock) = client.try_lock_in_turn(key, holder, ttl, limit).await? {
+    // kvctl makes one attempt before it joins the queue, so that an unreachable cluster is an error and not a wait.
+    let first_attempt_timeout = wait.map_or(REQUEST_TIMEOUT, |wait| wait.clamp(MIN_ATTEMPT_TIME, REQUEST_TIMEOUT));
+    if let Some(lock) = client.try_lock_in_turn(key, holder, ttl, first_attempt_timeout).await? {
         return Ok(lock);
     }
 
     session.ui.note(format!("waiting for the lock {name}"));
     let waiting = Box::pin(client.queue_for_lock(key, holder, ttl));
+    let deadline = wait.and_then(|wait| started.checked_add(wait));
     let Some(deadline) = deadline else { return Ok(waiting.await?) };
     if let Some(lock) = clock::until(deadline, waiting).await {
         return Ok(lock?);
     }
 
-    // The lock may be free behind the ticket of a waiter that has died.
-    match clock::until(clock::monotonic_now() + GRACE, client.try_lock(key, holder, ttl)).await {
+    // The wait has timed out, but the lock may be free if a waiter ahead in the queue has died. The last attempt
+    // therefore skips the queue.
+    match clock::until(clock::monotonic_now() + MIN_ATTEMPT_TIME, client.try_lock(key, holder, ttl)).await {
         Some(Ok(Some(lock))) => Ok(lock),
-        Some(Ok(None)) => Err(not_run(Exit::TimedOut, "is held")),
-        _ => Err(not_run(Exit::TimedOut, "was not acquired in time, and the last attempt failed")),
+        Some(Ok(None)) => Err(not_acquired_error(Exit::TimedOut, "is held")),
+        _ => Err(not_acquired_error(Exit::TimedOut, "was not acquired in time, and the last attempt failed")),
     }
 }
 
 /// Leaves the queue, and frees a lock that an interrupted attempt may have taken.
 pub(super) async fn finish_cleanups(client: &Client) {
-    clock::until(clock::monotonic_now() + GRACE, client.finish_cleanups()).await;
+    clock::until(clock::monotonic_now() + MIN_ATTEMPT_TIME, client.finish_cleanups()).await;
 }
 
 /// Returns the hint for a job that was stopped because its lock was lost.

@@ -12,7 +12,7 @@ pub(crate) use self::supervise::LockedCommand;
 use self::supervise::{report_outcome, supervise};
 use crate::data::job::handle::JobHandle;
 use crate::data::job::messages::JobOutcome;
-use crate::data::job::signals::SignalListeners;
+use crate::data::job::signals::{SIGNAL_EXIT_BASE, SignalListeners};
 use crate::error::CommandError;
 use crate::platform;
 use crate::session::Session;
@@ -29,28 +29,37 @@ pub(crate) async fn run(session: &Session, job: &LockedCommand<'_>) -> Result<u8
 async fn run_with(session: &Session, client: &kvclient::Client, job: &LockedCommand<'_>) -> Result<u8, CommandError> {
     let mut signals =
         SignalListeners::install().map_err(|error| CommandError::failed("cannot handle signals").because(&error))?;
-    let unguarded = |error: std::io::Error| CommandError::failed("cannot supervise the command").because(&error);
-    // The guard starts before the lock is acquired and exits after its release, so that other waiters wait for neither.
-    let guard = JobHandle::spawn_guard().map_err(unguarded)?;
+    let supervision_error =
+        |error: std::io::Error| CommandError::failed("cannot supervise the command").because(&error);
+    // The guard is the process that will run the command. It starts before the lock is acquired and lives until after
+    // the release, so that its start and exit do not add to the time for which the lock is held.
+    let guard = JobHandle::spawn_guard().map_err(supervision_error)?;
 
     let mut lock = tokio::select! {
         lock = lease::acquire(session, client, job.name, job.ttl, job.wait) => lock?,
-        signal = signals.next() => return Ok(128 + signal as u8),
+        signal = signals.next() => return Ok(SIGNAL_EXIT_BASE + signal as u8),
     };
 
-    let ended = supervise(session, job, guard, &mut lock, &mut signals).await.map_err(unguarded);
+    let ended = supervise(session, job, guard, &mut lock, &mut signals).await.map_err(supervision_error);
     let is_still_running = matches!(ended, Ok((JobOutcome::Survived(_), _)));
     let (result, _idle_guard) = match ended {
         Ok((outcome, guard)) => (report_outcome(session, job, &lock, outcome), Some(guard)),
         Err(error) => (Err(error), None),
     };
 
+    // Processes that could not be stopped keep the lock until its lease expires.
+    if is_still_running {
+        return result;
+    }
     // A lost lock has nothing to release, and its cluster may be unreachable.
-    if !is_still_running && !lock.remaining().is_zero() {
-        let limit = clock::monotonic_now() + lock.remaining();
-        if !matches!(clock::until(limit, lock.release()).await, Some(Ok(_))) {
-            session.ui.warn("could not release the lock; it is free when its lease expires");
-        }
+    if lock.remaining().is_zero() {
+        return result;
+    }
+
+    let lease_end = clock::monotonic_now() + lock.remaining();
+    let is_released = matches!(clock::until(lease_end, lock.release()).await, Some(Ok(_)));
+    if !is_released {
+        session.ui.warn("could not release the lock; it is free when its lease expires");
     }
     result
 }

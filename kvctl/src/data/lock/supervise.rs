@@ -41,6 +41,7 @@ pub(super) async fn supervise(
 ) -> io::Result<(JobOutcome, JobHandle)> {
     let deadlines = |lock: &Lock| LeaseDeadlines::new(command.ttl, || lock.remaining());
     let mut job = job.respawn_if_dead()?;
+    // The command has missed the signals that kvctl's process group got before now, so they must be forwarded too.
     signals.forget_group_signals();
     job.run(&JobSpec {
         program: command.program.clone(),
@@ -52,6 +53,8 @@ pub(super) async fn supervise(
         group: job.separate_group(),
     });
 
+    // After a loss, another client may hold the lock, so the job gets at most a tenth of a lease to stop.
+    let grace_after_loss = GRACE_AFTER_LOSS.min(command.ttl / 10);
     let mut is_lost = false;
     let outcome = loop {
         tokio::select! {
@@ -61,7 +64,7 @@ pub(super) async fn supervise(
                 job.extend(deadlines(lock)?);
             } else {
                 is_lost = true;
-                job.stop(GRACE_AFTER_LOSS.min(command.ttl / 10));
+                job.stop(grace_after_loss);
             },
             signal = signals.next() => job.forward(signal, signals.reached_group(signal)),
         }

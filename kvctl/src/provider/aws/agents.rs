@@ -65,15 +65,15 @@ impl SsmAgents<'_> {
         requests: &[AgentRequest],
         purpose: &str,
     ) -> BTreeMap<NodeName, Result<AgentReport, AgentError>> {
-        let sent = clock::wall_micros();
-        let id = new_output_id();
-        let text = remote_command::request_script(self.clients.region(), &id, requests);
+        let sent_micros = clock::wall_micros();
+        let output_id = new_output_id();
+        let text = remote_command::request_script(self.clients.region(), &output_id, requests);
         let changes = requests.iter().any(AgentRequest::has_side_effects);
         let output = self.run(nodes, SsmScript { text: &text, purpose, limit: QUERY_TIMEOUT, changes }).await;
-        let id = &id;
+        let output_id = &output_id;
         let reports = output.into_iter().map(|(node, output)| async move {
             let report = match output {
-                Ok(output) => self.parse_report(&node, &output, id, sent).await,
+                Ok(output) => self.parse_report(&node, &output, output_id, sent_micros).await,
                 Err(error) => Err(error),
             };
             (node, report)
@@ -88,7 +88,8 @@ impl SsmAgents<'_> {
         changed: &remote_command::ChangedCredentials,
     ) -> BTreeMap<NodeName, Result<bool, AgentError>> {
         let text = remote_command::reload_script(self.clients.region(), changed);
-        // The script is idempotent, and harmless if it runs late.
+        // `changes: false` lets kvctl abandon the script if the agent is slow to start it. That is safe, because the
+        // script is idempotent and harmless if it runs late.
         let script =
             SsmScript { text: &text, purpose: "kvctl: changed credentials", limit: QUERY_TIMEOUT, changes: false };
         let output = self.run(nodes, script).await;
@@ -102,28 +103,33 @@ impl SsmAgents<'_> {
         lines: usize,
         containing: &str,
     ) -> BTreeMap<NodeName, Result<String, AgentError>> {
-        let id = new_output_id();
-        let text = remote_command::journal_script(self.clients.region(), &id, lines, containing);
+        let output_id = new_output_id();
+        let text = remote_command::journal_script(self.clients.region(), &output_id, lines, containing);
         let script = SsmScript { text: &text, purpose: "kvctl: logs", limit: QUERY_TIMEOUT, changes: false };
-        let id = &id;
-        let output = self.run(nodes, script).await.into_iter().map(|(node, output)| async move {
-            let text = match output {
-                Ok(output) => self.fetch_full_output(&node, &output, id).await,
+        let output_id = &output_id;
+        let outputs = self.run(nodes, script).await;
+
+        let journals = outputs.into_iter().map(|(node, output)| async move {
+            let encoded = match output {
+                Ok(output) => self.fetch_full_output(&node, &output, output_id).await,
                 Err(error) => Err(error),
             };
-            (node, text.and_then(|text| Ok(remote_command::decode_text(&text)?)))
+            let journal = encoded.and_then(|encoded| remote_command::decode_text(&encoded).map_err(AgentError::from));
+            (node, journal)
         });
-        join_all(output).await.into_iter().collect()
+        join_all(journals).await.into_iter().collect()
     }
 
-    /// Runs the script that installs or removes the scheduled jobs. It is idempotent, and downloads a binary.
+    /// Runs the script that installs or removes the scheduled jobs.
     pub(super) async fn install_jobs(
         &self,
         nodes: &[NodeName],
         text: &str,
     ) -> BTreeMap<NodeName, Result<String, AgentError>> {
-        self.run(nodes, SsmScript { text, purpose: "kvctl: scheduled jobs", limit: RESTART_TIMEOUT, changes: false })
-            .await
+        // The script downloads a binary, so it gets the long timeout of a restart. It is idempotent, so kvctl may
+        // abandon it like a script that changes nothing.
+        let script = SsmScript { text, purpose: "kvctl: scheduled jobs", limit: RESTART_TIMEOUT, changes: false };
+        self.run(nodes, script).await
     }
 
     /// Returns the state of the first boot of a node's instance.
@@ -149,24 +155,29 @@ impl SsmAgents<'_> {
     async fn parse_report(
         &self,
         node: &NodeName,
-        output: &str,
-        id: &str,
-        sent: u64,
+        first_output: &str,
+        output_id: &str,
+        sent_micros: u64,
     ) -> Result<AgentReport, AgentError> {
-        let round_trip = RoundTrip { sent, answered: clock::wall_micros() };
+        let round_trip = RoundTrip { sent: sent_micros, answered: clock::wall_micros() };
         let (responses, correction) =
-            remote_command::parse_responses(&self.fetch_full_output(node, output, id).await?)?;
+            remote_command::parse_responses(&self.fetch_full_output(node, first_output, output_id).await?)?;
         Ok(AgentReport { responses, correction, round_trip })
     }
 
     /// Returns a script's complete output, fetching the chunks that follow the first.
-    async fn fetch_full_output(&self, node: &NodeName, output: &str, id: &str) -> Result<String, AgentError> {
-        let (size, first) = remote_command::parse_first_chunk(output)?;
-        let mut text = first.to_owned();
+    async fn fetch_full_output(
+        &self,
+        node: &NodeName,
+        first_output: &str,
+        output_id: &str,
+    ) -> Result<String, AgentError> {
+        let (size, first_chunk) = remote_command::parse_first_chunk(first_output)?;
+        let mut text = first_chunk.to_owned();
         while text.len() < size {
-            let more = remote_command::next_chunk_script(self.clients.region(), id, text.len());
+            let source = remote_command::next_chunk_script(self.clients.region(), output_id, text.len());
             let script =
-                SsmScript { text: &more, purpose: "kvctl: more of an answer", limit: QUERY_TIMEOUT, changes: false };
+                SsmScript { text: &source, purpose: "kvctl: more of an answer", limit: QUERY_TIMEOUT, changes: false };
             let output = self.run_on(node, script).await?;
             let chunk = output.trim();
             if chunk.is_empty() || text.len() + chunk.len() > size {

@@ -52,19 +52,23 @@ impl InstanceList<'_> {
     /// # Errors
     /// The script could not be started.
     pub async fn boot_again(&self, node: &NodeName, user_data: &str) -> Result<(), InstanceError> {
+        // `with_agent_retries` works on a list of nodes, which here has one element.
         let start =
             async |_: &[NodeName]| BTreeMap::from([(node.clone(), self.agents().boot_again(node, user_data).await)]);
         let started = self.with_agent_retries(from_ref(node), start).await.remove(node);
-        let Some(Err(error)) = started else { return Ok(()) };
+        let error = match started {
+            Some(Ok(())) | None => return Ok(()),
+            Some(Err(error)) => InstanceError::from(&error),
+        };
 
-        let error = InstanceError::from(&error);
         match self.id(node) {
             Some(id) if error.agentless => self.reboot(id).await,
             _ => Err(error),
         }
     }
 
-    /// Waits until the console no longer ends with the old failure, so that it is not mistaken for a new one.
+    /// Reboots the instance, and waits until its console shows a new boot. Until then the console ends with the old
+    /// failure, which the caller would mistake for a new one.
     async fn reboot(&self, id: &str) -> Result<(), InstanceError> {
         let clients = self.cloud.clients();
         let read_state = async || clients.console_output(id).await.map(|output| BootState::of_console(&output));
@@ -73,7 +77,8 @@ impl InstanceList<'_> {
         clients.reboot(id).await.map_err(|failure| InstanceError::from(&failure))?;
         while clock.now() < REBOOT_TIMEOUT {
             clock.sleep(CONSOLE_POLL).await;
-            if read_state().await.is_ok_and(|current| current != before && current != BootState::NotStarted) {
+            let is_new_boot = |current: BootState| current != before && current != BootState::NotStarted;
+            if read_state().await.is_ok_and(is_new_boot) {
                 return Ok(());
             }
         }

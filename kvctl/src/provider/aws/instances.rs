@@ -169,20 +169,27 @@ impl<'a> InstanceList<'a> {
         lines: usize,
         text: &str,
     ) -> BTreeMap<NodeName, Result<String, InstanceError>> {
-        let journals = self
-            .with_agent_retries(nodes, async |nodes: &[NodeName]| self.agents().journals(nodes, lines, text).await)
-            .await;
-        journals.into_iter().map(|(node, text)| (node, text.map_err(|error| InstanceError::from(&error)))).collect()
+        let search = async |nodes: &[NodeName]| self.agents().journals(nodes, lines, text).await;
+        let journals = self.with_agent_retries(nodes, search).await;
+        journals
+            .into_iter()
+            .map(|(node, journal)| (node, journal.map_err(|error| InstanceError::from(&error))))
+            .collect()
     }
 
     /// Runs the jobs' script on every instance, and returns the failures.
     pub(crate) async fn install_jobs(&self, script: &str) -> Vec<(NodeName, InstanceError)> {
         let nodes: Vec<NodeName> =
             self.ids.iter().filter(|(_, id)| id.is_some()).map(|(node, _)| node.clone()).collect();
-        let results = self
-            .with_agent_retries(&nodes, async |nodes: &[NodeName]| self.agents().install_jobs(nodes, script).await)
-            .await;
-        results.into_iter().filter_map(|(node, result)| Some((node, InstanceError::from(&result.err()?)))).collect()
+        let install = async |nodes: &[NodeName]| self.agents().install_jobs(nodes, script).await;
+
+        let mut failures = Vec::new();
+        for (node, result) in self.with_agent_retries(&nodes, install).await {
+            if let Err(error) = result {
+                failures.push((node, InstanceError::from(&error)));
+            }
+        }
+        failures
     }
 
     /// Starts a Session Manager session with a node's instance.
@@ -215,8 +222,10 @@ impl<'a> InstanceList<'a> {
         let mut results = BTreeMap::new();
         loop {
             results.append(&mut send(&pending).await);
-            pending
-                .retain(|node| matches!(results.get(node), Some(Err(error)) if InstanceError::from(error).agentless));
+            pending.retain(|node| match results.get(node) {
+                Some(Err(error)) => InstanceError::from(error).agentless,
+                Some(Ok(_)) | None => false,
+            });
             if pending.is_empty() || clock.now() >= self.agent_timeout {
                 return results;
             }
@@ -225,6 +234,8 @@ impl<'a> InstanceList<'a> {
     }
 }
 
+/// Classifies the result of each delivery, which is true if the node is running and has reloaded its credentials. A
+/// node that is stopped or has no instance gets them when it starts.
 fn reload_outcomes(reloaded: BTreeMap<NodeName, Result<bool, AgentError>>) -> BTreeMap<NodeName, ReloadOutcome> {
     let to_outcome = |reloaded| match reloaded {
         Ok(true) => ReloadOutcome::Runs,

@@ -43,18 +43,21 @@ pub fn ensure_secrets(dir: &ClusterDir, network: &Network, exists: bool) -> Resu
 pub fn ensure_lasting_secrets(
     dir: &ClusterDir,
     network: &Network,
-    exists: bool,
+    cluster_exists: bool,
     now: i64,
 ) -> Result<(), secrets::Error> {
-    if exists && has_only_node_secrets(dir, network) {
+    // Without the CA's key nothing can be issued, but the nodes' own secrets are enough to repair a cluster.
+    if cluster_exists && has_only_node_secrets(dir, network) {
         return Ok(());
     }
-    secrets::ensure_planned(dir, &CertificatePlan::of_network(network), exists)?;
-    // A running cluster gets this token by a delivery instead.
-    if !exists && let Some(entries) = super::prometheus_token::updated_list(dir, network)? {
+    secrets::ensure_planned(dir, &CertificatePlan::of_network(network), cluster_exists)?;
+    // Only a new cluster gets the Prometheus token here. For an existing one, it must be delivered to the nodes.
+    if !cluster_exists && let Some(entries) = super::prometheus_token::updated_list(dir, network)? {
         secrets::write_tokens(dir, &entries)?;
     }
-    secrets::ensure_balancer_certificate(dir, network, true, now + RENEW_BEFORE_SECONDS)
+
+    let ca_must_exist = true;
+    secrets::ensure_balancer_certificate(dir, network, ca_must_exist, now + RENEW_BEFORE_SECONDS)
 }
 
 /// Whether the directory has all that the nodes read, but not the CA's key. That is enough to repair a cluster.
@@ -83,16 +86,16 @@ pub fn first_tokens_file(dir: &ClusterDir) -> Result<PathBuf, state::Error> {
 
 /// Returns the local file of a parameter, given its path relative to the cluster, or `None` for an unknown parameter.
 #[must_use]
-pub fn secret_file(dir: &ClusterDir, role: &str) -> Option<PathBuf> {
-    match role {
+pub fn secret_file(dir: &ClusterDir, parameter: &str) -> Option<PathBuf> {
+    match parameter {
         "ca.pem" => return Some(secrets::ca_file(dir)),
         "gossip-keyring" => return Some(dir.keyring_file()),
         "tokens" => return Some(dir.tokens_file()),
         _ => {}
     }
-    let (node, what) = role.strip_prefix("nodes/")?.split_once('/')?;
+    let (node, file_name) = parameter.strip_prefix("nodes/")?.split_once('/')?;
     let files = secrets::node_files(dir, &node.parse().ok()?);
-    match what {
+    match file_name {
         "certificate.pem" => Some(files.certificate),
         "key.pem" => Some(files.key),
         _ => None,
@@ -152,6 +155,7 @@ impl MaterialSource for ClusterDirMaterial {
         let missing = || MaterialError::Missing { what: format!("value for the parameter {role}") };
         let file = secret_file(&self.dir, role).ok_or_else(missing)?;
         match role {
+            // The token list may be longer than `Secret::read` allows.
             "tokens" => read_text(&file, MAX_TOKEN_LIST_BYTES).map(Secret::new),
             _ => Secret::read(&file),
         }

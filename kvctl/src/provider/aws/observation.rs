@@ -58,11 +58,15 @@ fn parse_node_report(reported: &AgentReport, all_have_ntp: bool) -> Result<RollN
     let [cluster, readyz, metrics] = reported.responses.as_slice() else {
         return Err("it sent an unexpected response".to_owned());
     };
+    // The status of `/readyz` is not checked, because a node that is not ready still sends a valid report.
     if let Some(refused) = [cluster, metrics].into_iter().find(|response| response.status != 200) {
         return Err(error_message(refused));
     }
     let document: ClusterDocument =
         serde_json::from_slice(&cluster.body).map_err(|error| format!("its answer cannot be read: {error}"))?;
+
+    // The node's clock is later compared with the times of this round trip. They are in NTP time if every instance has
+    // it, and otherwise by kvctl's clock.
     let round_trip = match reported.correction {
         Some(correction) if all_have_ntp => correction.apply(cluster.round_trip),
         _ => reported.round_trip,
@@ -129,6 +133,7 @@ pub(super) fn parse_lease_vote(reported: Result<AgentReport, AgentError>) -> Lea
     match (response.status, serde_json::from_slice::<LeaseDocument>(&response.body)) {
         (200, Ok(document)) if document.granted => LeaseVote::Granted,
         (200, Ok(document)) => LeaseVote::Held { holder: document.holder, until: document.until },
+        // The node runs a release without leases.
         (404, _) => LeaseVote::Unaware,
         _ => LeaseVote::Silent { why: error_message(&response) },
     }

@@ -96,6 +96,7 @@ impl SessionManagerPlugin {
 
     fn command(&self, session: &SsmSession) -> std::process::Command {
         let mut command = std::process::Command::new(&self.path);
+        // The plugin's arguments are positional. The first names the environment variable that holds the credentials.
         command.args([
             SESSION_RESPONSE_ENV,
             &self.region,
@@ -124,12 +125,20 @@ impl SessionManagerPlugin {
         command.env("SSM_PLUGIN_LOCAL_HOST", "127.0.0.1");
         let mut child = command.spawn().map_err(|error| format!("{} cannot be run: {error}", self.path.display()))?;
         let stdout = BufReader::new(child.stdout.take().expect("invariant: it is piped")).lines();
+
         // The tunnel exists before the wait, so that cancelling the wait stops the plugin.
         let mut tunnel = SsmTunnel { child, stdout, port: 0 };
         let opened = clock::until(clock::monotonic_now() + OPEN_TIMEOUT, await_opened_port(&mut tunnel.stdout)).await;
-        let timed_out = || Err(format!("{NAME} opened no port within {} s", OPEN_TIMEOUT.as_secs()));
-        tunnel.port = opened.unwrap_or_else(timed_out).inspect_err(|_| tunnel.kill())?;
-        Ok(tunnel)
+        let reason = match opened {
+            Some(Ok(port)) => {
+                tunnel.port = port;
+                return Ok(tunnel);
+            }
+            Some(Err(reason)) => reason,
+            None => format!("{NAME} opened no port within {} s", OPEN_TIMEOUT.as_secs()),
+        };
+        tunnel.kill();
+        Err(reason)
     }
 }
 

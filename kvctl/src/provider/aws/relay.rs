@@ -72,6 +72,7 @@ async fn serve(listener: &TcpListener, tunnel: &mut SsmTunnel) {
             Some(ended) = connections.next() => if is_session_lost(&ended) { return },
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((client, _)) => connections.push(relay(client, port)),
+                // A failed accept does not affect the session. The pause prevents a busy loop.
                 Err(_) => clock::sleep(FIRST_PAUSE).await,
             },
         }
@@ -84,7 +85,10 @@ fn is_session_lost(ended: &io::Result<()>) -> bool {
         .is_err_and(|error| matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::ConnectionRefused))
 }
 
-/// New connections wait for the first attempt. Between later ones they are closed, so that clients try another node.
+/// Opens a new session, retrying with exponential backoff.
+///
+/// New connections wait in the backlog for the first attempt. After that has failed, they are closed, so that clients
+/// try another node.
 async fn reopen(listener: &TcpListener, opener: &TunnelOpener) -> SsmTunnel {
     let mut pause = FIRST_PAUSE;
     clock::sleep(pause).await;
@@ -93,20 +97,25 @@ async fn reopen(listener: &TcpListener, opener: &TunnelOpener) -> SsmTunnel {
             return tunnel;
         }
         pause = (pause * 2).min(LONGEST_PAUSE);
-        let refuse = async {
-            while listener.accept().await.is_ok() {}
+        let close_new_connections = async {
+            while let Ok(connection) = listener.accept().await {
+                drop(connection);
+            }
+            // A failed accept must not cut the pause short.
             std::future::pending::<()>().await;
         };
-        clock::until(clock::monotonic_now() + pause, refuse).await;
+        clock::until(clock::monotonic_now() + pause, close_new_connections).await;
     }
 }
 
+/// Copies bytes between a client and the session's local port. Fails with `TimedOut` if the session never responds.
 async fn relay(mut client: TcpStream, port: u16) -> io::Result<()> {
-    // Browsers connect before they have a request, and then expect no response.
+    // The response timeout must not start before the first request, because browsers open idle connections in advance.
     client.peek(&mut [0]).await?;
     let mut plugin = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     client.set_nodelay(true)?;
     plugin.set_nodelay(true)?;
+
     let (mut from_client, mut to_client) = client.split();
     let (mut from_plugin, mut to_plugin) = plugin.split();
     let requests = async {
@@ -114,8 +123,9 @@ async fn relay(mut client: TcpStream, port: u16) -> io::Result<()> {
         to_plugin.shutdown().await
     };
     let responses = async {
-        let first = clock::until(clock::monotonic_now() + SILENCE_LIMIT, from_plugin.peek(&mut [0])).await;
-        first.ok_or(io::ErrorKind::TimedOut)??;
+        let deadline = clock::monotonic_now() + SILENCE_LIMIT;
+        let first_byte = clock::until(deadline, from_plugin.peek(&mut [0])).await;
+        first_byte.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
         tokio::io::copy(&mut from_plugin, &mut to_client).await?;
         to_client.shutdown().await
     };

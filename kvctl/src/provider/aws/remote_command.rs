@@ -219,10 +219,13 @@ impl AgentResponse {
 }
 
 /// Parses the responses, in request order, and chrony's clock offset.
+///
+/// `text` has the form `RESPONSE;RESPONSE;clock,TRACKING`, where `TRACKING` is the output of `chronyc tracking` in
+/// base64.
 pub(super) fn parse_responses(text: &str) -> Result<(Vec<AgentResponse>, Option<ClockCorrection>), ScriptOutputError> {
     let parts: Vec<&str> = text.split_terminator(';').collect();
-    let (last, responses) = parts.split_last().ok_or(ScriptOutputError::Garbled)?;
-    let tracking = last.strip_prefix("clock,").and_then(decode_base64).ok_or(ScriptOutputError::Garbled)?;
+    let (clock_part, responses) = parts.split_last().ok_or(ScriptOutputError::Garbled)?;
+    let tracking = clock_part.strip_prefix("clock,").and_then(decode_base64).ok_or(ScriptOutputError::Garbled)?;
     let responses = responses
         .iter()
         .map(|part| parse_response(part).ok_or(ScriptOutputError::Garbled))

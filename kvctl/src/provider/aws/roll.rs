@@ -33,6 +33,8 @@ use crate::state::{ClusterDir, secrets};
 const DEREGISTRATION_WAIT: Duration = Duration::from_secs(5);
 /// TTL of probe keys, so that they need no cleanup.
 const PROBE_TTL: &str = "60000ms";
+/// The client token for creating a resource whose creation is idempotent anyway.
+const NO_CLIENT_TOKEN: &str = "";
 
 /// The inputs for finding a cluster's instances.
 pub struct AwsRollTarget {
@@ -144,10 +146,15 @@ impl AwsRollDriver {
         response.ok_or_else(|| ActionError { reason: format!("{node} sent no response") })
     }
 
+    /// Takes the node out of the load balancer, if there is one, and then tells it to drain.
     async fn drain(&self, node: &NodeName) -> Result<(), ActionError> {
         if let Some(id) = self.registration(node) {
             match self.cluster.cloud.delete(Kind::TargetRegistration, &id).await {
-                Ok(()) => RunClock::start(self.cluster.haste).sleep(DEREGISTRATION_WAIT).await,
+                Ok(()) => {
+                    // The load balancer keeps sending requests for a few seconds.
+                    let time_scale = self.cluster.haste;
+                    RunClock::start(time_scale).sleep(DEREGISTRATION_WAIT).await;
+                }
                 Err(failure) if failure.class == FailureClass::Gone => {}
                 Err(failure) => {
                     return Err(ActionError::because("the load balancer is still sending it requests", &failure));
@@ -170,7 +177,7 @@ impl AwsRollDriver {
     /// AWS rejected the call. It is safe to retry.
     pub async fn register(&self, node: &NodeName) -> Result<(), ActionError> {
         if let Some((resource, ids)) = self.target(node) {
-            let made = self.cluster.cloud.create(&resource, &ids, "").await;
+            let made = self.cluster.cloud.create(&resource, &ids, NO_CLIENT_TOKEN).await;
             made.map_err(|failure| ActionError::because("the load balancer does not accept it", &failure))?;
         }
         Ok(())
@@ -188,7 +195,8 @@ impl AwsRollDriver {
         Some(format!("{}/{instance}/{}", self.group.as_ref()?, self.cluster.network.ports().api))
     }
 
-    /// A node's registration as a resource, with the ids that it refers to.
+    /// Returns the desired resource that registers a node with the load balancer, and the AWS ids of the target group
+    /// and the instance that it refers to.
     fn target(&self, node: &NodeName) -> Option<(DesiredResource, ResourceIds)> {
         let group = self.group.clone()?;
         let instance = self.instances.get(node)?.clone()?;
@@ -198,8 +206,14 @@ impl AwsRollDriver {
         });
         let belongs_to_node = |instance: &Reference| instance.key().is_some_and(|key| key.role == node.as_str());
         let (resource, spec) = registrations.find(|(_, spec)| belongs_to_node(&spec.instance))?;
-        let pairs = [(spec.target_group.key(), group), (spec.instance.key(), instance)];
-        let ids = pairs.into_iter().filter_map(|(key, id)| Some((key?.clone(), id))).collect();
+
+        let mut ids = ResourceIds::new();
+        if let Some(key) = spec.target_group.key() {
+            ids.insert(key.clone(), group);
+        }
+        if let Some(key) = spec.instance.key() {
+            ids.insert(key.clone(), instance);
+        }
         Some((resource.clone(), ids))
     }
 
@@ -226,11 +240,12 @@ impl AwsRollDriver {
             return Ok(());
         }
 
+        // In an upgrade, the desired resources include the binary's S3 object and its bucket.
         let Some((resource, object)) = binary_object(&self.cluster.desired) else { return Ok(()) };
         let Reference::Key(bucket) = &object.bucket else { return Ok(()) };
         let ids = ResourceIds::from([(bucket.clone(), self.change.bucket.clone())]);
         if self.cluster.cloud.find(resource, &ids).await?.is_empty() {
-            self.cluster.cloud.create(resource, &ids, "").await?;
+            self.cluster.cloud.create(resource, &ids, NO_CLIENT_TOKEN).await?;
         }
         Ok(())
     }
@@ -268,16 +283,14 @@ impl AwsRollDriver {
         for (reader, reported) in self.agents().send_requests(nodes.iter().copied(), &reads, purpose).await {
             let reported = reported.map_err(|error| ActionError::because(reader.as_str(), &error))?;
             for (writer, response) in nodes.iter().zip(&reported.responses) {
-                if response.status != 200 || response.text() != format!("{writer} {value}") {
-                    let read = if response.status == 200 {
-                        "something else".to_owned()
-                    } else {
-                        observation::error_message(response)
-                    };
-                    return Err(ActionError {
-                        reason: format!("{reader} could not read back what {writer} wrote: {read}"),
-                    });
-                }
+                let read = match response.status {
+                    200 if response.text() == format!("{writer} {value}") => continue,
+                    200 => "something else".to_owned(),
+                    _ => observation::error_message(response),
+                };
+                return Err(ActionError {
+                    reason: format!("{reader} could not read back what {writer} wrote: {read}"),
+                });
             }
         }
         Ok(())
@@ -301,22 +314,24 @@ fn binary_object(desired: &[DesiredResource]) -> Option<(&DesiredResource, &Obje
     })
 }
 
+/// Converts a roll's change to the inputs of the restart script. For an upgrade, they locate the new binary in S3.
 fn restart_change(cluster: &AwsRollTarget, change: &RollChange, settings: Vec<u8>) -> remote_command::RestartChange {
-    let mut changed = remote_command::RestartChange {
+    let parameter_store_root = cluster.network.parameter("");
+    let mut inputs = remote_command::RestartChange {
         settings,
         certificate: change.certificates,
-        parameters: cluster.network.parameter("").trim_end_matches('/').to_owned(),
+        parameters: parameter_store_root.trim_end_matches('/').to_owned(),
         ..remote_command::RestartChange::default()
     };
     if change.program.is_some()
         && let Some((_, object)) = binary_object(&cluster.desired)
     {
         let bucket = cluster.desired.iter().find(|resource| object.bucket == Reference::Key(resource.key.clone()));
-        changed.bucket = bucket.map(|bucket| bucket.name.clone()).unwrap_or_default();
-        changed.object.clone_from(&object.path);
-        changed.sha256.clone_from(&object.sha256);
+        inputs.bucket = bucket.map(|bucket| bucket.name.clone()).unwrap_or_default();
+        inputs.object.clone_from(&object.path);
+        inputs.sha256.clone_from(&object.sha256);
     }
-    changed
+    inputs
 }
 
 impl RollDriver for AwsRollDriver {

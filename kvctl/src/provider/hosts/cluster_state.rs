@@ -117,7 +117,8 @@ impl HostsState {
                 }
                 true
             }
-            // Roll back only this roll's change, never an earlier one.
+            // `before` belongs to this roll only if the roll has a change and has applied it. Otherwise a rollback
+            // would undo an earlier roll.
             ChangeSide::Old if has_change && is_applied => self.roll_back(),
             ChangeSide::Old => false,
         }

@@ -64,6 +64,7 @@ impl AnsibleBinary {
         let deadline = clock::monotonic_now() + VERSION_TIMEOUT;
         let output = match clock::until(deadline, external_tool::capture(command, MAX_VERSION_BYTES)).await {
             Some(Ok(Some(output))) => output,
+            // The output was too long to be a version report.
             Some(Ok(None)) => return Err(unusable("it did not report its version".to_owned())),
             Some(Err(error)) => return Err(unusable(error.source.to_string())),
             None => return Err(unusable(format!("it printed nothing for {} s", VERSION_TIMEOUT.as_secs()))),

@@ -195,8 +195,10 @@ fn run_result(
     }
     // Errors before the first task go to standard error, which is in the log.
     let text = std::fs::read_to_string(log).unwrap_or_default();
-    let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('{')).collect();
-    let message = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
+    let is_json_event = |line: &str| line.starts_with('{');
+    let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty() && !is_json_event(line)).collect();
+    let tail_start = lines.len().saturating_sub(LOG_TAIL_LINES);
+    let message = lines[tail_start..].join("\n");
     Err(Error::Ended { playbook, status: status.to_string(), words: message })
 }
 
