@@ -78,9 +78,9 @@ async fn roll(
         Some(transaction) => transaction.lock().await?,
         None => {}
     }
-    let result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
+    let mut result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
     if restarts_nodes && matches!(result, Ok(Exit::Ok)) {
-        binaries::record_roll(session, target, &change, &rolled)?;
+        result = binaries::record_roll(session, target, &change, &rolled).and(result);
     }
 
     // The instances are cleaned up after a failure too. The stored files stay while a journal allows a resume.

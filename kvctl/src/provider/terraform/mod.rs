@@ -58,7 +58,7 @@ pub enum Error {
         words: Vec<String>,
         /// Whether Terraform had started to change resources.
         changed: bool,
-        /// The file with the complete output.
+        /// The file with the complete output. The path is empty for read-only commands, which keep no log.
         log: PathBuf,
     },
     /// Terraform exited after kvctl interrupted it.

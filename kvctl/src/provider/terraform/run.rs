@@ -146,7 +146,6 @@ fn run_result(
 
 /// Runs a read-only command and returns its output, which may have at most `limit` bytes.
 pub(super) async fn capture(command: Command, name: &'static str, limit: u64) -> Result<String, Error> {
-    let program = std::path::PathBuf::from(command.get_program());
     let Some(Output { status, stdout, stderr: messages }) = external_tool::capture(command, limit).await? else {
         return Err(Error::Unreadable { command: name, reason: format!("it is longer than {limit} bytes") });
     };
@@ -157,8 +156,7 @@ pub(super) async fn capture(command: Command, name: &'static str, limit: u64) ->
             diagnostics: Vec::new(),
             words: messages,
             changed: false,
-            // A captured command has no log file, so the program's path stands in for it.
-            log: program,
+            log: std::path::PathBuf::new(),
         });
     }
     String::from_utf8(stdout).map_err(|error| Error::Unreadable { command: name, reason: error.to_string() })

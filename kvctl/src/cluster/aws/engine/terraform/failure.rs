@@ -61,7 +61,11 @@ pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandErr
         Error::Failed { diagnostics, words: output, changed, log, .. } => {
             let exit = diagnostics_exit_code(diagnostics, *changed);
             let error = CommandError::new(exit, render_failure(error, diagnostics, output));
-            error.hint(resume_hint(*changed, command)).hint(format!("Terraform's full output: {}", log.display()))
+            let error = error.hint(resume_hint(*changed, command));
+            if log.as_os_str().is_empty() {
+                return error;
+            }
+            error.hint(format!("Terraform's full output: {}", log.display()))
         }
     }
 }
@@ -162,6 +166,15 @@ mod tests {
                completed steps are kept and recorded in the state; to continue: kvctl cluster up --engine terraform
                Terraform's full output: /state/apply.log
         ");
+    }
+
+    #[test]
+    fn error_names_no_log_if_the_command_kept_none() {
+        let mut error = failed("reading the state", "", false);
+        let Error::Failed { log, .. } = &mut error else { panic!("{error}") };
+        log.clear();
+
+        assert!(!from_terraform(&error, "apply").render().contains("full output"));
     }
 
     #[test]
