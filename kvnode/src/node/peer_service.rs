@@ -74,7 +74,8 @@ impl PeerService for Node {
                 Ok(reply) => PeerReply::GossipExchange(reply),
                 Err(_) => PeerReply::Refused(ReplicaRefusal::StoreFailed),
             }),
-            // `server` passes these to the API, once that is open.
+            // Once the API is open, `server` passes relayed requests to it. Until then, this refusal tells the sender
+            // that its request was not executed.
             PeerRequest::Relay(_) => respond(PeerReply::Refused(ReplicaRefusal::NotReplica)),
             PeerRequest::FetchEpoch => {
                 let bytes = replica.ring().map(|ring| ring.to_bytes()).unwrap_or_default();
@@ -118,6 +119,8 @@ impl Node {
         shared_message::execute(replica, requests, move |replies| respond(PeerReply::Many(replies)));
     }
 
+    /// Serves a long poll of the change feed. With a follower's `filter`, the reply has only the matching entries, and
+    /// confirms those that are still current.
     fn handle_feed_poll(
         &self,
         since: FeedStart,
@@ -150,7 +153,8 @@ impl Node {
         let capacity = Arc::clone(&self.groups.capacity);
         let coordinator = Arc::clone(&self.groups.coordinator);
 
-        // Only listings and watches limit the bytes of a page. It may exceed that limit by one value.
+        // Memory for the page is reserved first. Only listings and watches set a byte limit, which a page may exceed by
+        // one value. Any other scan makes this node the source of a repair or a copy.
         let has_byte_limit = request.max_bytes() != usize::MAX;
         let transfer = if has_byte_limit { TransferKind::Listing } else { TransferKind::Source };
         let bytes = request.max_bytes().saturating_add(LARGEST_VALUE_BYTES).min(PAGE_BYTES);

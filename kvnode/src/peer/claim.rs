@@ -197,6 +197,8 @@ impl Drop for ProcessRegistration {
     fn drop(&mut self) {
         if let Some(claim) = self.local.claim() {
             let mut registry = claim.registry.lock();
+            // The pings of an ended connection do not prove that the process lives, because they may have been
+            // retransmitted after it died.
             if self.pinged {
                 registry.forget_pings(self.id, self.writer);
             }

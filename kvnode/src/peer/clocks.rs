@@ -79,13 +79,10 @@ impl PeerClockEstimate {
         let half_round_trip = Duration::from_micros(reading.uncertainty);
         self.last_round_trip = Some(half_round_trip * 2);
 
-        let best = match self.kept {
-            Some((previous, read_at)) if now.saturating_duration_since(read_at) < MAX_READING_AGE => {
-                previous.or_newer(reading)
-            }
-            _ => reading,
-        };
-        if best == reading {
+        let recent = self.kept.filter(|(_, read_at)| now.saturating_duration_since(*read_at) < MAX_READING_AGE);
+        // `or_newer` picks the more precise reading, or the newer one if the clock was set between the two.
+        let is_best = recent.is_none_or(|(previous, _)| previous.or_newer(reading) == reading);
+        if is_best {
             self.kept = Some((reading, now));
         }
     }

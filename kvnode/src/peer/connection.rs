@@ -84,6 +84,7 @@ impl<S> SendQueue<S> {
         let wake = match queue.sleep {
             WakeState::Awake => false,
             WakeState::Asleep => !queue.outgoing.is_empty() || queue.wake_requested || queue.stop,
+            // The socket cannot take new frames now, and wakes the task itself once it can.
             WakeState::Blocked => queue.wake_requested || queue.stop,
         };
         if wake {
@@ -243,6 +244,7 @@ where
         }
     }
 
+    /// Runs a due tick, reads unless back-pressure has paused that, and writes. Returns `Waits` if the task may sleep.
     fn turn(&mut self, cx: &mut Context<'_>) -> Result<IoStep, CloseReason> {
         self.send_queue.waker.register(cx.waker());
         let paused = {
@@ -268,8 +270,10 @@ where
     fn try_sleep(&mut self, was_paused: bool) -> bool {
         let mut queue = self.send_queue.queue.lock();
         let all_written = self.written == self.writing.len();
-        let pending = queue.wake_requested || queue.stop || (all_written && !queue.outgoing.is_empty());
-        if pending || self.handler.paused(&queue) != was_paused {
+        // New frames cannot be sent while the socket blocks the previous ones.
+        let can_write = all_written && !queue.outgoing.is_empty();
+        let has_work = queue.wake_requested || queue.stop || can_write;
+        if has_work || self.handler.paused(&queue) != was_paused {
             return false;
         }
         queue.sleep = if all_written { WakeState::Asleep } else { WakeState::Blocked };
@@ -289,6 +293,8 @@ where
         Ok(())
     }
 
+    /// Reads and dispatches frames. Returns `Waits` once the socket is empty, and `More` if it stops before that, at
+    /// the byte limit of a turn or for back-pressure.
     fn read(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
         let mut total = 0;
         let result = loop {
@@ -296,12 +302,7 @@ where
                 break Ok(IoStep::More);
             }
 
-            // The buffer starts small, so that idle connections use little memory.
-            let room = if total < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES };
-            // A large frame gets all its space at once, because growing the buffer copies it.
-            let missing = codec::missing_bytes(&self.incoming);
-            let is_large = self.incoming.len() + missing > READ_BYTES;
-            self.incoming.reserve(if is_large { missing } else { room });
+            self.reserve_read_space(total);
 
             // Without a limit, TLS would decrypt until the whole buffer is full.
             let mut space = (&mut self.incoming).limit(READ_BYTES);
@@ -331,6 +332,16 @@ where
             self.handler.on_frames_done(self.send_queue, now);
         }
         result
+    }
+
+    /// Makes room in `incoming` for the next read.
+    fn reserve_read_space(&mut self, read_this_turn: usize) {
+        // The buffer starts small, so that idle connections use little memory.
+        let room = if read_this_turn < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES };
+        // A large frame gets all its space at once, because growing the buffer copies it.
+        let missing = codec::missing_bytes(&self.incoming);
+        let is_large = self.incoming.len() + missing > READ_BYTES;
+        self.incoming.reserve(if is_large { missing } else { room });
     }
 
     fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
@@ -388,6 +399,8 @@ where
         Refill::Taken
     }
 
+    /// Flushes the written bytes. It returns `Waits` even if the flush is pending, because the socket then wakes the
+    /// task.
     fn flush(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
         if self.unflushed {
             match Pin::new(&mut self.stream).poll_flush(cx) {

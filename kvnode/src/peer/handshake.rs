@@ -285,6 +285,7 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
             {
                 claim.evaluate_report(&hello.identity, &others);
             }
+            // After a reload of the keyring, the kept proofs show whether the peer is still trusted.
             session.proofs.get_or_init(|| (HandshakeSide::Acceptor, proofs));
             local.wire_versions.lock().insert(hello.identity.id, version);
             Ok(hello.identity)
@@ -322,13 +323,15 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
         return Err(HandshakeError::objection(peer_hello, refusal));
     }
 
+    // The session keeps the proofs, so that they can be checked again when the keyring is reloaded.
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
-    // The dialer is told which other processes have used its node id, so that it can detect a duplicate.
-    let (registration, others) = match ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process)
-    {
-        Some((registration, others)) => (Some(registration), others),
-        None => (None, Vec::new()),
-    };
+
+    // The dialer is told which other processes have used its node id, so that it can detect a duplicate. There is no
+    // registration if either end does not identify its process, as in release 0.1.0.
+    let (registration, others) =
+        ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process).unzip();
+    let others = others.unwrap_or_default();
+
     // The fallback is never used, because a peer without a common version was refused above.
     let version = version.unwrap_or(wire::WIRE_VERSION);
     let welcome = Welcome::Accepted { version, hello: own_hello, others };

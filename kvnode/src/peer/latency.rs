@@ -41,6 +41,7 @@ impl LatencyRecorder {
     }
 
     pub(super) fn record(&mut self, took: Duration) {
+        // The logarithmic histogram has no bucket for zero.
         let micros = u32::try_from(took.as_micros()).unwrap_or(u32::MAX).max(1);
         self.buckets[bucket_index(micros)] += 1;
         self.mean_micros = match self.total {
@@ -61,6 +62,7 @@ impl LatencyRecorder {
         Some(PeerLatency { mean: Duration::from_micros(self.mean_micros), p95 })
     }
 
+    /// Recomputes the 95th percentile, and halves a full histogram so that old samples fade.
     fn estimate(&mut self) {
         let slowest_five_percent = self.total / 20;
         let p95_rank = self.total - slowest_five_percent;

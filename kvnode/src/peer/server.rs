@@ -237,6 +237,8 @@ impl<S: PeerService> ServerShared<S> {
             .spawn("peer server connection", async move { shared.connection(stream, remote, handshake_slot).await });
     }
 
+    /// Authenticates a peer and serves it until the connection ends. `handshake_slot` counts the connection as
+    /// unauthenticated until it gets a regular slot.
     async fn connection(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, handshake_slot: ConnectionSlot) {
         let deadline = clock::monotonic_now() + HANDSHAKE_TIMEOUT;
         // The generation is taken first, so that a reload of the credentials during the handshake is noticed.
@@ -312,6 +314,7 @@ impl<S: PeerService> ServerShared<S> {
         Ok((accepted, session, stream))
     }
 
+    /// Counts a refusal, and logs at most one per [`LOG_INTERVAL`], with the number of those left unlogged before it.
     fn log_refusal(&self, remote: SocketAddr, refused: &AcceptError) {
         increment_counter(&self.counters.refused);
         let now = clock::monotonic_now();

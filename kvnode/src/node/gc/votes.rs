@@ -44,7 +44,9 @@ async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
                 Ok(()) => {}
                 // The key is skipped, because GC must go on to free space. That is safe: GC keeps a pending value's
                 // votes.
-                Err(failed) if failed.failure.kind == FailureKind::DiskFull => drop(without_space.insert(found.key)),
+                Err(failed) if failed.failure.kind == FailureKind::DiskFull => {
+                    without_space.insert(found.key);
+                }
                 Err(failed) => {
                     tracing::debug!(?failed, "tombstone GC could not settle a conditional write; retrying");
                     return None;

@@ -21,13 +21,13 @@ use crate::runtime::safeguard::Safeguard;
 /// How often clocks are checked for changes to log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Collects the clocks of the ring's voters; `None` without a ring.
+/// Collects the clocks of the ring's voters, with one vote for each zone; `None` without a ring.
 fn collect_vote(members: &Members, own: ClockReading) -> Option<ClockVote> {
     let voters = members.clock_voters.load();
     if voters.is_empty() {
         return None;
     }
-    // Only the simulator takes these two exits, to prove that simpler ways to vote are wrong.
+    // Production takes neither exit. Tests turn these safeguards off to prove that simpler ways to vote are wrong.
     if !Safeguard::ConfirmedClocks.is_on() && has_few_present_voters(members) {
         return None;
     }
@@ -110,6 +110,7 @@ pub(in crate::node) fn clock_views(members: &Members) -> BTreeMap<NodeId, ClockV
     compare(own, &all, collect_vote(members, own).as_ref())
 }
 
+/// Returns how far each clock is ahead of `own`, and whether the vote finds it wrong. Without a vote, none is wrong.
 fn compare(own: ClockReading, all: &[(NodeId, ClockReading)], vote: Option<&ClockVote>) -> BTreeMap<NodeId, ClockView> {
     let views = all.iter().map(|(id, reading)| {
         let view = ClockView {

@@ -412,6 +412,7 @@ impl GossipShared {
         }
     }
 
+    /// Encrypts and sends a packet, or queues it if the socket is busy. A packet that cannot be sent is only counted.
     fn send(&self, core: &mut GossipCore, to: SocketAddr, packet: &Packet) {
         let mut nonce = [0; NONCE_BYTES];
         core.rng.fill_bytes(&mut nonce);
@@ -426,15 +427,16 @@ impl GossipShared {
         }
     }
 
-    fn start_exchange(self: &Arc<Self>, ticket: u64, with: ContactAddress, request: StateExchange) {
+    /// Exchanges the membership state with `contact` in a new task. The state machine gets the result under `ticket`.
+    fn start_exchange(self: &Arc<Self>, ticket: u64, contact: ContactAddress, request: StateExchange) {
         let shared = Arc::clone(self);
         self.tasks.spawn("gossip exchange", async move {
             // Gossip also contacts dead members, and one of them may be this node's id from before it lost its store.
-            let is_own_address = with == ContactAddress::from(request.sender.addresses.peer);
+            let is_own_address = contact == ContactAddress::from(request.sender.addresses.peer);
             let reply = match packet::encode_exchange(&request) {
                 Ok(body) if !is_own_address => {
                     let deadline = clock::monotonic_now() + EXCHANGE_TIMEOUT;
-                    clock::until(deadline, (shared.exchange)(with, Bytes::from(body))).await.flatten()
+                    clock::until(deadline, (shared.exchange)(contact, Bytes::from(body))).await.flatten()
                 }
                 _ => None,
             };
@@ -449,6 +451,7 @@ impl GossipShared {
         });
     }
 
+    /// Replaces the snapshot of all members, including this node, that other threads read.
     fn publish(&self, machine: &Membership) {
         let micros = |since: MonotonicTime| u64::try_from(since.since_start().as_micros()).unwrap_or(u64::MAX);
         let local = Arc::clone(machine.local());
@@ -487,14 +490,17 @@ impl GossipShared {
         match packet::decode(&content) {
             Ok(packet) => {
                 let is_same_zone = packet.sender.zone == self.core.lock().machine.local().zone;
-                self.traffic.received_by_zone.record(is_same_zone, 1, datagram.len());
-                (self.on_datagram)(&packet.sender);
+                let messages = 1;
+                self.traffic.received_by_zone.record(is_same_zone, messages, datagram.len());
+                let report_sender = &self.on_datagram;
+                report_sender(&packet.sender);
                 self.input(MembershipInput::Packet { from, packet });
             }
             Err(_) => increment_counter(&self.traffic.undecodable),
         }
     }
 
+    /// Handles a batch of the datagrams that have already arrived. An error, normally `WouldBlock`, ends the batch.
     fn receive_waiting(self: &Arc<Self>, buffer: &mut [u8]) {
         for _ in 0..RECEIVE_BATCH {
             match self.socket.try_recv_from(buffer) {
@@ -504,6 +510,8 @@ impl GossipShared {
         }
     }
 
+    /// Runs the state machine's timers if one is due. It first passes on which members have replied to requests, so
+    /// that the timers take that evidence into account.
     fn wake_if_due(self: &Arc<Self>) {
         if self.core.lock().machine.next_deadline() > self.now() {
             return;

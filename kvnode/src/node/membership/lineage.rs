@@ -76,13 +76,12 @@ impl StartHistory {
     /// Appends a start to the recent ones in `self.last`, and returns the new process with its predecessors.
     fn add(&mut self, writer: u64, batch_at_start: u64, address: SocketAddr, began_micros: u64) -> StoreLineage {
         // A process's last batch is the one that its successor found at startup.
-        let last_batches = self.last.iter().skip(1).map(|(_, batch_at_start)| *batch_at_start).chain([batch_at_start]);
-        let past = self
-            .last
-            .iter()
-            .zip(last_batches)
-            .map(|((writer, _), last_batch)| PastProcess { writer: *writer, last_batch });
-        let past: Vec<PastProcess> = past.collect();
+        let mut past = Vec::new();
+        for (index, (past_writer, _)) in self.last.iter().enumerate() {
+            let successor = self.last.get(index + 1);
+            let last_batch = successor.map_or(batch_at_start, |(_, successor_batch)| *successor_batch);
+            past.push(PastProcess { writer: *past_writer, last_batch });
+        }
 
         self.count += 1;
         self.last.push((writer, batch_at_start));

@@ -13,7 +13,7 @@ use super::gossip::MemberRecord;
 /// Two observers must agree that a node is slow, and each compares it with the median of its other neighbours.
 const NEIGHBOUR_COUNT: usize = 4;
 
-/// Returns the neighbours of node `own`. In a small cluster these are all live peers.
+/// Returns the neighbours of node `own`: all live peers in a small cluster, and otherwise a few of those in the ring.
 pub(in crate::node) fn choose(own: NodeId, members: &[MemberRecord], ring: Option<&RingEpoch>) -> Vec<NodeId> {
     let present = members.iter().filter(|record| record.state.is_present() || record.member.id == own);
     let mut nodes: Vec<_> = present.map(|record| (record.member.id, &record.member.zone)).collect();
@@ -24,7 +24,8 @@ pub(in crate::node) fn choose(own: NodeId, members: &[MemberRecord], ring: Optio
     successors(own, &nodes)
 }
 
-/// `nodes` includes `own`, and has the same order on all nodes.
+/// Arranges `nodes` in the circle, and returns those that follow `own`. `nodes` must include `own`, and have the same
+/// order on all nodes.
 fn successors(own: NodeId, nodes: &[(NodeId, &ZoneName)]) -> Vec<NodeId> {
     // Sorting by the rank within a zone makes the zones alternate.
     let mut zone_sizes = BTreeMap::new();

@@ -34,7 +34,7 @@ pub(in crate::node) struct OutOfService {
 
 /// Advertises to the peers whether this node is failing.
 pub(super) fn advertise(outcomes: &Outcomes) {
-    let mut since = outcomes.advertised_since.lock();
+    let mut failing_since = outcomes.advertised_since.lock();
     let reasons = reasons(outcomes);
     let load = if reasons.store.is_some() || outcomes.is_disk_hung() {
         STORE_FAILING_LOAD
@@ -44,13 +44,13 @@ pub(super) fn advertise(outcomes: &Outcomes) {
         HEALTHY_LOAD
     };
     if load == HEALTHY_LOAD {
-        *since = None;
-    } else if since.is_none() {
-        *since = Some(clock::monotonic_now());
+        *failing_since = None;
+    } else if failing_since.is_none() {
+        *failing_since = Some(clock::monotonic_now());
     }
 
-    // A stalled disk is not a failure yet, so it leaves `since` alone. Peers hear of it early, in case they share the
-    // fault.
+    // A stalled disk is not a failure yet, so it does not set `failing_since`. Peers hear of it early, in case they
+    // share the fault.
     let is_stalled = outcomes.storage.committer_stuck_for().is_some_and(|stuck| stuck >= DEFAULT_TIMEOUT);
     outcomes.members.gossip.set_load(if load == HEALTHY_LOAD && is_stalled { DISK_STALLED_LOAD } else { load });
 }

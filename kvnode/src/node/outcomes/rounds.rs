@@ -34,7 +34,7 @@ enum RequestKind {
 
 /// Evaluates this node's commits, until shutdown.
 pub(in crate::node) async fn evaluate_commits(outcomes: Arc<Outcomes>) {
-    // Without this loop a node whose commits fail would look healthy. Only the simulator switches it off.
+    // The loop is endless in production. A test turns the safeguard off to prove that failing commits then go unseen.
     while Safeguard::HealthFromOutcomes.is_on() {
         clock::sleep(ROUND_INTERVAL).await;
         reset_unless_serving(&outcomes, &outcomes.commits);
@@ -48,7 +48,7 @@ pub(in crate::node) async fn evaluate_commits(outcomes: Arc<Outcomes>) {
 
 /// Evaluates the client requests that this node coordinates, until shutdown.
 pub(in crate::node) async fn evaluate_requests(outcomes: Arc<Outcomes>) {
-    // The simulator switches this loop off, to prove that failing requests would otherwise go unnoticed.
+    // The condition is false only in a test, which proves that failing requests would otherwise go unnoticed.
     while Safeguard::HealthFromOutcomes.is_on() {
         clock::sleep(ROUND_INTERVAL).await;
         reset_unless_serving(&outcomes, &outcomes.requests);
@@ -73,7 +73,7 @@ fn evaluate_connections(outcomes: &Outcomes) {
         Some(Ok(())) => Outcome::Succeeded,
         Some(Err(error)) => Outcome::Failed(error),
     };
-    // Accepting has no self-test. One that always passes leaves the verdict to the real connections.
+    // There is no self-test for accepting connections. It is recorded as passed, so that only real connections count.
     let self_test = Outcome::Succeeded;
     outcomes.connections.lock().record([accepts], self_test, clock::monotonic_now());
 }
@@ -129,6 +129,7 @@ fn commit_outcome(result: Result<(), WriteError>) -> Outcome {
     }
 }
 
+/// The self-test for client requests: reads a random key, which does not exist, from a quorum.
 async fn test_quorum(outcomes: &Outcomes) -> Outcome {
     let name = format!("kvnode-self-test/{:016x}{:016x}", rand::random::<u64>(), rand::random::<u64>());
     let key = Key::parse(name.into_bytes()).expect("invariant: the key is short and not empty");
@@ -138,6 +139,8 @@ async fn test_quorum(outcomes: &Outcomes) -> Outcome {
     request_outcome(outcomes, RequestKind::Read, result.map(drop))
 }
 
+/// Classifies a request's result. A failure is `Explained` if its cause is already known, and `Unknown` if it does not
+/// show whether the request path works.
 fn request_outcome(outcomes: &Outcomes, kind: RequestKind, result: Result<(), FailedOperation>) -> Outcome {
     let Err(failed) = result else { return Outcome::Succeeded };
     let error = match failed.failure.kind {

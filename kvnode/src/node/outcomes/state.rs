@@ -65,6 +65,7 @@ impl Outcomes {
         }
         let connections = self.connections.lock().failure().map(str::to_owned);
         let requests = self.requests.lock().failure().map(str::to_owned);
+        // The report has no field for connections, so a failure to accept them is shown as failing requests.
         WorkFailures { files_lost, commits, requests: connections.or(requests), ..WorkFailures::default() }
     }
 

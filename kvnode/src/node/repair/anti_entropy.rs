@@ -213,8 +213,8 @@ pub(in crate::node) fn handle_digest_request(
     });
 }
 
-/// Returns the local digests; `None` if they are not ready by the deadline. Unreadable partitions are left to the
-/// scrub.
+/// Returns the local digests; `None` if they are not ready by the deadline. An unreadable partition is omitted, and
+/// left to the store's background check for corruption.
 async fn local_digests(
     repair: &Repair,
     mut remaining: Vec<PartitionId>,
@@ -227,7 +227,9 @@ async fn local_digests(
             let began = clock::monotonic_now();
             while let Some(partition) = remaining.pop() {
                 match storage.digest(partition) {
-                    Ok(Some(digest)) => drop(digests.insert(partition, digest)),
+                    Ok(Some(digest)) => {
+                        digests.insert(partition, digest);
+                    }
                     // After a restart the store computes a digest a few records per call, so it is asked again.
                     Ok(None) => remaining.push(partition),
                     Err(_) => {}

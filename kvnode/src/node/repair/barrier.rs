@@ -20,12 +20,14 @@ pub(in crate::node) async fn reply_when_durable(repair: &Repair) -> Result<NextE
     if repair.is_dropping_tombstones() {
         return Err("the last tombstone GC has not finished".to_owned());
     }
-    let number = repair.replica.epoch_number();
-    let compared = repair.gc_progress.ready_epoch();
-    let (done, settled) = tokio::sync::oneshot::channel();
+    let adopted = repair.replica.epoch_number();
+    let ready_for_gc = repair.gc_progress.ready_epoch();
+
+    let (done, synced) = tokio::sync::oneshot::channel();
     repair.storage.settle(move |outcome| drop(done.send(outcome)));
-    settled.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    Ok(NextEpochReply::Settled { number, compared })
+    let sync_result = synced.await.map_err(|error| error.to_string())?;
+    sync_result.map_err(|error| error.to_string())?;
+    Ok(NextEpochReply::Settled { number: adopted, compared: ready_for_gc })
 }
 
 /// A node's epochs when it passed the barrier.

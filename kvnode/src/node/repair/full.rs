@@ -13,10 +13,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use protocol::id::{EpochNumber, NodeId, PartitionId};
 use protocol::ring::epoch::RingEpoch;
-use protocol::ring::rebuild::PartitionMerge;
 use protocol::throttle::MIN_PAUSE_FACTOR;
 
-use super::pull::{LocalCompleteness, PartitionPull, group_by_sources};
+use super::pull::{LocalCompleteness, PartitionPull, group_by_sources, sources_of};
 use super::state::Repair;
 use super::{barrier, gc_progress};
 use crate::node::admin::RepairView;
@@ -71,16 +70,19 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         }
 
         let is_urgent = is_requested || gc_progress::is_urgent(gc_horizon, clocks::now_micros(&repair.members));
-        if repair_all(&repair, &ring, latest_request, is_urgent).await {
-            completed_request = latest_request;
-            // An incomplete repair is repeated for as long as GC waits for it. A scheduled one gets a second attempt,
-            // so that a reconnect at the wrong moment does not cost a day.
-            let is_first_scheduled_attempt = !is_requested && !is_retry;
-            let may_retry = gc_horizon.is_pending() || is_first_scheduled_attempt;
-            let has_unread_partitions = || repair.full_repair_view().unread > 0;
-            is_retry = may_retry && has_unread_partitions();
-            due.at = clock::monotonic_now() + if is_retry { RETRY_DELAY } else { REPAIR_INTERVAL };
+        let was_aborted = !repair_all(&repair, &ring, latest_request, is_urgent).await;
+        if was_aborted {
+            continue;
         }
+        completed_request = latest_request;
+
+        // An incomplete repair is repeated for as long as GC waits for it. A scheduled one gets a second attempt,
+        // so that a reconnect at the wrong moment does not cost a day.
+        let is_first_scheduled_attempt = !is_requested && !is_retry;
+        let may_retry = gc_horizon.is_pending() || is_first_scheduled_attempt;
+        let has_unread_partitions = || repair.full_repair_view().unread > 0;
+        is_retry = may_retry && has_unread_partitions();
+        due.at = clock::monotonic_now() + if is_retry { RETRY_DELAY } else { REPAIR_INTERVAL };
     }
 }
 
@@ -105,25 +107,38 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, request_number: u64,
         // When garbage piles up, GC cannot wait: several groups are then pulled at once, and without pauses.
         let is_hurried = is_gc_pending && repair.gc_progress.is_hurried.load(Ordering::Relaxed);
         let pause_factor = if is_hurried { 0 } else { min_pause_factor };
-        let next = groups.by_ref().take(if is_hurried { HURRIED_PULLS } else { 1 });
-        let pulls: Vec<_> = next.map(|group| repair_group(repair, ring, group, pause_factor, &may_read)).collect();
+        let concurrent_pulls = if is_hurried { HURRIED_PULLS } else { 1 };
+        let next_groups = groups.by_ref().take(concurrent_pulls);
+        let pulls: Vec<_> =
+            next_groups.map(|group| repair_group(repair, ring, group, pause_factor, &may_read)).collect();
         let results = join_all(pulls).await;
 
         if repair.replica.epoch_number() != ring.number() || *repair.full_repair_requests.borrow() != request_number {
             return false;
         }
 
-        let mut view = repair.full_repair.lock();
-        for GroupResult { partitions, taken, is_complete } in results {
-            view.taken += taken;
-            if is_complete {
-                view.compared += partitions;
-            } else {
-                view.unread += partitions;
-            }
-        }
+        record_progress(repair, results);
     }
 
+    record_end(repair, ring);
+    true
+}
+
+/// Adds the results of some groups to the progress that operators see.
+fn record_progress(repair: &Repair, results: Vec<GroupResult>) {
+    let mut view = repair.full_repair.lock();
+    for GroupResult { partitions, taken, is_complete } in results {
+        view.taken += taken;
+        if is_complete {
+            view.compared += partitions;
+        } else {
+            view.unread += partitions;
+        }
+    }
+}
+
+/// Marks the repair as finished. It counts for tombstone GC only if no partition was left unread.
+fn record_end(repair: &Repair, ring: &RingEpoch) {
     let mut view = repair.full_repair.lock();
     view.running = false;
     view.finished_micros = clock::wall_micros();
@@ -133,7 +148,6 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, request_number: u64,
     if view.taken > 0 {
         tracing::warn!(records = view.taken, "anti-entropy repair copied missing records from other replicas");
     }
-    true
 }
 
 /// The result of repairing partitions that have the same replicas.
@@ -155,8 +169,8 @@ async fn repair_group(
     let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_complete: true };
     let Some(first) = partitions.first() else { return result };
 
-    // All partitions of a group have the same replicas. A merge that has just started lists them all as missing.
-    for source in PartitionMerge::start(ring, repair.id, *first).missing() {
+    // All partitions of a group have the same sources.
+    for source in sources_of(ring, repair.id, *first) {
         let pull = PartitionPull {
             repair,
             ring,
@@ -166,9 +180,11 @@ async fn repair_group(
             min_pause_factor,
             skips_corrupt: false,
         };
-        let newer = if may_read(source) { pull.records().await } else { None };
-        result.taken += newer.unwrap_or_default();
-        result.is_complete &= newer.is_some();
+        let copied = if may_read(source) { pull.records().await } else { None };
+        match copied {
+            Some(records) => result.taken += records,
+            None => result.is_complete = false,
+        }
     }
     result
 }

@@ -68,7 +68,9 @@ impl SkippedHints {
 
         let has_unskipped_hint = count.count > self.hints.len() as u64;
         let has_dirty_partition = count.dirty.iter().any(|partition| !self.partitions.contains(partition));
-        self.hints.len() < MAX_SKIPPED_HINTS && (has_unskipped_hint || has_dirty_partition)
+        // Once the list of skipped hints is full, delivery stops until they are retried.
+        let can_skip_more = self.hints.len() < MAX_SKIPPED_HINTS;
+        can_skip_more && (has_unskipped_hint || has_dirty_partition)
     }
 }
 
@@ -97,17 +99,17 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
 /// Delivers a target's hints and dirty partitions, until done or until it stops accepting them.
 async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHints) {
     let _memory = repair.capacity.reserve(TransferKind::Hints, PAGE_BYTES).await;
-    let mut after = None;
+    let mut cursor = None;
     loop {
         let storage = repair.storage.clone();
-        let from = after.take();
+        let start_after = cursor.take();
         let began = clock::monotonic_now();
         let Some(ring) = repair.replica.ring() else { return };
         let epoch = ring.number();
         let replica = Arc::clone(&repair.replica);
-        // Runs on the blocking pool, because it may wait for the disk.
+        // The read also finds the hints that could resurrect a deleted key, because both steps may wait for the disk.
         let read = move || {
-            let page = storage.hints(target, from.as_ref(), MAX_WRITE_MANY)?;
+            let page = storage.hints(target, start_after.as_ref(), MAX_WRITE_MANY)?;
             let may_resurrect = |hint: &&HintedRecord| may_resurrect_key(&storage, &replica, &ring, hint);
             let resurrecting: Vec<_> =
                 page.hints.iter().filter(may_resurrect).map(|(partition, key, _)| (*partition, key.clone())).collect();
@@ -118,8 +120,8 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
         if page.damaged > 0 {
             tracing::warn!(%target, hints = page.damaged, "some hints are corrupt, so their whole partitions are sent instead");
         }
-        let Some(last) = page.last else { break };
-        after = Some(last);
+        let Some(last_hint) = page.last else { break };
+        cursor = Some(last_hint);
 
         let (mut deliverable, obsolete) = split_obsolete(repair, target, page.hints, &resurrecting);
         repair.storage.remove_hints(target, obsolete);
@@ -140,19 +142,22 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
     push_dirty_partitions(repair, target, skipped).await;
 }
 
-/// A dirty partition has writes that no hint covers, so all its records are pushed.
+/// Pushes all records of the target's dirty partitions, which are those with writes that no hint covers.
 async fn push_dirty_partitions(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHints) {
     let Some(count) = repair.storage.hint_counts().remove(&target) else { return };
+    // `clear_dirty` does nothing if the target gets a later mark, because the push may have missed that write.
+    let latest_mark = count.marks;
+
     for partition in count.dirty {
         if has_moved_away(repair, target, partition) {
-            repair.storage.clear_dirty(target, partition, count.marks);
+            repair.storage.clear_dirty(target, partition, latest_mark);
             continue;
         }
         if skipped.partitions.contains(&partition) {
             continue;
         }
         match push_partition(repair, target, partition, skipped).await {
-            PushResult::Complete => repair.storage.clear_dirty(target, partition, count.marks),
+            PushResult::Complete => repair.storage.clear_dirty(target, partition, latest_mark),
             PushResult::Partial => {
                 skipped.partitions.insert(partition);
             }
@@ -176,8 +181,9 @@ fn may_resurrect_key(
     ring: &RingEpoch,
     (partition, key, record): &HintedRecord,
 ) -> bool {
-    // Only the simulator sends such old hints unchecked.
-    let needs_check = ring.floor().has_passed(record.stamp) && Safeguard::FloorAtMerge.is_on();
+    let is_below_gc_horizon = ring.floor().has_passed(record.stamp);
+    // The safeguard is always on outside of tests.
+    let needs_check = is_below_gc_horizon && Safeguard::FloorAtMerge.is_on();
     if !needs_check {
         return false;
     }
@@ -199,8 +205,8 @@ fn may_send_from(replica: &Replica, ring: &RingEpoch, partition: PartitionId) ->
     }
 }
 
-/// Splits a page into deliverable and obsolete hints. The ring is loaded after the page was read, so it is never older
-/// than the ring under which a hint was stored.
+/// Returns the hints to deliver, and the obsolete ones: those in `resurrecting` and those whose partition has moved
+/// away from `target`. Call it after reading the hints, so that `has_moved_away` uses no ring older than they are.
 fn split_obsolete(
     repair: &Repair,
     target: NodeId,
@@ -367,6 +373,8 @@ impl HintDelivery {
                 self.outcome.written.append(&mut part);
             }
             DeliveryReply::Refused if part.len() > 1 => {
+                // The reply does not name the bad record, so each half is sent again. The first goes on top of the
+                // stack.
                 let second = part.split_off(part.len() / 2);
                 self.parts.extend([second, part]);
             }
@@ -386,6 +394,8 @@ impl HintDelivery {
     }
 }
 
+/// Sends one message. `Refused` means that the target rejects at least one of these records, and `Failed` that it did
+/// not reply or currently accepts nothing.
 async fn send(repair: &Arc<Repair>, target: NodeId, epoch: EpochNumber, records: Vec<HintedRecord>) -> DeliveryReply {
     if repair.replica.is_disk_full(target) {
         return DeliveryReply::Failed;
@@ -403,7 +413,7 @@ async fn send(repair: &Arc<Repair>, target: NodeId, epoch: EpochNumber, records:
     }
 }
 
-/// Keeps a prefix of at most `limit` value bytes (but at least one record) and returns the rest.
+/// Shortens `batch` to at most `limit` bytes of keys and values, but keeps at least one record. Returns the rest.
 fn cut_to_bytes(batch: &mut Vec<(PartitionId, Key, Record)>, limit: usize) -> Vec<(PartitionId, Key, Record)> {
     let mut bytes = 0;
     let fits = batch

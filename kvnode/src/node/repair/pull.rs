@@ -24,6 +24,7 @@ use crate::node::replica::local::successor_key;
 use crate::peer::{PeerReply, PeerRequest, ScanRequest, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
+use crate::storage::WriteError;
 
 /// How long reading and storing one page may take.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -97,8 +98,8 @@ impl PartitionPull<'_> {
     pub(in crate::node) async fn records_from(&self, start: &mut Bytes) -> Option<usize> {
         let _memory = self.repair.capacity.reserve(TransferKind::Pull, PAGE_BYTES).await;
         match self.known {
-            LocalCompleteness::Nothing => self.copy(start, None).await.map(|()| 0),
-            LocalCompleteness::Most | LocalCompleteness::Whole => self.compare(start, None).await,
+            LocalCompleteness::Nothing => self.copy_range(start, None).await.map(|()| 0),
+            LocalCompleteness::Most | LocalCompleteness::Whole => self.copy_newer(start, None).await,
         }
     }
 
@@ -109,13 +110,13 @@ impl PartitionPull<'_> {
         let mut start = Bytes::new();
         loop {
             let PulledPage { items, more, next, began } =
-                self.page(PullDataKind::Votes, &start, None, PageValues::Included).await?;
+                self.fetch_page(PullDataKind::Votes, &start, None, PageValues::Included).await?;
             if let Some((first, _)) = items.first() {
                 self.pause(began).await;
                 // A vote drops its value once the record is written, perhaps after this node copied the records. So the
-                // records in this page's range are pulled again first. Only the simulator skips either step.
+                // records in this page's range are pulled again first. Both safeguards are on except in tests.
                 if Safeguard::RecordBeforeVotes.is_on() {
-                    self.compare(&mut first.to_bytes(), Some(&next)).await?;
+                    self.copy_newer(&mut first.to_bytes(), Some(&next)).await?;
                 }
                 if Safeguard::VotesMove.is_on() {
                     self.store(items, PullDataKind::Votes).await?;
@@ -135,7 +136,7 @@ impl PartitionPull<'_> {
             let mut start = Bytes::new();
             let mut more = true;
             while more {
-                let page = self.page(kind, &start, None, PageValues::Included).await?;
+                let page = self.fetch_page(kind, &start, None, PageValues::Included).await?;
                 self.pause(page.began).await;
                 start = page.next;
                 more = page.more;
@@ -144,10 +145,12 @@ impl PartitionPull<'_> {
         Some(())
     }
 
-    async fn copy(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<()> {
+    /// Copies all records from `start` up to `end`; `None` on failure. `start` advances past each stored page, so that
+    /// a retry can resume there.
+    async fn copy_range(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<()> {
         loop {
             let PulledPage { items, more, next, began } =
-                self.page(PullDataKind::Records, start, end, PageValues::Included).await?;
+                self.fetch_page(PullDataKind::Records, start, end, PageValues::Included).await?;
             self.store(items, PullDataKind::Records).await?;
             self.note_progress(start, &next, end);
             *start = next;
@@ -158,13 +161,14 @@ impl PartitionPull<'_> {
         }
     }
 
-    /// Reads the source's versions, and copies the newer records. Returns their number, or `None` if incomplete.
-    async fn compare(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<usize> {
-        let mut taken = 0;
+    /// Copies the records that are newer at the source, and advances `start` past each page. Returns their number, or
+    /// `None` if some were not copied.
+    async fn copy_newer(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<usize> {
+        let mut copied = 0;
         let mut is_complete = true;
         loop {
             let PulledPage { items, more, next, began } =
-                self.page(PullDataKind::Records, start, end, PageValues::Omitted).await?;
+                self.fetch_page(PullDataKind::Records, start, end, PageValues::Omitted).await?;
             let newer = self.newer_keys(&items).await?;
             self.pause(began).await;
 
@@ -174,6 +178,7 @@ impl PartitionPull<'_> {
                 let value_keys = self.store_newer_tombstones(items, &newer).await?;
                 let is_gc_waiting = self.ring.floor().is_pending();
                 let may_copy = value_keys.is_empty() || is_gc_waiting;
+                // Once a value is left out, no further values are copied while the disk stays full.
                 if is_complete && may_copy {
                     is_complete = self.copy_keys(&value_keys).await.is_some();
                 } else {
@@ -185,15 +190,15 @@ impl PartitionPull<'_> {
 
             self.note_progress(start, &next, end);
             *start = next;
-            taken += newer.len();
+            copied += newer.len();
             if !more {
-                return is_complete.then_some(taken);
+                return is_complete.then_some(copied);
             }
         }
     }
 
-    /// Stores the `newer` tombstones of a page without values, since they need no second fetch. Returns the other
-    /// `newer` keys, or `None` if the store refuses.
+    /// Stores the tombstones among the `newer` keys of a page, and returns the other `newer` keys, whose values must
+    /// still be fetched. Returns `None` if the store refuses.
     async fn store_newer_tombstones(&self, items: Vec<(Key, Record)>, newer: &[Key]) -> Option<Vec<Key>> {
         let is_newer = |(key, _): &(Key, Record)| newer.binary_search(key).is_ok();
         let (values, tombstones): (Vec<_>, Vec<_>) =
@@ -205,13 +210,14 @@ impl PartitionPull<'_> {
         Some(values.into_iter().map(|(key, _)| key).collect())
     }
 
+    /// Copies the records of `keys`, which must be sorted; `None` on failure.
     async fn copy_keys(&self, keys: &[Key]) -> Option<()> {
         // A few keys are fetched one by one, and many as a single range.
         let keys_per_range = if keys.len() > MAX_SINGLE_FETCHES { keys.len() } else { 1 };
         for range in keys.chunks(keys_per_range) {
             let mut first = range.first()?.to_bytes();
             let end = Bytes::from(successor_key(range.last()?.as_bytes()));
-            self.copy(&mut first, Some(&end)).await?;
+            self.copy_range(&mut first, Some(&end)).await?;
         }
         if self.is_repair() {
             self.repair.metrics.repaired_records.inc_by(keys.len() as u64);
@@ -250,7 +256,7 @@ impl PartitionPull<'_> {
     }
 
     /// Fetches one page, with retries. A source is more often busy than down, and failing would repeat earlier work.
-    async fn page(
+    async fn fetch_page(
         &self,
         kind: PullDataKind,
         start: &Bytes,
@@ -276,29 +282,43 @@ impl PartitionPull<'_> {
             let began = clock::monotonic_now();
             let reply =
                 self.repair.peers.request(self.source, &request, TrafficClass::Sync, began + PAGE_TIMEOUT).await;
-            if let Ok(PeerReply::Scanned { mut items, more }) = reply {
-                // The cursor is taken before the corruption markers are removed, so that it moves past them too.
-                let next = match items.last() {
-                    Some((last_key, _)) => Bytes::from(successor_key(last_key.as_bytes())),
-                    // The same empty page would be requested for ever.
-                    None if more => return None,
-                    None => start.clone(),
-                };
-                if self.skips_corrupt {
-                    self.log_markers(start, &items).await;
-                    items.retain(|(_, record)| !is_corruption_marker(record));
-                }
-                // No pause follows a small last page, because its duration is only network latency.
-                let is_throttled = more || items.len() > MAX_SINGLE_FETCHES;
-                return Some(PulledPage { items, more, next, began: is_throttled.then_some(began) });
+            if let Ok(PeerReply::Scanned { items, more }) = reply {
+                return self.finish_page(start, items, more, began).await;
             }
 
-            if attempt > PAGE_RETRIES || self.repair.replica.epoch_number() != self.ring.number() {
+            let has_ring_changed = self.repair.replica.epoch_number() != self.ring.number();
+            if attempt > PAGE_RETRIES || has_ring_changed {
                 return None;
             }
             clock::sleep(RETRY_BACKOFF_STEP * attempt).await;
         }
         None
+    }
+
+    /// Builds the page from the source's reply, and logs and removes its corruption markers. Returns `None` if the reply
+    /// is empty but announces `more`.
+    async fn finish_page(
+        &self,
+        start: &Bytes,
+        mut items: Vec<(Key, Record)>,
+        more: bool,
+        began: Instant,
+    ) -> Option<PulledPage> {
+        // The cursor is taken before the corruption markers are removed, so that it moves past them too.
+        let next = match items.last() {
+            Some((last_key, _)) => Bytes::from(successor_key(last_key.as_bytes())),
+            // The same empty page would be requested for ever.
+            None if more => return None,
+            None => start.clone(),
+        };
+        if self.skips_corrupt {
+            self.log_markers(start, &items).await;
+            items.retain(|(_, record)| !is_corruption_marker(record));
+        }
+
+        // No pause follows a small last page, because its duration is only network latency.
+        let is_throttled = more || items.len() > MAX_SINGLE_FETCHES;
+        Some(PulledPage { items, more, next, began: is_throttled.then_some(began) })
     }
 
     /// Logs the corrupt records and unreadable blocks that the source has marked in the page from `start` on.
@@ -398,29 +418,37 @@ impl PartitionPull<'_> {
                 return None;
             }
             match kind {
-                PullDataKind::Records => {
-                    items.iter().for_each(|(_, _, record)| self.repair.replica.observe(record.stamp));
-                    // Repairs of a complete replica go to the change feed. Filling a new replica changes no key.
-                    let feed_entries: Vec<_> = if self.is_repair() {
-                        items.iter().map(|(_, key, record)| (key.clone(), record.stamp)).collect()
-                    } else {
-                        Vec::new()
-                    };
-                    let repair = Arc::clone(self.repair);
-                    self.repair.storage.repair_many(items, self.time_for_restoring(), move |result| {
-                        if result.is_ok() {
-                            for (key, stamp) in &feed_entries {
-                                repair.replica.feed.record_write(key, *stamp);
-                            }
-                        }
-                        done(result);
-                    });
-                }
+                PullDataKind::Records => self.submit_records(items, done),
                 PullDataKind::Votes => self.repair.storage.take_over_votes(items, done),
             }
         }
 
         stored.await.ok()?.ok()
+    }
+
+    /// Advances this node's clock past the records' stamps, and queues them in the store. The epoch must be pinned.
+    fn submit_records(
+        &self,
+        items: Vec<(PartitionId, Key, Record)>,
+        done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+    ) {
+        items.iter().for_each(|(_, _, record)| self.repair.replica.observe(record.stamp));
+
+        // Repairs of a complete replica go to the change feed. Filling a new replica changes no key.
+        let feed_entries: Vec<_> = if self.is_repair() {
+            items.iter().map(|(_, key, record)| (key.clone(), record.stamp)).collect()
+        } else {
+            Vec::new()
+        };
+        let repair = Arc::clone(self.repair);
+        self.repair.storage.repair_many(items, self.time_for_restoring(), move |result| {
+            if result.is_ok() {
+                for (key, stamp) in &feed_entries {
+                    repair.replica.feed.record_write(key, *stamp);
+                }
+            }
+            done(result);
+        });
     }
 }
 
@@ -442,11 +470,17 @@ pub(in crate::node) fn group_by_sources(
 ) -> Vec<Vec<PartitionId>> {
     let mut by_sources: BTreeMap<Vec<NodeId>, Vec<PartitionId>> = BTreeMap::new();
     for partition in partitions {
-        let mut sources: Vec<NodeId> = PartitionMerge::start(ring, me, *partition).missing().collect();
+        let mut sources: Vec<NodeId> = sources_of(ring, me, *partition);
         sources.sort_unstable();
         by_sources.entry(sources).or_default().push(*partition);
     }
     by_sources.values().flat_map(|alike| alike.chunks(PARTITIONS_PER_PULL)).map(<[PartitionId]>::to_vec).collect()
+}
+
+/// Returns the other nodes from which `me` can pull a partition.
+pub(in crate::node) fn sources_of(ring: &RingEpoch, me: NodeId, partition: PartitionId) -> Vec<NodeId> {
+    // A merge that has just started still misses all its sources.
+    PartitionMerge::start(ring, me, partition).missing().collect()
 }
 
 #[cfg(test)]

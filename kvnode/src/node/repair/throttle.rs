@@ -73,6 +73,7 @@ pub(super) async fn pause_after_page(throttle: &NodeThrottle, source: NodeId, to
     let deadline = clock::monotonic_now() + SAMPLE_INTERVAL;
     let source_factor = match throttle.peers.request(source, &PeerRequest::Pace, TrafficClass::Sync, deadline).await {
         Ok(PeerReply::Pace(factor)) => factor,
+        // A source that does not answer is treated as fully loaded.
         _ => MAX_PAUSE_FACTOR,
     };
     let factor = min_factor.max(source_factor).max(throttle.pause_factor());

@@ -37,6 +37,7 @@ pub(in crate::node) async fn run(replica: Arc<Replica>, tasks: Tasks) {
     let Some(claim) = replica.members.local.claim() else { return };
     let conflict = tokio::select! {
         conflict = claim.contested() => conflict,
+        // This future never completes, so only a conflict ends the wait.
         () = verify_and_serve(&replica, claim) => return,
     };
     replica.members.gossip.silence();
@@ -54,6 +55,8 @@ pub(in crate::node) async fn run(replica: Arc<Replica>, tasks: Tasks) {
     }
 }
 
+/// Starts serving once the peers have had time to report a duplicate of this node's id. It then periodically persists
+/// what it knows of the peers' processes, and never returns.
 async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     // A quarantined store's promises are lost, so the node serves nothing until the ring contains its new id.
     while replica.storage.quarantined().is_some() && !replica.is_in_ring() {
@@ -87,9 +90,7 @@ async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
             // Without a ring there are no quorums to wait for, so a restarted node gives its peers a moment to report.
             let is_first_start = || claim.process().start == 1;
             let awaits_ring = replica.ring().is_none() && !is_first_start() && now - began < NO_RING_WAIT;
-            // A peer that is on its second connection attempt has failed the first, and is not waited for.
-            let has_tried_all_peers = replica.peers.statistics().iter().all(|peer| peer.connected || peer.attempts > 1);
-            let has_waited_for_peers = has_tried_all_peers || now - since >= REMAINING_PEERS_TIMEOUT;
+            let has_waited_for_peers = has_tried_all_peers(replica) || now - since >= REMAINING_PEERS_TIMEOUT;
             if has_waited_for_peers && inconclusive_peers.is_empty() && !awaits_ring {
                 return;
             }
@@ -111,6 +112,11 @@ async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 
         clock::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether every peer is connected or has failed its first connection attempt.
+fn has_tried_all_peers(replica: &Replica) -> bool {
+    replica.peers.statistics().iter().all(|peer| peer.connected || peer.attempts > 1)
 }
 
 /// The error that stops a node because another process owns its id.

@@ -56,7 +56,8 @@ pub(in crate::node) async fn next_confirmed_page(
     ConfirmedPage { page, confirmed, records }
 }
 
-/// Returns the replica that sends a key's record to a follower without one. The record never leaves its zone.
+/// Returns the replica in the follower's zone that sends it the key's record. Returns `None` if that zone has no
+/// replica, or if the follower is one itself.
 fn supplier_for(ring: &RingEpoch, follower: NodeId, key: &Key) -> Option<NodeId> {
     let partition = ring.partition_of(key);
     if ring.is_replica(partition, follower) {
@@ -66,6 +67,7 @@ fn supplier_for(ring: &RingEpoch, follower: NodeId, key: &Key) -> Option<NodeId>
     ring.replicas(partition).find(|node| node.zone == *zone).map(|node| node.id)
 }
 
+/// Marks the page's entries (`hints`) whose stamp is still the current version of their key on this replica.
 fn confirm(replica: &Arc<Replica>, page: &FeedPage) -> Confirmed {
     let Some(ring) = replica.ring() else { return Confirmed::NONE };
     Confirmed::check(ring.number(), &page.hints, |hint| {

@@ -76,7 +76,8 @@ impl FeedRecorder {
             // Removing a poll wakes it. That happens if the key passes its filter, or before its position lags too far.
             state.waiting.retain(|_, poll| {
                 poll.skipped += 1;
-                poll.skipped < MAX_SKIPPED_CHANGES && !poll.filter.matches(key)
+                let must_wake = poll.skipped >= MAX_SKIPPED_CHANGES || poll.filter.matches(key);
+                !must_wake
             });
             drop(state);
             self.grown.notify_waiters();
@@ -122,10 +123,15 @@ impl FeedRecorder {
     ) -> FeedPage {
         loop {
             let mut grown = pin!(self.grown.notified());
+            // The wake-up is registered before the page is read, so that no write in between is missed.
             grown.as_mut().enable();
             let page = self.page(since, epoch);
             let until = poll_deadline(deadline, is_stopping());
-            if has_news(&page, since) || clock::until(until, grown).await.is_none() {
+            if has_news(&page, since) {
+                return page;
+            }
+            let has_timed_out = clock::until(until, grown).await.is_none();
+            if has_timed_out {
                 return page;
             }
         }
@@ -143,9 +149,11 @@ impl FeedRecorder {
         let woken = {
             let mut state = self.lock_for_poll(epoch);
             let page = state.feed.filtered_page(since, Some(filter));
-            // A page also ends early at the limit of skipped entries, and where the previous process's entries end.
+            // A page without news must not wait if it was cut short. That happens after too many filtered-out entries,
+            // and at the end of the entries that were saved before this node restarted.
             let previous_process = page.after;
-            let may_have_more = page.skipped >= MAX_SKIPPED_CHANGES || page.first.process == previous_process;
+            let is_from_before_restart = page.first.process == previous_process;
+            let may_have_more = page.skipped >= MAX_SKIPPED_CHANGES || is_from_before_restart;
             if has_news(&page, since) || may_have_more {
                 return page;
             }

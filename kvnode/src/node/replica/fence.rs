@@ -40,6 +40,7 @@ impl Replica {
         if Safeguard::Fence.is_on() { requested } else { self.epoch_number() }
     }
 
+    /// Checks that this node may serve all `partitions` under `epoch`, and returns the first refusal otherwise.
     fn check_fence_for_each(&self, epoch: EpochNumber, partitions: &[PartitionId]) -> Result<(), ReplicaRefusal> {
         let ring = self.epoch.load();
         let rebuilt = self.rebuilt.load();
@@ -48,7 +49,8 @@ impl Replica {
 
         for partition in partitions {
             match check_fence(ring.as_deref(), rebuilt.as_deref(), self.id, epoch, *partition) {
-                // Only the simulator serves a partition before it is copied, to prove that this loses writes.
+                // Production never takes this arm. A test turns the safeguard off to prove that serving a partition
+                // before it is copied loses writes.
                 Err(ReplicaRefusal::Rebuilding) if !Safeguard::MergeBeforeVote.is_on() => {}
                 verdict => verdict?,
             }
@@ -115,9 +117,11 @@ impl AdmittedRequest {
         if let (ReplicaReply::Written, Some((key, stamp))) = (&reply, &self.written) {
             replica.feed.record_write(key, *stamp);
         }
-        match (reply, replica.check_fence(self.epoch, self.partition)) {
-            (reply @ ReplicaReply::Refused(_), _) | (reply, Ok(())) => reply,
-            (_, Err(refusal)) => ReplicaReply::Refused(refusal),
+
+        let is_already_refused = matches!(reply, ReplicaReply::Refused(_));
+        match replica.check_fence(self.epoch, self.partition) {
+            Err(refusal) if !is_already_refused => ReplicaReply::Refused(refusal),
+            _ => reply,
         }
     }
 }
@@ -141,14 +145,15 @@ pub(in crate::node) fn write_many(
     let written = records.iter().map(|(partition, key, record)| (*partition, key.clone(), record.stamp));
     let written: Vec<_> = written.collect();
     replica.storage.write_many(records, move |result| {
-        let result = result.map_err(|error| local::to_refusal(&error));
-        if result.is_ok() {
-            written.iter().for_each(|(_, key, stamp)| callback_replica.feed.record_write(key, *stamp));
+        if let Err(error) = result {
+            return respond(PeerReply::Refused(local::to_refusal(&error)));
         }
-        // The second fence check, as for a single write.
-        let checked = result.and_then(|()| {
-            written.iter().try_for_each(|(partition, ..)| callback_replica.check_fence(epoch, *partition))
-        });
+        for (_, key, stamp) in &written {
+            callback_replica.feed.record_write(key, *stamp);
+        }
+
+        // The epoch may have changed while the records were being written.
+        let checked = written.iter().try_for_each(|(partition, ..)| callback_replica.check_fence(epoch, *partition));
         respond(checked.map_or_else(PeerReply::Refused, |()| PeerReply::WrittenMany));
     });
 }

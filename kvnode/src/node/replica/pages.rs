@@ -36,8 +36,10 @@ pub(in crate::node) async fn read_on_pool(
     let page = replica.scans.page(kind, request.clone(), deadline).await;
     // If the epoch changed during the read, the page is valid as long as this node still holds its partitions. Refusing
     // it would restart a slow transfer at every step of a rebalance.
-    let is_still_held =
-        || replica.check_scan_fence(&ScanRequest { epoch: replica.epoch_number(), ..request.clone() }).is_ok();
+    let is_still_held = || {
+        let under_current_epoch = ScanRequest { epoch: replica.epoch_number(), ..request.clone() };
+        replica.check_scan_fence(&under_current_epoch).is_ok()
+    };
     if let Err(refusal) = replica.check_scan_fence(&request)
         && !is_still_held()
     {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use protocol::id::PartitionId;
+use protocol::id::{NodeId, PartitionId};
 use protocol::ring::epoch::RingEpoch;
 
 /// The groups of the ring that was listed last.
@@ -43,18 +43,11 @@ fn group_partitions(ring: &Arc<RingEpoch>) -> PartitionGroups {
     let indexes: BTreeMap<_, usize> = ring.nodes().iter().map(|node| node.id).zip(0..).collect();
     let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
     for partition in (0..ring.partitioner().count()).map(PartitionId) {
-        // Each replica is a pair of node indexes, `[source, destination]`, which differ only while it moves.
-        let mut replicas: Vec<_> = ring.replicas(partition).map(|node| [indexes[&node.id]; 2]).collect();
-        if let Some(moving) = ring.move_of(partition)
-            && let Some(arriving) = ring.arriving(partition)
-        {
-            let [_source, destination] = &mut replicas[usize::from(moving.position)];
-            *destination = indexes[&arriving.id];
-        }
-        replicas.sort_unstable();
+        let replicas = replica_pairs(ring, partition, &indexes);
         groups.entry(replicas).or_default().push(partition);
     }
 
+    // `by_node` lists, for each node, the indexes of the groups that it holds.
     let mut by_node = vec![Vec::new(); indexes.len()];
     for (group, replicas) in groups.keys().enumerate() {
         replicas.iter().flatten().for_each(|node| by_node[*node].push(group));
@@ -62,6 +55,19 @@ fn group_partitions(ring: &Arc<RingEpoch>) -> PartitionGroups {
     by_node.iter_mut().for_each(Vec::dedup);
     let groups = groups.into_iter().map(|(replicas, partitions)| PartitionGroup { replicas, partitions }).collect();
     PartitionGroups { ring: Arc::clone(ring), groups, by_node }
+}
+
+/// Returns each replica as the node indexes `[source, destination]`, which differ only while it moves. They are sorted.
+fn replica_pairs(ring: &RingEpoch, partition: PartitionId, indexes: &BTreeMap<NodeId, usize>) -> Vec<[usize; 2]> {
+    let mut replicas: Vec<_> = ring.replicas(partition).map(|node| [indexes[&node.id]; 2]).collect();
+    if let Some(moving) = ring.move_of(partition)
+        && let Some(arriving) = ring.arriving(partition)
+    {
+        let [_source, destination] = &mut replicas[usize::from(moving.position)];
+        *destination = indexes[&arriving.id];
+    }
+    replicas.sort_unstable();
+    replicas
 }
 
 #[cfg(test)]

@@ -24,7 +24,8 @@ pub(in crate::node) fn take(storage: &Storage) -> Option<FeedTail> {
 
 /// Saves the feed's tail for the next process. No writes may follow.
 pub(in crate::node) async fn save(replica: &Replica) {
-    if replica.feed.tail().is_none() {
+    let is_recording = replica.feed.tail().is_some();
+    if !is_recording {
         return;
     }
     // This empty write is a barrier: the store commits in order, so all accepted writes are in the feed afterwards. If

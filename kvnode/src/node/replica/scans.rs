@@ -56,7 +56,8 @@ impl ScanRunner {
         Self { storage, tasks, members, permits: Arc::new(Semaphore::new(MAX_SCANS)), replica_sets: Arc::default() }
     }
 
-    /// Returns a listing's page if it is cheap enough to read on the event loop.
+    /// Returns a listing's page if the key index can supply it cheaply enough for the event loop. A miss may start a
+    /// build of the index.
     pub(super) fn short_page(&self, request: &ScanRequest) -> Option<PeerReply> {
         let options = listing_options(request, || clocks::time_lower_bound_micros(&self.members))?;
         let page = self.storage.short_indexed_page(&request.partitions, &request.start, &request.end, options);
@@ -70,7 +71,8 @@ impl ScanRunner {
         page.map(|page| self.reply_to_listing(request, options, page))
     }
 
-    /// Also reads ahead of a listing that walks many keys, unless other scans need all permits.
+    /// Turns a page into the reply. If the listing walks many keys and a permit is free, the keys that follow are
+    /// loaded into the index in the background.
     fn reply_to_listing(&self, request: &ScanRequest, options: PageOptions, page: ScanPage) -> PeerReply {
         if let Some(start) = self.storage.take_read_ahead(&page, options)
             && let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned()
@@ -92,8 +94,9 @@ impl ScanRunner {
             // write, so the replica that copies the votes must get it.
             let (done, settled) = oneshot::channel();
             self.storage.settle(move |outcome| drop(done.send(outcome)));
+            let barrier_result = clock::until(deadline, settled).await?.ok()?;
             // The two errors for lack of space are harmless, because they too arrive only after every earlier vote.
-            match clock::until(deadline, settled).await?.ok()? {
+            match barrier_result {
                 Ok(()) | Err(WriteError::DiskFull | WriteError::BelowFloor) => {}
                 Err(error) => return Some(PeerReply::Refused(local::to_refusal(&error))),
             }
@@ -112,6 +115,7 @@ impl ScanRunner {
         clock::until(deadline, scanned).await?
     }
 
+    /// Reads a page from the key index if it is for a listing and the index has it, and otherwise from the engine.
     fn scan_records(&self, request: &ScanRequest, now: u64) -> PeerReply {
         if let Some(options) = listing_options(request, || now)
             && let Some(page) = self.storage.indexed_page(&request.partitions, &request.start, &request.end, options)

@@ -97,6 +97,7 @@ where
     });
 }
 
+/// Adds replies by the index of their request. After the last one, it calls `done` outside the lock.
 fn collect_replies<F: FnOnce(Vec<Option<ReplicaReply>>)>(
     collected: &Mutex<ReplyCollector<F>>,
     replies: impl IntoIterator<Item = (usize, Option<ReplicaReply>)>,
@@ -121,6 +122,7 @@ fn add_reply<F>(collector: &mut ReplyCollector<F>, index: usize, reply: Option<R
         Some(ReplicaReply::Promised { accepted: Some(accepted), .. }) => {
             (accepted.proposal.record.as_ref(), usize::MAX)
         }
+        // The other replies carry no value, and always fit.
         _ => (None, 0),
     };
 

@@ -123,7 +123,7 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         fetch_newer(&state).await;
         // An event and a timeout both trigger the same full refresh.
         drop(clock::until(clock::monotonic_now() + REFRESH_INTERVAL, changes.recv()).await);
-        // One refresh covers all events so far. A new epoch causes one for each member.
+        // The queued events are discarded, because the next refresh covers them all.
         changes = changes.resubscribe();
     }
 }
@@ -131,14 +131,14 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
 /// Updates the peer pool's addresses, and the sets of absent and draining peers.
 fn refresh_peers(state: &Arc<RingState>) {
     let members = state.members.gossip.members();
-    let this = state.id;
+    let own_id = state.id;
     let mut absent = HashMap::new();
     let mut draining = HashSet::new();
     let mut peers: Vec<PeerAddress> = Vec::new();
 
     let ring = state.replica.ring();
     let replaced = |record: &MemberRecord| is_replaced(ring.as_deref(), record);
-    for record in members.iter().filter(|record| record.member.id != this && !replaced(record)) {
+    for record in members.iter().filter(|record| record.member.id != own_id && !replaced(record)) {
         let id = record.member.id;
         match record.member_state() {
             MemberState::Dead | MemberState::Left => {
@@ -156,7 +156,7 @@ fn refresh_peers(state: &Arc<RingState>) {
     // A ring node that gossip does not know is dialled at the address that the ring records.
     let known: HashSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     for node in ring.iter().flat_map(|ring| ring.nodes()) {
-        if node.id != this && !known.contains(&node.id) {
+        if node.id != own_id && !known.contains(&node.id) {
             absent.insert(node.id, Absence::Unseen);
             peers.push(PeerAddress { id: node.id, name: node.name.clone(), address: node.peer.to_string() });
         }
@@ -172,7 +172,12 @@ fn refresh_peers(state: &Arc<RingState>) {
     state.peers.set_peers(peers);
     state.members.set_liveness(absent, draining);
 
-    let neighbours = neighbours::choose(this, &members, ring.as_deref());
+    refresh_monitored_peers(state, &members, ring.as_deref());
+}
+
+/// Chooses this node's neighbours. They are pinged regularly, as are the peers whose liveness gossip doubts.
+fn refresh_monitored_peers(state: &RingState, members: &[MemberRecord], ring: Option<&RingEpoch>) {
+    let neighbours = neighbours::choose(state.id, members, ring);
     // A power cut closes no connection, so the connections to doubted peers must be tested.
     let doubted = members.iter().filter(|record| record.state != State::Alive).map(|record| record.member.id);
     state.peers.set_monitored(&neighbours.iter().copied().chain(doubted).collect::<Vec<_>>());
@@ -197,6 +202,7 @@ async fn fetch_newer(state: &Arc<RingState>) {
         let facts = &record.member.facts;
         match own {
             Some((cluster, number)) => facts.cluster == Some(cluster) && facts.epoch > number,
+            // A node without a ring asks any member that has one. Epoch 0 stands for no ring.
             None => facts.cluster.is_some() && facts.epoch.0 > 0,
         }
     });
@@ -210,6 +216,8 @@ async fn fetch_newer(state: &Arc<RingState>) {
     }
 }
 
+/// Adopts a fetched epoch if it has the gossiped hash. A node without a ring ignores an epoch that does not include it,
+/// and still returns `Ok`.
 async fn verify_and_adopt(state: &Arc<RingState>, bytes: &Bytes, expected_hash: &[u8; 32]) -> Result<(), String> {
     let ring = RingEpoch::from_bytes(bytes).map_err(|error| error.to_string())?;
     if ring.hash().0 != *expected_hash {

@@ -187,10 +187,11 @@ fn build_first_epoch(state: &RingState, params: &BootstrapParams) -> Result<Ring
         return Err(impossible(format!("{} is not among the named nodes; ask one of them", state.members.name)));
     }
 
-    let partitioner =
-        Partitioner::new(rand::random(), params.partitions).map_err(|error| impossible(error.to_string()))?;
+    let hash_key = rand::random();
+    let partitioner = Partitioner::new(hash_key, params.partitions).map_err(|error| impossible(error.to_string()))?;
     let cluster = ClusterId::from_bits(rand::random());
-    RingEpoch::first(cluster, nodes, usize::from(params.replicas), partitioner, rand::random())
+    let placement_seed = rand::random();
+    RingEpoch::first(cluster, nodes, usize::from(params.replicas), partitioner, placement_seed)
         .map_err(|error| impossible(error.to_string()))
 }
 

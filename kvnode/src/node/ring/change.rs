@@ -56,6 +56,7 @@ pub(in crate::node) fn handle_peer_message(state: &Arc<RingState>, bytes: Bytes,
 
 /// Runs a request on the local acceptor. Its state is persisted and any epoch adopted before the reply is returned.
 async fn run_acceptor(state: &Arc<RingState>, request: &NextEpochRequest) -> Result<NextEpochReply, String> {
+    // `Settle` is the barrier before tombstone GC. It shares this message type, but involves no acceptor.
     if *request == NextEpochRequest::Settle {
         return barrier::reply_when_durable(&state.repair).await;
     }
@@ -86,7 +87,8 @@ pub(super) fn local_epoch_author(state: &RingState) -> EpochAuthor {
     EpochAuthor { name: state.members.name.clone(), at_micros: clock::wall_micros() }
 }
 
-/// Checks that all live ring nodes and all `new` nodes respond, so that none stays on the old epoch.
+/// Checks that all `new` nodes and all live ring nodes except `lost` answer a probe, so that none stays on the old
+/// epoch.
 pub(super) async fn check_change_support(
     state: &Arc<RingState>,
     ring: &RingEpoch,
@@ -101,7 +103,8 @@ pub(super) async fn check_change_support(
         .map(|node| async move { (node, send_request(state, node, &NextEpochRequest::Probe, deadline).await) })
         .collect();
     while let Some((node, reply)) = replies.next().await {
-        if !matches!(reply, Some(NextEpochReply::Standing { .. })) {
+        let has_answered = matches!(reply, Some(NextEpochReply::Standing { .. }));
+        if !has_answered {
             let name = ring.node(node).map_or_else(|| node.to_string(), |node| node.name.to_string());
             return Err(format!("{name} does not answer"));
         }
@@ -157,12 +160,13 @@ async fn run_proposer_phase(
     proposer.on_timeout()
 }
 
-/// Sends an epoch to all nodes of both rings at once, so that they disagree only briefly. Gossip covers lost messages.
-pub(super) async fn broadcast(state: &Arc<RingState>, ring: &RingEpoch, epoch: &Arc<RingEpoch>) {
+/// Sends `next` to all nodes of both rings at once, so that they disagree only briefly. Failures are ignored, because
+/// gossip spreads the epoch too.
+pub(super) async fn broadcast(state: &Arc<RingState>, current: &RingEpoch, next: &Arc<RingEpoch>) {
     let deadline = clock::monotonic_now() + ROUND_TIMEOUT;
-    let request = &NextEpochRequest::Adopt { epoch: Arc::clone(epoch) };
-    let old = ring.nodes().iter().filter(|node| epoch.node(node.id).is_none());
-    let recipients = epoch.nodes().iter().chain(old).filter(|node| state.members.is_usable(node.id));
+    let request = &NextEpochRequest::Adopt { epoch: Arc::clone(next) };
+    let removed = current.nodes().iter().filter(|node| next.node(node.id).is_none());
+    let recipients = next.nodes().iter().chain(removed).filter(|node| state.members.is_usable(node.id));
     let sends: FuturesUnordered<_> = recipients.map(|node| send_request(state, node.id, request, deadline)).collect();
     sends.for_each(|_| std::future::ready(())).await;
 }

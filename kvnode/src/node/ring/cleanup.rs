@@ -33,7 +33,12 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         clock::sleep(POLL_INTERVAL).await;
         let is_stable_member = |ring: &Arc<RingEpoch>| ring.is_stable() && ring.node(state.id).is_some();
         let Some(ring) = state.replica.ring().filter(is_stable_member) else { continue };
-        if ring.number() != clean_as_of && delete_unowned_partitions(&state, &ring).await.is_some() {
+        if ring.number() == clean_as_of {
+            continue;
+        }
+
+        let is_clean = delete_unowned_partitions(&state, &ring).await.is_some();
+        if is_clean {
             clean_as_of = ring.number();
             state.repair.gc_progress.set_clean(clean_as_of);
         }
@@ -45,7 +50,7 @@ async fn delete_unowned_partitions(state: &Arc<RingState>, ring: &RingEpoch) -> 
     let partitions = (0..ring.partitioner().count()).map(PartitionId);
     let mut is_clean = true;
     for partition in partitions.filter(|partition| !ring.is_replica(*partition, state.id)) {
-        // A corrupt row stays until the store is replaced. The other partitions give their space back meanwhile.
+        // The loop continues after a failure, so that one corrupt row does not keep the other partitions on the disk.
         is_clean &= delete_partition(state, ring, partition).await.is_some();
     }
     is_clean.then_some(())
@@ -64,8 +69,9 @@ pub(super) fn load_stale_partitions(state: &RingState) -> Result<(), ReadError> 
 pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Option<()> {
     let current = state.replica.ring();
     let arriving = partitions_to_clear(current.as_deref(), next, state.id);
-    // Old data has missed deletes, and would bring their keys back. Only the simulator leaves it unmarked.
-    if arriving.is_empty() || !Safeguard::EmptiedOnReturn.is_on() {
+    // Old data has missed deletes, so serving it would bring deleted keys back.
+    let is_disabled_by_test = || !Safeguard::EmptiedOnReturn.is_on();
+    if arriving.is_empty() || is_disabled_by_test() {
         return Some(());
     }
     // The check for data below does not see queued writes. A node without a ring has admitted none.
@@ -115,7 +121,8 @@ async fn await_queued_writes(state: &RingState) -> Option<()> {
     persist_stale(state, BTreeSet::clone(&state.replica.stale.load_full())).await
 }
 
-/// Persists the stale set, then applies it. A restart must neither serve stale data nor delete newly acknowledged data.
+/// Persists the stale set, then applies it; `None` if the store failed. With this order, a restart neither serves stale
+/// data nor deletes newly acknowledged data.
 async fn persist_stale(state: &RingState, stale: BTreeSet<PartitionId>) -> Option<()> {
     debug_assert!(state.replica.adopting.try_lock().is_err(), "no epoch is adopted while the stale set changes");
 
@@ -132,7 +139,7 @@ enum RowsLeft {
     Possibly,
 }
 
-/// Returns `None` if the store failed.
+/// Deletes the next page of rows of a partition. Returns `None` if the store failed.
 async fn delete_page(state: &Arc<RingState>, partition: PartitionId) -> Option<RowsLeft> {
     let storage = state.storage.clone();
     let (done, removed) = tokio::sync::oneshot::channel();

@@ -78,7 +78,7 @@ fn resolve_options(
 ) -> Result<RebalanceNodeChanges, RingChangeError> {
     let members = state.members.gossip.members();
     // A node that left may have returned with a new id, so prefer the live record.
-    let member = |name: &NodeName| {
+    let gossip_record = |name: &NodeName| {
         let named = members.iter().filter(|record| record.member.name == *name);
         named.max_by_key(|record| record.member_state() == MemberState::Alive)
     };
@@ -92,9 +92,9 @@ fn resolve_options(
             match (ring.node_named(name), wanted) {
                 (Some(node), _) if node.state == wanted => {}
                 (Some(node), _) => options.states.push((node.id, wanted)),
-                // The node was already removed.
-                (None, NodeState::Leaving) if member(name).is_some() => {}
-                (None, NodeState::Active) => match ring_node_if_alive(member(name)) {
+                // Gossip knows the node but the ring does not, so there is nothing left to remove.
+                (None, NodeState::Leaving) if gossip_record(name).is_some() => {}
+                (None, NodeState::Active) => match ring_node_if_alive(gossip_record(name)) {
                     Some(node) => options.join.push(node),
                     None => missing.push(name.clone()),
                 },

@@ -226,20 +226,16 @@ async fn merge_partition_group(
         return merge.is_complete();
     }
 
-    // Nothing is skipped while a source that is down may return, because it may hold the only intact copy of a record.
-    // If it is lost for good, the operator removes it or starts it with an empty store.
-    let may_return = |node: &RingNode| {
-        let is_unread = merge.missing().any(|source| source == node.id) && !failed.contains(&node.id);
-        is_unread && ring.rebuild_of(node.id).is_none() && node.state != NodeState::Leaving
-    };
-    if ring.replicas(*first).any(may_return) {
+    // A source that is down may hold the only intact copy of a record, so nothing is skipped while it may return.
+    if may_unread_source_return(ring, *first, &merge, &failed) {
         return false;
     }
 
     // Waiting for a corrupt source would deadlock, because it is rebuilt only after this copy. So corrupt records are
     // skipped, and all failed sources are read, which gives each key its newest intact record.
     for source in failed {
-        let mode = SourceReadMode::PastCorrupt { follows_other_source: merge.missing().count() < source_count };
+        let has_merged_a_source = merge.missing().count() < source_count;
+        let mode = SourceReadMode::PastCorrupt { follows_other_source: has_merged_a_source };
         // A pull can skip an unreadable block only if it reads a single partition.
         for partition in partitions.chunks(1) {
             if !pull_from_source(state, ring, start_epoch, partition, source, cursors, mode).await {
@@ -249,6 +245,21 @@ async fn merge_partition_group(
         merge.merged_from(source);
     }
     merge.is_complete()
+}
+
+/// Whether a source that was neither merged nor tried in vain (`failed`) may come back with its data. The operator
+/// rules that out by removing the node, or by starting it with an empty store, which is then rebuilt.
+fn may_unread_source_return(
+    ring: &RingEpoch,
+    partition: PartitionId,
+    merge: &PartitionMerge,
+    failed: &[NodeId],
+) -> bool {
+    let may_return = |node: &RingNode| {
+        let is_unread = merge.missing().any(|source| source == node.id) && !failed.contains(&node.id);
+        is_unread && ring.rebuild_of(node.id).is_none() && node.state != NodeState::Leaving
+    };
+    ring.replicas(partition).any(may_return)
 }
 
 /// How a partition copy handles corruption at its source.
@@ -271,12 +282,12 @@ async fn pull_from_source(
     mode: SourceReadMode,
 ) -> bool {
     let cursor_key = |source: NodeId| (start_epoch, partitions.to_vec(), source);
-    let has_supplied =
+    let has_supplied_records =
         |source: NodeId| cursors.lock().get(&cursor_key(source)).is_some_and(|cursor| !cursor.is_empty());
     let follows_other_source = match mode {
         SourceReadMode::Intact => {
             // All partitions of a group have the same sources.
-            ring.replicas(partitions[0]).any(|other| other.id != source && has_supplied(other.id))
+            ring.replicas(partitions[0]).any(|other| other.id != source && has_supplied_records(other.id))
         }
         SourceReadMode::PastCorrupt { follows_other_source } => follows_other_source,
     };

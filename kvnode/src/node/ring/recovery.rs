@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use protocol::id::{NodeId, NodeName, PartitionId};
 use protocol::ring::epoch::{RingEpoch, RingNode};
 use protocol::ring::next_epoch::{NextEpochReply, NextEpochRequest};
-use protocol::ring::rebuild::PartitionMerge;
 use protocol::ring::recovery;
 use protocol::ring::replacement::replace;
 use protocol::throttle::MIN_PAUSE_FACTOR;
@@ -18,7 +17,7 @@ use protocol::throttle::MIN_PAUSE_FACTOR;
 use super::state::RingState;
 use super::{bootstrap, change, replacement};
 use crate::node::admin::{RecoveryOutcome, RingChangeError};
-use crate::node::repair::pull::{LocalCompleteness, PartitionPull, group_by_sources};
+use crate::node::repair::pull::{LocalCompleteness, PartitionPull, group_by_sources, sources_of};
 use crate::runtime::clock;
 
 /// Forces a ring in which all nodes that returned without their data replace their old ids. `confirmed` must name
@@ -60,8 +59,9 @@ pub(in crate::node) async fn force_replacement_epoch(
                 names.join(", ")
             )));
         }
-        let first = survivors.first().ok_or_else(|| refused("no node of the ring is left".to_owned()))?;
-        install_forced_epoch(state, &ring, first.id, Arc::new(epoch)).await?;
+        // Concurrent recoveries all go to the same survivor first, so that only one of them wins.
+        let arbiter = survivors.first().ok_or_else(|| refused("no node of the ring is left".to_owned()))?;
+        install_forced_epoch(state, &ring, arbiter.id, Arc::new(epoch)).await?;
     }
 
     let partitions = usize::from(ring.partitioner().count());
@@ -160,7 +160,8 @@ async fn verify_other_replicas(state: &RingState, ring: &RingEpoch) -> Result<()
     let held: Vec<PartitionId> = ring.partitions_of(state.id).collect();
     for partitions in group_by_sources(ring, state.id, &held) {
         let Some(&first) = partitions.first() else { continue };
-        for source in PartitionMerge::start(ring, state.id, first).missing() {
+        // All partitions of a group have the same sources.
+        for source in sources_of(ring, state.id, first) {
             let pull = PartitionPull {
                 repair: &state.repair,
                 ring,

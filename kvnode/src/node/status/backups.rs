@@ -46,6 +46,7 @@ impl LastBackup {
             let mut known = self.known.lock();
             let now = clock::wall_micros();
             let new = BackupDocument::of(request, *known, now);
+            // `newest` ignores records that are dated in the future. If that leaves none, the new one is kept.
             let newest = BackupDocument::newest(known.iter().copied().chain([new]), now).unwrap_or(new);
             (newest, self.store(&mut known, newest))
         };
@@ -54,7 +55,8 @@ impl LastBackup {
         Ok(newest)
     }
 
-    /// Called under the lock, so that an older record never overwrites a newer one.
+    /// Sets `known` and starts to persist the record; the receiver gets the result. The caller holds the lock of
+    /// `known`, so that an older record never overwrites a newer one.
     fn store(
         &self,
         known: &mut Option<BackupDocument>,

@@ -42,12 +42,14 @@ impl CredentialReports {
 
     /// Returns all reports by node id. The time since a peer's report arrived is added to its `unchanged_seconds`.
     pub(super) fn all(&self, local: &LocalIdentity) -> BTreeMap<String, CredentialReport> {
-        let own = (local.identity().id.to_string(), self.own(local));
-        let with_current_age = |(report, received_at): &(CredentialReport, Instant)| CredentialReport {
-            unchanged_seconds: report.unchanged_seconds.saturating_add(received_at.elapsed().as_secs()),
-            ..report.clone()
-        };
-        self.peers.lock().iter().map(|(id, last)| (id.to_string(), with_current_age(last))).chain([own]).collect()
+        let own = self.own(local);
+        let mut reports = BTreeMap::new();
+        for (peer, (report, received_at)) in &*self.peers.lock() {
+            let unchanged_seconds = report.unchanged_seconds.saturating_add(received_at.elapsed().as_secs());
+            reports.insert(peer.to_string(), CredentialReport { unchanged_seconds, ..report.clone() });
+        }
+        reports.insert(local.identity().id.to_string(), own);
+        reports
     }
 
     #[expect(clippy::cast_precision_loss, reason = "seconds and connections are far below 2^53")]

@@ -38,12 +38,14 @@ pub(in crate::node) async fn run(status: Arc<StatusState>) {
     let mut others_due_at = clock::monotonic_now();
     loop {
         // Without jitter, the rounds could fall into step with a peer's periodic pauses and miss them all.
-        clock::sleep(ROUND_INTERVAL.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
+        let jitter_factor = 0.75 + rand::random::<f64>() / 2.0;
+        clock::sleep(ROUND_INTERVAL.mul_f64(jitter_factor)).await;
+
         let now = clock::monotonic_now();
         let neighbours = status.members.neighbours.load_full();
         let may_ask_others = now >= others_due_at;
         let requests = plan_round(&status, &neighbours, may_ask_others);
-        others_due_at = others_due_at.max(now + pause_after(requests.len()));
+        others_due_at = others_due_at.max(now + rate_limit_pause(requests.len()));
 
         let mut samples = collect_reports(&status, requests).await;
         let statistics = status.storage.statistics();
@@ -83,7 +85,7 @@ fn plan_round(status: &StatusState, neighbours: &[NodeId], may_ask_others: bool)
     requests
 }
 
-fn pause_after(requests: usize) -> Duration {
+fn rate_limit_pause(requests: usize) -> Duration {
     PERIOD_PER_MEMBER * u32::try_from(requests).unwrap_or(u32::MAX)
 }
 
@@ -95,7 +97,7 @@ pub(in crate::node) async fn follow_peers(status: Arc<StatusState>) {
         let full_peers = status.replica.full_peers();
         peers.extend(&full_peers);
         collect_reports(&status, plain_requests(peers)).await;
-        clock::sleep(FOLLOW_INTERVAL.max(pause_after(full_peers.len()))).await;
+        clock::sleep(FOLLOW_INTERVAL.max(rate_limit_pause(full_peers.len()))).await;
     }
 }
 
@@ -183,6 +185,8 @@ async fn collect_reports(status: &StatusState, requests: Vec<(NodeId, PeerReques
     join_all(asked).await.into_iter().collect()
 }
 
+/// Fetches and ingests a peer's report. Every failure is retried except a timeout, because all attempts share
+/// `deadline`.
 async fn request_report(status: &StatusState, peer: NodeId, request: &PeerRequest, deadline: Instant) -> Contact {
     for _ in 0..ATTEMPTS {
         if status.peers.is_connected(peer) {
@@ -198,6 +202,7 @@ async fn request_report(status: &StatusState, peer: NodeId, request: &PeerReques
     Contact::Silent
 }
 
+/// Stores what a peer's message carries besides its report, and returns the report; `Unreported` if it is malformed.
 fn ingest_peer_report(status: &StatusState, peer: NodeId, bytes: &[u8]) -> Contact {
     let Some(message) = ReportMessage::decode(bytes, peer) else { return Contact::Unreported };
     let ReportMessage { report, actors, events, slowness, credentials, failures } = message;

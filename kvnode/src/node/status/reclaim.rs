@@ -6,6 +6,7 @@ use kvnode_api::types::{ReclaimDocument, ReclaimState};
 
 use crate::storage::Storage;
 
+/// Returns the progress of the reclaim, after starting one if `start` is set.
 pub(in crate::node) fn start_or_report_reclaim(storage: &Storage, start: bool) -> ReclaimDocument {
     let progress = if start { storage.reclaim() } else { storage.reclaimed() };
     let (state, bytes_after, error) = match progress.outcome {

@@ -103,6 +103,8 @@ pub(super) fn local_fingerprint(status: &StatusState) -> u64 {
     local_message(status).into_fingerprint(clocks::own_is_trusted(&status.members))
 }
 
+/// Builds this node's message, without events: [`encode_local_report`] adds them for a peer that needs them. Failures
+/// are repeated in the fields that release 0.4.0 understands.
 fn local_message(status: &StatusState) -> ReportMessage {
     let slowness = status.detector.lock().slowness();
     let actors = status.actors.latest();

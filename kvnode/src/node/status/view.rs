@@ -206,7 +206,8 @@ fn describe_redundancy(status: &StatusState, ring: &RingEpoch) -> Option<String>
     format_redundancy(ring.replica_count(), partitions)
 }
 
-/// Each of `partitions` says whether it lost a replica with this node, and how many of its replicas survive.
+/// Describes how many more failures make a partition unavailable; `None` if none is affected. Each of
+/// `partitions` says whether it lost a replica with this node, and how many of its replicas survive.
 fn format_redundancy(replicas: usize, partitions: impl Iterator<Item = (bool, usize)>) -> Option<String> {
     let survivors: Vec<usize> = partitions.filter(|(is_affected, _)| *is_affected).map(|(_, count)| count).collect();
     let count = survivors.len();
@@ -239,21 +240,7 @@ pub(in crate::node) fn liveness(status: &StatusState) -> Vec<ProbeCheck> {
 
 /// Runs the `/readyz` checks.
 pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
-    let ring = status.replica.ring();
-    let no_ring = "no ring yet; form it with kvctl cluster up, or with kvnode --bootstrap";
-    let not_member = "this node is in no partition's replica set";
-    let awaits_rebuild = "this node cannot serve until its store is rebuilt; if the rebuild does not start: kvctl ring \
-        force-recover --dry-run";
-    let ring_failure = match ring.as_ref() {
-        // The cluster's ring still lists this node under the id that it had before it lost its store.
-        None if status.ring_state.former.load().is_some() => Some(awaits_rebuild.to_owned()),
-        None if status.storage.quarantined().is_some() => {
-            Some("this node cannot serve until its store is rebuilt".to_owned())
-        }
-        None => Some(no_ring.to_owned()),
-        Some(ring) if ring.node(status.id).is_none() => Some(not_member.to_owned()),
-        Some(_) => None,
-    };
+    let ring_failure = describe_ring_failure(status);
 
     let draining = status
         .members
@@ -282,6 +269,26 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
     // The `quorum` check is added only if it fails. Otherwise the API derives it from which members are alive.
     checks.extend(failing.quorum.map(|reason| ProbeCheck { name: "quorum", failure: Some(reason) }));
     checks
+}
+
+/// Returns why this node is not a member of a ring; `None` if it is one.
+fn describe_ring_failure(status: &StatusState) -> Option<String> {
+    let ring = status.replica.ring();
+    let no_ring = "no ring yet; form it with kvctl cluster up, or with kvnode --bootstrap";
+    let not_member = "this node is in no partition's replica set";
+    let awaits_rebuild = "this node cannot serve until its store is rebuilt; if the rebuild does not start: kvctl ring \
+        force-recover --dry-run";
+
+    match ring.as_ref() {
+        // The cluster's ring still lists this node under the id that it had before it lost its store.
+        None if status.ring_state.former.load().is_some() => Some(awaits_rebuild.to_owned()),
+        None if status.storage.quarantined().is_some() => {
+            Some("this node cannot serve until its store is rebuilt".to_owned())
+        }
+        None => Some(no_ring.to_owned()),
+        Some(ring) if ring.node(status.id).is_none() => Some(not_member.to_owned()),
+        Some(_) => None,
+    }
 }
 
 #[cfg(test)]

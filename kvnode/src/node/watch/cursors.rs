@@ -30,8 +30,10 @@ impl CursorPacer {
             self.withheld = Some(cursor);
             return None;
         }
+
         let pause = PAUSE_PER_POSITION * u32::try_from(cursor.positions.len()).unwrap_or(u32::MAX);
-        *self = Self { paused_until: is_long.then(|| now + pause.min(MAX_PAUSE)), withheld: None };
+        self.paused_until = is_long.then(|| now + pause.min(MAX_PAUSE));
+        self.withheld = None;
         Some(cursor)
     }
 

@@ -130,6 +130,7 @@ impl AllFeedsPeriod {
 
         let may_have_missed_writes = follower.sources.is_doubtful(follower_time);
         if may_have_missed_writes {
+            // The reset makes up for the gaps, so they can be forgotten.
             follower.sources.rely();
             tracing::info!("changes may have been missed: watchers receive all current values again");
             hub.subscriptions.reset(Subscription::follows_all_feeds);
@@ -254,14 +255,19 @@ impl FollowSession {
         }
         drop(follower);
 
-        // A drain sends the watchers to other nodes. Those that connect during it stay, as they probably know no other.
-        let is_draining = hub.members.is_draining();
+        self.close_watchers_at_drain_start();
+    }
+
+    /// Sends the watchers to other nodes. Those that connect during the drain stay, as they probably know no other.
+    fn close_watchers_at_drain_start(&mut self) {
+        let is_draining = self.hub.members.is_draining();
         if is_draining && !self.was_draining {
-            hub.subscriptions.close(|subscription| !subscription.joined_during_drain);
+            self.hub.subscriptions.close(|subscription| !subscription.joined_during_drain);
         }
         self.was_draining = is_draining;
     }
 
+    /// Starts a poll of each node whose time in `next_poll` has come.
     fn start_polls(&mut self, now: Instant) {
         let due: Vec<NodeId> = self.next_poll.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
         for node in due {
@@ -341,7 +347,7 @@ impl FollowSession {
         }
 
         if !poll.may_wait {
-            // This page is a backlog, which says nothing about the load.
+            // A poll that may not wait catches up on old entries, so its page says nothing about the node's load.
             return Duration::ZERO;
         }
         self.paces.entry(poll.node).or_default().pause_after(page.hints.len(), unwatched.get(), now.since_start())
@@ -389,8 +395,9 @@ impl FollowSession {
             mark_expired_if_erased(change, expiry);
         }
 
-        let is_new_version = follower.read(read, change.as_ref().map(|change| change.seen), self.hub.now());
-        // Offer under the lock, before a watcher can see that the read has finished.
+        let observed_version = change.as_ref().map(|change| change.seen);
+        let is_new_version = follower.read(read, observed_version, hub.now());
+        // The change is queued under the follower's lock, so that no watcher sees the read finish without it.
         if is_new_version && let Some(change) = change {
             hub.subscriptions.offer(&change, read.number);
         }
@@ -433,6 +440,7 @@ async fn fetch_record(
     });
     match confirmed {
         Some(record) => Ok(Some(record)),
+        // Earlier quorum reads did not find the version that a feed reported.
         None if read.of_all => read_all_replicas(hub, read).await,
         None => look_up(hub, &read.key, Consistency::Quorum).await.map_err(|_| ReadFailed),
     }
@@ -453,7 +461,7 @@ async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Result<Option
     }
 }
 
-/// Executes one of the follower's polls; `None` on failure.
+/// Polls a peer's feed or this node's own; `None` on failure. Only a poll with a key filter gets confirmations.
 async fn send_poll(hub: &WatchHub, poll: &Poll) -> Option<ConfirmedPage> {
     let node = poll.node;
     let since = poll.since;
@@ -480,16 +488,17 @@ pub(super) async fn poll_feed(hub: &WatchHub, node: NodeId, since: FeedStart, wa
     Some(page)
 }
 
+/// Sends a poll that the peer may hold for `wait`; `None` on failure. `build_request` gets that time in milliseconds.
 async fn poll_peer(
     hub: &WatchHub,
     node: NodeId,
     wait: Duration,
-    request: impl FnOnce(u32) -> PeerRequest,
+    build_request: impl FnOnce(u32) -> PeerRequest,
 ) -> Option<PeerReply> {
     if !hub.members.is_usable(node) {
         return None;
     }
-    let request = request(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
+    let request = build_request(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
     let deadline = clock::monotonic_now() + wait + POLL_REPLY_TIMEOUT;
     hub.peers.request(node, &request, TrafficClass::Repair, deadline).await.ok()
 }

@@ -41,14 +41,14 @@ pub(super) struct ListingRange<'a> {
 /// A page, and where the next one begins.
 pub(super) type ChangePage = (Vec<WatchedChange>, Option<Bytes>);
 
-/// Reads one page; none if too few nodes answer.
+/// Returns one page of changes, and the start of the next page if there is one; `None` if too few nodes answer.
 pub(super) async fn read_page(hub: &Arc<WatchHub>, range: &ListingRange<'_>) -> Option<ChangePage> {
     let ring = hub.replica.ring()?;
-    let (plan, round) = scan(hub, &ring, range).await?;
+    let (plan, scanned) = scan(hub, &ring, range).await?;
 
     let mut changes = Vec::new();
     let mut bytes = 0;
-    for (key, merged) in round.records {
+    for (key, merged) in scanned.records {
         if bytes >= PAGE_BYTES {
             return Some((changes, Some(key.detached().to_bytes())));
         }
@@ -60,7 +60,7 @@ pub(super) async fn read_page(hub: &Arc<WatchHub>, range: &ListingRange<'_>) -> 
         bytes += change.as_ref().map_or(0, WatchedChange::footprint);
         changes.extend(change);
     }
-    Some((changes, round.next))
+    Some((changes, scanned.next))
 }
 
 /// Scans one page on a quorum. If the replies disagree on many keys, as when one replica lags, all replicas are scanned

@@ -48,7 +48,7 @@ pub(super) async fn keys_changed_since(
     let missed = resume.finish()?;
     let mut follower = hub.follower.lock();
     follower.missed(&missed.nodes, hub.now());
-    // The cursor is rewound too, because it may be past feed entries that this watcher has not received.
+    // The hub's shared cursor is rewound too, because it may be past feed entries that this watcher has not received.
     hub.publish_cursor(&follower);
     if !missed.nodes.is_empty() {
         hub.polls_due.notify_one();

@@ -49,9 +49,11 @@ pub(super) async fn wait_for_feeds(hub: &WatchHub, scope: &WatchScope, deadline:
     clock::until(deadline, is_open.wait_for(|open| *open)).await.is_some_and(|opened| opened.is_ok())
 }
 
+/// Waits until `is_ready` holds. Returns false at the deadline.
 async fn wait_until(hub: &WatchHub, deadline: Instant, is_ready: impl Fn(&FeedFollower) -> bool) -> bool {
     loop {
         let mut changed = pin!(hub.feeds_changed.notified());
+        // Registering before the check ensures that a change right after it ends the wait.
         changed.as_mut().enable();
         if is_ready(&hub.follower.lock()) {
             return true;

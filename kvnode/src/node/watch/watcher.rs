@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::stream;
 use protocol::key::Key;
 use protocol::watch::WatchCursor;
@@ -77,7 +78,7 @@ impl Drop for Watcher {
     }
 }
 
-/// Begins a watch.
+/// Subscribes a watcher, waits until the feeds cover its keys, positions it at its start and returns its notices.
 pub(in crate::node) async fn watch(
     hub: &Arc<WatchHub>,
     query: WatchQuery,
@@ -109,11 +110,7 @@ pub(in crate::node) async fn watch(
         hub.polls_due.notify_one();
     }
 
-    // The client is told of expiries from this wall time on, in microseconds. A cursor holds the time in seconds.
-    let expired_since = match &start {
-        WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
-        _ => clocks::now_micros(&hub.members),
-    };
+    let expired_since = expiry_reporting_start(hub, &start);
     let hub = Arc::clone(hub);
     let mut watcher = Watcher {
         hub,
@@ -145,6 +142,14 @@ pub(in crate::node) async fn watch(
     Ok(Box::pin(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) })))
 }
 
+/// Returns the wall time in microseconds from which the client is told of expiries. A cursor holds it in seconds.
+fn expiry_reporting_start(hub: &WatchHub, start: &WatchStart) -> u64 {
+    match start {
+        WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
+        _ => clocks::now_micros(&hub.members),
+    }
+}
+
 impl Watcher {
     /// Positions the watcher at `start`. If a cursor cannot be resumed, [`Viewer::overrun`] schedules a reset, after
     /// which the client gets all current values.
@@ -170,6 +175,7 @@ impl Watcher {
         }
 
         let keys_in_flight = keys_in_flight.into_iter().filter(|key| self.subscription.watches(key));
+        // These are the keys that the client has missed, or `None` if they cannot be determined.
         let changed = match start {
             WatchStart::Present => return,
             WatchStart::Now => Some(BTreeSet::new()),
@@ -206,14 +212,15 @@ impl Watcher {
         Some(ticket)
     }
 
-    /// Joins the follower again, now that its feeds cover all watched writes.
-    /// Returns the number of the last read that the follower has started, and the keys that it is still reading.
+    /// Lets the watcher receive the follower's results from now on, when the feeds cover all watched writes. Returns
+    /// the number of the last read that the follower has started, and the keys that it is still reading.
     fn rejoin(&self) -> (u64, Vec<Key>) {
         let follower = self.hub.follower.lock();
         let (last_read, keys_in_flight) = follower.join();
         self.subscription.viewer.lock().join(last_read);
         self.subscription.has_joined.store(true, Ordering::Relaxed);
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
+        // The watcher waits for the reads up to this one, so the follower abandons those that a slow replica holds up.
         self.hub.awaited_read.store(last_read, Ordering::Relaxed);
         (last_read, keys_in_flight)
     }
@@ -265,7 +272,9 @@ impl Watcher {
                     }
                 }
                 ViewerStep::List { .. } | ViewerStep::Read(_) => {
-                    if !self.read(&step).await {
+                    let has_failed = !self.read(&step).await;
+                    if has_failed {
+                        // The next call retries the step. Meanwhile the client gets a heartbeat without a cursor.
                         self.pending_step = Some(step);
                         if self.check_key_feeds() == KeyFeedsVerdict::Unreachable {
                             return None;
@@ -301,7 +310,8 @@ impl Watcher {
         cursor
     }
 
-    /// Checks the feeds of a single-key watch, and schedules a read if needed. Other watches always pass.
+    /// Checks the feeds of a single-key watch, and schedules a read of the key if they had a gap (the verdict `Read`).
+    /// Other watches always get `Complete`.
     fn check_key_feeds(&mut self) -> KeyFeedsVerdict {
         let (WatchScope::Key(key), Some(feeds)) = (&self.subscription.scope, &mut self.key_feeds) else {
             return KeyFeedsVerdict::Complete;
@@ -316,7 +326,7 @@ impl Watcher {
 
     /// Runs a read step. Returns false if too few nodes reply, or if no memory is available before the next heartbeat.
     async fn read(&self, step: &ViewerStep<Arc<WatchedChange>>) -> bool {
-        let Some(mut ticket) = self.admit(READ_BYTES, clock::monotonic_now() + HEARTBEAT).await else { return false };
+        let Some(ticket) = self.admit(READ_BYTES, clock::monotonic_now() + HEARTBEAT).await else { return false };
         let found = match (step, &self.subscription.scope) {
             (ViewerStep::List { start, is_quiet }, WatchScope::Prefix(_)) => {
                 // A quiet listing reports only what the feeds may lack: expired values and writes in flight.
@@ -324,6 +334,7 @@ impl Watcher {
                 let range = ListingRange { start: start.clone(), end: &self.subscription.end, expired_since };
                 initial_values::read_page(&self.hub, &range).await
             }
+            // For a watch of one key, a listing is also just a read of that key, and has no next page.
             (ViewerStep::Read(key), _) | (_, WatchScope::Key(key)) => {
                 initial_values::look_up(&self.hub, key).await.map(|change| (vec![change], None))
             }
@@ -339,6 +350,18 @@ impl Watcher {
             self.subscription.update(Viewer::overrun);
         }
 
+        self.pass_to_viewer(step, &changes, next, ticket);
+        true
+    }
+
+    /// Gives the viewer the changes that `step` has read. `next` is the start of a listing's next page.
+    fn pass_to_viewer(
+        &self,
+        step: &ViewerStep<Arc<WatchedChange>>,
+        changes: &[WatchedChange],
+        next: Option<Bytes>,
+        mut ticket: AdmissionTicket,
+    ) {
         // The token's next request may now start, but the memory of the changes stays reserved until they are sent.
         let bytes: usize = changes.iter().map(WatchedChange::footprint).sum();
         ticket.note_response(ENCODING_COST * bytes);
@@ -355,7 +378,6 @@ impl Watcher {
             ViewerStep::List { .. } => viewer.listed(page.collect(), next, is_being_read),
             _ => page.for_each(|change| viewer.read(change, is_being_read)),
         });
-        true
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn dial(
     Ok((identity, session, stream))
 }
 
-/// Tries each address of the name in turn, and returns the last error.
+/// Connects to the first resolved address that accepts. If none does, it returns the last error.
 async fn connect(address: &str, listening: Option<IpAddr>) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
     for target in lookup_host(address).await? {

@@ -194,13 +194,7 @@ impl Lane {
             return Err(CallError::TimedOut);
         }
 
-        // A ping measures the peer's clock, and costs no extra packet when it is sent with a call. A request for a
-        // health report always gets one, so that the report comes with a current measurement.
-        let is_report = matches!(request, PeerRequest::Report | PeerRequest::ReportChanged);
-        let is_ping_due = is_report || queue.state.last_ping.is_none_or(|last| now >= last + CLOCK_PING_INTERVAL);
-        if is_ping_due && self.pings_periodically() {
-            ping(queue, &self.shared, now);
-        }
+        self.ping_if_due(queue, request, now);
 
         queue.state.last_call = now;
         let id = queue.state.pending.next_id();
@@ -220,6 +214,17 @@ impl Lane {
             queue.state.phase = LanePhase::Opening;
         }
         Ok(must_connect)
+    }
+
+    /// Queues a ping ahead of `request`, if one is due.
+    fn ping_if_due(&self, queue: &mut SendQueueState<LaneState>, request: &PeerRequest, now: Instant) {
+        // A ping measures the peer's clock, and costs no extra packet when it is sent with a call. A request for a
+        // health report always gets one, so that the report comes with a current measurement.
+        let is_report = matches!(request, PeerRequest::Report | PeerRequest::ReportChanged);
+        let is_ping_due = is_report || queue.state.last_ping.is_none_or(|last| now >= last + CLOCK_PING_INTERVAL);
+        if is_ping_due && self.pings_periodically() {
+            ping(queue, &self.shared, now);
+        }
     }
 
     /// Switches to `phase`, unless the lane is closed, and fails all pending calls.
@@ -245,6 +250,7 @@ impl Lane {
         self.with_queue(|queue| queue.state.phase)
     }
 
+    /// Connects, serves the connection and reconnects, until the lane is closed. A dormant lane first waits for a call.
     async fn run(self: &Arc<Self>) {
         let mut pause = INITIAL_BACKOFF;
         let mut last_error = String::new();
@@ -265,6 +271,7 @@ impl Lane {
                     if clock::monotonic_now() - began >= BACKOFF_RESET_AFTER {
                         pause = INITIAL_BACKOFF;
                     }
+                    // Closing an unused connection is no failure, so no backoff follows.
                     if matches!(end, CloseReason::Unused) {
                         continue;
                     }
@@ -294,9 +301,11 @@ impl Lane {
         }
     }
 
+    /// Dials the peer, and checks that the node which answers has the expected id.
     async fn connect(&self) -> Result<DialedConnection, DialError> {
         increment_counter(&self.peer.counters.attempts);
         let target = &self.peer.address;
+        // The generation is read before the credentials, so that a reload in between is noticed.
         let generation = self.shared.tls.generation();
         let config = self.shared.tls.dial_named();
         let name = server_name(&target.name);
@@ -324,6 +333,7 @@ impl Lane {
         }
     }
 
+    /// Marks the lane as up, unless it was closed meanwhile, and carries calls until the connection ends.
     async fn serve(self: &Arc<Self>, dialed: DialedConnection) -> CloseReason {
         let closed = self.with_queue(|queue| {
             let closed = queue.state.phase == LanePhase::Closed;

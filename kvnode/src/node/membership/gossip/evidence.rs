@@ -57,7 +57,9 @@ impl LivenessEvidence {
         let old = self.last_replies.load();
         let last_replies: HashMap<_, _> =
             members.map(|node| (node, old.get(&node).cloned().unwrap_or_default())).collect();
-        if last_replies.len() != old.len() || !last_replies.keys().all(|node| old.contains_key(node)) {
+        let has_same_members =
+            last_replies.len() == old.len() && last_replies.keys().all(|node| old.contains_key(node));
+        if !has_same_members {
             self.last_replies.store(Arc::new(last_replies));
         }
     }

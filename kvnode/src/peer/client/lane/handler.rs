@@ -28,8 +28,8 @@ const BULK_SILENCE_FACTOR: u32 = 5;
 /// Maximum number of outstanding pings.
 const MAX_PINGS: usize = 16;
 
-/// Queues a ping, which requests the peer's wall clock. Its payload tells the peer how far this node's store has
-/// advanced, and is 0 if this process has no verified claim to its node id.
+/// Queues a ping, unless [`MAX_PINGS`] are unanswered. A ping requests the peer's wall clock. Its payload tells the
+/// peer how far this node's store has advanced, and is 0 if this process has no verified claim to its node id.
 pub(super) fn ping(queue: &mut SendQueueState<LaneState>, shared: &PoolShared, now: Instant) {
     queue.state.last_ping = Some(now);
     if queue.state.pings.len() < MAX_PINGS {
@@ -100,7 +100,7 @@ impl ConnectionHandler<LaneState> for ClientHandler {
     fn on_frame(&mut self, frame: Frame, _now: Instant) -> Result<(), Malformed> {
         match frame {
             Frame::Reply { id, body } => self.replies.push((id, wire::decode_reply(body)?)),
-            Frame::Pong { id } => self.pongs.push(id),
+            Frame::Pong { id: peer_wall_micros } => self.pongs.push(peer_wall_micros),
             Frame::Request { .. } | Frame::Ping { .. } => return Err(Malformed { what: "frame kind" }),
         }
         Ok(())
