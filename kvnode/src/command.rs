@@ -150,7 +150,9 @@ fn check_config(config: &Config) -> ExitCode {
     }
 
     let addresses = &config.addresses;
-    let cache_mib = config.storage.cache_bytes.unwrap_or_else(memory::cache_alone) / (1024 * 1024);
+    // The default size assumes that the node has the machine to itself.
+    let cache_bytes = config.storage.cache_bytes.unwrap_or_else(memory::cache_alone);
+    let cache_mib = cache_bytes / (1024 * 1024);
     let text = format!(
         "ok: node {} in zone {}, data in {}, api {}, peers {}, gossip {}, page cache {} MiB\n",
         config.name,

@@ -245,7 +245,7 @@ pub fn make_for_cluster(
     let shared = CredentialPaths::own(authority);
     create_private_dir(authority)?;
     create_private_dir(out)?;
-    let _lock = open_authority(authority)?;
+    let _lock = lock_and_initialize_authority(authority)?;
 
     let ca = read_public("the CA certificate", &shared.credentials.ca_file)?;
     let ca_key = read_private("the CA key", &authority.join("ca.key"))?;
@@ -267,7 +267,7 @@ pub fn make_for_cluster(
 }
 
 /// Locks a CA directory, and creates the files that it lacks. The lock lasts until the result is dropped.
-fn open_authority(authority: &Path) -> Result<fs::File, Error> {
+fn lock_and_initialize_authority(authority: &Path) -> Result<fs::File, Error> {
     // Concurrent first calls would otherwise each create a CA.
     let lock = fs::File::open(authority).and_then(|dir| dir.lock().map(|()| dir));
     let lock = lock.map_err(|source| Error::Read { what: "the CA directory", path: authority.to_owned(), source })?;

@@ -27,18 +27,19 @@ pub fn peer_wire(data: &[u8]) -> bool {
     let short_read_bytes = 7;
     assert_eq!(decode_frames(data, short_read_bytes), frames, "frames depend on how the bytes arrive");
 
-    let request = |request: &_| encode_to_bytes(|out| wire::encode_request(out, request).expect("it was on the wire"));
-    let reply = |reply: &_| encode_to_bytes(|out| wire::encode_reply(out, reply).expect("it was on the wire"));
-    let hello = |hello: &_| encode_to_bytes(|out| wire::encode_hello(out, hello));
-    let welcome = |welcome: &_| encode_to_bytes(|out| wire::encode_welcome(out, welcome));
+    let encode_request =
+        |request: &_| encode_to_bytes(|out| wire::encode_request(out, request).expect("it was on the wire"));
+    let encode_reply = |reply: &_| encode_to_bytes(|out| wire::encode_reply(out, reply).expect("it was on the wire"));
+    let encode_hello = |hello: &_| encode_to_bytes(|out| wire::encode_hello(out, hello));
+    let encode_welcome = |welcome: &_| encode_to_bytes(|out| wire::encode_welcome(out, welcome));
 
     let has_frames = !frames.is_empty();
     // `|` does not short-circuit, so every parser sees the input.
     has_frames
-        | round_trip(bytes(), wire::decode_request, request)
-        | round_trip(bytes(), wire::decode_reply, reply)
-        | round_trip(bytes(), wire::decode_hello, hello)
-        | round_trip(bytes(), wire::decode_welcome, welcome)
+        | round_trip(bytes(), wire::decode_request, encode_request)
+        | round_trip(bytes(), wire::decode_reply, encode_reply)
+        | round_trip(bytes(), wire::decode_hello, encode_hello)
+        | round_trip(bytes(), wire::decode_welcome, encode_welcome)
         | round_trip(
             bytes(),
             |bytes| first_epoch::FirstEpochRequest::from_bytes(&bytes),
@@ -67,9 +68,12 @@ fn decode_frames(data: &[u8], read_bytes: usize) -> Vec<codec::Frame> {
     let mut frames = Vec::new();
     for read in data.chunks(read_bytes) {
         buffer.extend_from_slice(read);
-        while let Some(frame) = codec::take_frame(&mut buffer).transpose() {
-            let Ok(frame) = frame else { return frames };
-            frames.push(frame);
+        loop {
+            match codec::take_frame(&mut buffer) {
+                Ok(Some(frame)) => frames.push(frame),
+                Ok(None) => break,
+                Err(_) => return frames,
+            }
         }
     }
     frames
@@ -79,7 +83,8 @@ fn decode_frames(data: &[u8], read_bytes: usize) -> Vec<codec::Frame> {
 #[must_use]
 pub fn gossip(data: &[u8]) -> bool {
     let bytes = || Bytes::copy_from_slice(data);
-    let exchange = |exchange: &_| packet::encode_exchange(exchange).expect("it was on the wire").into();
+    let encode_exchange = |exchange: &_| packet::encode_exchange(exchange).expect("it was on the wire").into();
+    // `|` does not short-circuit, so every parser sees the input.
     fuzz_keyring_file(data)
         | fuzz_encrypted_packet(data)
         | round_trip(
@@ -87,7 +92,7 @@ pub fn gossip(data: &[u8]) -> bool {
             |bytes| packet::decode(&bytes),
             |decoded| packet::encode(decoded).expect("it fits").into(),
         )
-        | round_trip(bytes(), |bytes| packet::decode_exchange(&bytes), exchange)
+        | round_trip(bytes(), |bytes| packet::decode_exchange(&bytes), encode_exchange)
         | round_trip(bytes(), |bytes| saved_peers::from_bytes(&bytes), |peers| saved_peers::to_bytes(peers).into())
 }
 
@@ -111,7 +116,8 @@ fn fuzz_encrypted_packet(data: &[u8]) -> bool {
 #[must_use]
 pub fn stored(data: &[u8]) -> bool {
     let bytes = || Bytes::copy_from_slice(data);
-    let epoch = RingEpoch::from_bytes(data).inspect(use_epoch);
+    let epoch = RingEpoch::from_bytes(data).inspect(assert_epoch_is_consistent);
+    // `|` does not short-circuit, so every parser sees the input.
     epoch.is_ok()
         | crate::storage::fuzzing::fuzz_row_parsers(data)
         | round_trip(
@@ -128,7 +134,7 @@ pub fn stored(data: &[u8]) -> bool {
 }
 
 /// Lookups index an epoch's table without checks, so the parser must have validated it.
-fn use_epoch(epoch: &RingEpoch) {
+fn assert_epoch_is_consistent(epoch: &RingEpoch) {
     assert_eq!(RingEpoch::from_bytes(&epoch.to_bytes()).expect("an encoded epoch parses").hash(), epoch.hash());
     for node in epoch.nodes() {
         for partition in epoch.partitions_of(node.id) {
@@ -143,6 +149,7 @@ fn encode_to_bytes(encode: impl FnOnce(&mut BytesMut)) -> Bytes {
     out.freeze()
 }
 
+/// Returns whether `bytes` decode. Panics if the value changes when it is encoded and decoded again.
 fn round_trip<T: PartialEq + Debug, E: Debug>(
     bytes: Bytes,
     decode: impl Fn(Bytes) -> Result<T, E>,

@@ -244,6 +244,7 @@ impl Metrics {
             read_repairs: Counter::default(),
             transferred_bytes: Counter::default(),
             repaired_records: Counter::default(),
+            // This placeholder is replaced below, once the counters are registered.
             registry: Arc::default(),
         };
 

@@ -40,10 +40,11 @@ impl ItemWriter {
         serde_json::to_writer(&mut self.text, &item).expect("invariant: API bodies serialize");
         if !value.is_empty() {
             // Set aside everything from the value's closing quote on, write the value, and put that tail back.
-            let field = self.text[start..].windows(EMPTY_VALUE.len()).position(|window| window == EMPTY_VALUE);
-            let gap = start + field.expect("invariant: the item has an empty value") + EMPTY_VALUE.len() - 1;
-            self.tail.extend_from_slice(&self.text[gap..]);
-            self.text.truncate(gap);
+            let field_offset = self.text[start..].windows(EMPTY_VALUE.len()).position(|window| window == EMPTY_VALUE);
+            let field_start = start + field_offset.expect("invariant: the item has an empty value");
+            let closing_quote = field_start + EMPTY_VALUE.len() - 1;
+            self.tail.extend_from_slice(&self.text[closing_quote..]);
+            self.text.truncate(closing_quote);
             // Only the last slice can need padding, because the others are multiples of three bytes.
             for slice in value.chunks(SLICE_BYTES / 4 * 3) {
                 self.yield_if_due().await;

@@ -214,6 +214,7 @@ impl ApiError {
             headers.insert(super::KV_EPOCH, HeaderValue::from(epoch));
         }
         if let Some((name, value)) = header {
+            // An ETag is also sent as `Kv-Version`, if it converts to a version.
             if name == header::ETAG
                 && let Some(version) = value.to_str().ok().and_then(kvnode_api::version::of_etag)
                 && let Ok(version) = HeaderValue::try_from(version)

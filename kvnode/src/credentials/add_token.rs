@@ -41,6 +41,7 @@ pub(super) fn add_token_while_locked(path: &Path, entry: &Entry) -> Result<(), E
 
     let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     let text = format!("{text}{separator}{}\n", entry.line());
+    // The new text is parsed only as a check, so that an invalid entry cannot make the whole file unusable.
     Tokens::parse(&text).map_err(|error| refused(error.reason.to_string()))?;
     certificates::write_private(path, text.as_bytes())?;
     // The node may run as another user than this command.

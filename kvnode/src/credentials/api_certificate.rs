@@ -36,6 +36,7 @@ pub(crate) fn verify(config: &Config) -> Result<(), Error> {
 }
 
 impl ApiIdentity {
+    /// Parses the PEM texts of a certificate chain and its private key. The error says what is wrong with them.
     pub(crate) fn parse([certificate, key]: &[String; 2]) -> Result<Self, String> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect();
         let incomplete = "it is not a complete PEM chain";

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use super::add_token::add_token_while_locked;
-use super::{CredentialPaths, Error, create_private_dir, open_authority, read_public, read_tokens};
+use super::{CredentialPaths, Error, create_private_dir, lock_and_initialize_authority, read_public, read_tokens};
 use crate::api::tokens::{Entry, Role, Token};
 
 const TOKEN_NAME: &str = "client-dir";
@@ -16,7 +16,7 @@ const TOKEN_NAME: &str = "client-dir";
 /// Fills `out` from the CA directory `authority`, which is initialized on first use. Safe to repeat after a failure.
 pub(crate) fn write(authority: &Path, out: &Path) -> Result<(), Error> {
     create_private_dir(authority)?;
-    let _lock = open_authority(authority)?;
+    let _lock = lock_and_initialize_authority(authority)?;
     let shared = CredentialPaths::own(authority);
     let ca = read_public("the CA certificate", &shared.credentials.ca_file)?;
     let token = valid_token(&authority.join("client.token"), &shared.tokens)?;
@@ -44,7 +44,8 @@ fn valid_token(saved: &Path, tokens_file: &Path) -> Result<String, Error> {
     // The secret is saved first, so that an interruption leaves no line whose token is unknown.
     let token = Token::from_random(Role::Write, rand::random());
     certificates::write_private(saved, token.secret_text().as_bytes())?;
-    add_token_while_locked(tokens_file, &Entry::limited(Role::Write, TOKEN_NAME, b"", token.hash()))?;
+    let prefix_of_all_keys = b"";
+    add_token_while_locked(tokens_file, &Entry::limited(Role::Write, TOKEN_NAME, prefix_of_all_keys, token.hash()))?;
     Ok(token.secret_text().to_owned())
 }
 

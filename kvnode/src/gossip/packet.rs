@@ -24,6 +24,21 @@ pub const MAX_EXCHANGE: usize = 1 << 20;
 /// Maximum number of members in a state exchange.
 const MAX_MEMBERS: usize = 4096;
 const VERSION: u8 = 1;
+/// Estimated size of an encoded member, for preallocation.
+const ESTIMATED_MEMBER_BYTES: usize = 256;
+
+// The first byte of a packet's body.
+const TAG_GOSSIP: u8 = 0;
+const TAG_PING: u8 = 1;
+const TAG_ACK: u8 = 2;
+const TAG_PING_REQUEST: u8 = 3;
+const TAG_NACK: u8 = 4;
+
+// The first byte of a member's update or status.
+const TAG_ALIVE: u8 = 0;
+const TAG_SUSPECT: u8 = 1;
+const TAG_DEAD: u8 = 2;
+const TAG_LEFT: u8 = 3;
 
 /// An encoded message exceeds its limit of bytes or members. The caller should drop and count it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -72,7 +87,7 @@ pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
 /// # Errors
 /// If it has too many members, or is longer than [`MAX_EXCHANGE`].
 pub fn encode_exchange(exchange: &StateExchange) -> Result<Vec<u8>, TooLarge> {
-    let mut bytes = Vec::with_capacity(256 * (1 + exchange.members.len()));
+    let mut bytes = Vec::with_capacity(ESTIMATED_MEMBER_BYTES * (1 + exchange.members.len()));
     bytes.push(VERSION);
     put_member(&mut bytes, &exchange.sender);
     let count = u16::try_from(exchange.members.len()).ok().filter(|count| usize::from(*count) <= MAX_MEMBERS);
@@ -109,42 +124,42 @@ fn check_size(bytes: Vec<u8>, max: usize) -> Result<Vec<u8>, TooLarge> {
     if bytes.len() <= max { Ok(bytes) } else { Err(TooLarge { length: bytes.len(), max }) }
 }
 
-/// Writes a tag byte for the kind of body, and then its fields. The tags must match those in [`get_body`].
+/// Writes a tag byte for the kind of body, and then its fields.
 fn put_body(bytes: &mut Vec<u8>, body: &PacketBody) {
     let mut put_tag_and_sequence = |tag: u8, sequence: u64| {
         bytes.push(tag);
         bytes.extend_from_slice(&sequence.to_be_bytes());
     };
     match *body {
-        PacketBody::Gossip => bytes.push(0),
+        PacketBody::Gossip => bytes.push(TAG_GOSSIP),
         PacketBody::Ping { sequence, target } => {
-            put_tag_and_sequence(1, sequence);
+            put_tag_and_sequence(TAG_PING, sequence);
             put_node(bytes, target);
         }
         PacketBody::Ack { sequence, about } => {
-            put_tag_and_sequence(2, sequence);
+            put_tag_and_sequence(TAG_ACK, sequence);
             put_node(bytes, about);
         }
         PacketBody::PingRequest { sequence, target, address } => {
-            put_tag_and_sequence(3, sequence);
+            put_tag_and_sequence(TAG_PING_REQUEST, sequence);
             put_node(bytes, target);
             put_address(bytes, address);
         }
-        PacketBody::Nack { sequence } => put_tag_and_sequence(4, sequence),
+        PacketBody::Nack { sequence } => put_tag_and_sequence(TAG_NACK, sequence),
     }
 }
 
 fn get_body(reader: &mut Reader<'_>) -> Result<PacketBody, DecodeError> {
     Ok(match reader.u8("tag")? {
-        0 => PacketBody::Gossip,
-        1 => PacketBody::Ping { sequence: reader.u64("sequence")?, target: get_node(reader)? },
-        2 => PacketBody::Ack { sequence: reader.u64("sequence")?, about: get_node(reader)? },
-        3 => PacketBody::PingRequest {
+        TAG_GOSSIP => PacketBody::Gossip,
+        TAG_PING => PacketBody::Ping { sequence: reader.u64("sequence")?, target: get_node(reader)? },
+        TAG_ACK => PacketBody::Ack { sequence: reader.u64("sequence")?, about: get_node(reader)? },
+        TAG_PING_REQUEST => PacketBody::PingRequest {
             sequence: reader.u64("sequence")?,
             target: get_node(reader)?,
             address: get_address(reader)?,
         },
-        4 => PacketBody::Nack { sequence: reader.u64("sequence")? },
+        TAG_NACK => PacketBody::Nack { sequence: reader.u64("sequence")? },
         _ => return Err(DecodeError::Invalid { part: "body" }),
     })
 }
@@ -162,19 +177,19 @@ fn get_accusation(reader: &mut Reader<'_>) -> Result<Accusation, DecodeError> {
 fn put_update(bytes: &mut Vec<u8>, update: &MemberUpdate) {
     match update {
         MemberUpdate::Alive(member) => {
-            bytes.push(0);
+            bytes.push(TAG_ALIVE);
             put_member(bytes, member);
         }
         MemberUpdate::Suspect(accusation) => {
-            bytes.push(1);
+            bytes.push(TAG_SUSPECT);
             put_accusation(bytes, accusation);
         }
         MemberUpdate::Dead(accusation) => {
-            bytes.push(2);
+            bytes.push(TAG_DEAD);
             put_accusation(bytes, accusation);
         }
         MemberUpdate::Left { subject, incarnation } => {
-            bytes.push(3);
+            bytes.push(TAG_LEFT);
             put_node(bytes, *subject);
             put_incarnation(bytes, *incarnation);
         }
@@ -183,29 +198,29 @@ fn put_update(bytes: &mut Vec<u8>, update: &MemberUpdate) {
 
 fn get_update(reader: &mut Reader<'_>) -> Result<MemberUpdate, DecodeError> {
     Ok(match reader.u8("tag")? {
-        0 => MemberUpdate::Alive(Arc::new(get_member(reader)?)),
-        1 => MemberUpdate::Suspect(get_accusation(reader)?),
-        2 => MemberUpdate::Dead(get_accusation(reader)?),
-        3 => MemberUpdate::Left { subject: get_node(reader)?, incarnation: get_incarnation(reader)? },
+        TAG_ALIVE => MemberUpdate::Alive(Arc::new(get_member(reader)?)),
+        TAG_SUSPECT => MemberUpdate::Suspect(get_accusation(reader)?),
+        TAG_DEAD => MemberUpdate::Dead(get_accusation(reader)?),
+        TAG_LEFT => MemberUpdate::Left { subject: get_node(reader)?, incarnation: get_incarnation(reader)? },
         _ => return Err(DecodeError::Invalid { part: "update" }),
     })
 }
 
 fn put_status(bytes: &mut Vec<u8>, status: MemberStatus) {
     match status {
-        MemberStatus::Alive => bytes.push(0),
+        MemberStatus::Alive => bytes.push(TAG_ALIVE),
         MemberStatus::Suspect { incarnation, accuser } => {
-            bytes.push(1);
+            bytes.push(TAG_SUSPECT);
             put_incarnation(bytes, incarnation);
             put_node(bytes, accuser);
         }
         MemberStatus::Dead { incarnation, accuser } => {
-            bytes.push(2);
+            bytes.push(TAG_DEAD);
             put_incarnation(bytes, incarnation);
             put_node(bytes, accuser);
         }
         MemberStatus::Left { incarnation } => {
-            bytes.push(3);
+            bytes.push(TAG_LEFT);
             put_incarnation(bytes, incarnation);
         }
     }
@@ -213,10 +228,10 @@ fn put_status(bytes: &mut Vec<u8>, status: MemberStatus) {
 
 fn get_status(reader: &mut Reader<'_>) -> Result<MemberStatus, DecodeError> {
     Ok(match reader.u8("tag")? {
-        0 => MemberStatus::Alive,
-        1 => MemberStatus::Suspect { incarnation: get_incarnation(reader)?, accuser: get_node(reader)? },
-        2 => MemberStatus::Dead { incarnation: get_incarnation(reader)?, accuser: get_node(reader)? },
-        3 => MemberStatus::Left { incarnation: get_incarnation(reader)? },
+        TAG_ALIVE => MemberStatus::Alive,
+        TAG_SUSPECT => MemberStatus::Suspect { incarnation: get_incarnation(reader)?, accuser: get_node(reader)? },
+        TAG_DEAD => MemberStatus::Dead { incarnation: get_incarnation(reader)?, accuser: get_node(reader)? },
+        TAG_LEFT => MemberStatus::Left { incarnation: get_incarnation(reader)? },
         _ => return Err(DecodeError::Invalid { part: "standing" }),
     })
 }

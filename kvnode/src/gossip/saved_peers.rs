@@ -15,6 +15,7 @@ pub(crate) fn to_bytes(remembered: &SavedGossipState) -> Vec<u8> {
     let peers = &remembered.peers[..remembered.peers.len().min(SavedGossipState::MAX_PEERS)];
     let mut bytes = vec![VERSION];
     put_incarnation(&mut bytes, remembered.incarnation);
+    // The count always fits, because it is at most `MAX_PEERS`.
     bytes.extend_from_slice(&u16::try_from(peers.len()).unwrap_or(0).to_be_bytes());
     for peer in peers {
         put_address(&mut bytes, peer.peer);

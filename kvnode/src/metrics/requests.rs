@@ -113,9 +113,9 @@ impl RequestCounters {
                 Operation::View | Operation::Admin | Operation::Probe | Operation::Other => continue,
             };
             for (status, count) in self.counts_of(operation) {
-                // The operations of a batch that ran are counted above.
-                let is_counted = operation == Operation::Batch && status == 200;
-                if !is_counted {
+                // A batch that ran counts as its individual operations, with which the snapshot was initialized.
+                let is_counted_by_item = operation == Operation::Batch && status == 200;
+                if !is_counted_by_item {
                     *requests += count;
                 }
                 if status >= 500 {

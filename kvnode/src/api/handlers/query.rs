@@ -179,11 +179,13 @@ impl ListParameters {
 
     /// Restricts the range to the keys that have the prefix, from the cursor on.
     fn narrow(&mut self, prefix: Vec<u8>, cursor: Option<Vec<u8>>) {
-        if let Some(after) = key_after_prefix(&prefix)
-            && (self.end.is_empty() || after < self.end)
+        let is_unbounded = self.end.is_empty();
+        if let Some(prefix_end) = key_after_prefix(&prefix)
+            && (is_unbounded || prefix_end < self.end)
         {
-            self.end = after;
+            self.end = prefix_end;
         }
+
         let lower_bound = prefix.max(cursor.unwrap_or_default());
         if lower_bound > self.start {
             self.start = lower_bound;
@@ -319,16 +321,16 @@ pub(super) fn for_each_parameter(
     accepted: &'static [&'static str],
     mut take: impl FnMut(&'static str, &str) -> Result<(), QueryError>,
 ) -> Result<(), QueryError> {
-    let mut seen = 0u32;
+    let mut seen_bits = 0u32;
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let Some(index) = accepted.iter().position(|known| *known == name) else {
             return Err(QueryError::Unknown { name: shorten(name), accepted });
         };
-        if seen & (1 << index) != 0 {
+        if seen_bits & (1 << index) != 0 {
             return Err(QueryError::Duplicate { name: accepted[index] });
         }
-        seen |= 1 << index;
+        seen_bits |= 1 << index;
         take(accepted[index], value)?;
     }
     Ok(())

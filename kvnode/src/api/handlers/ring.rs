@@ -151,6 +151,7 @@ fn describe_change(change: &RingChange) -> String {
     clauses.join("; ")
 }
 
+/// Builds the response, with each node's number of partitions `now` and after the change (`then`).
 fn ring_change_response(changed: RingChangeOutcome) -> RingChangeResponse {
     let share = |(name, (now, then)): (NodeName, (usize, usize))| (name.to_string(), ShareDocument { now, then });
     RingChangeResponse {

@@ -214,8 +214,10 @@ impl<S: NodeService> Api<S> {
             scope::check_request(action, parts, prefix)?;
         }
 
+        // Views and admin requests of operators and monitoring must get through to an overloaded node.
         let is_exempt = !action.is_on_keys() && matches!(role, Role::Admin | Role::Metrics);
-        // A batch has not been read yet, and may hold a write with an idempotency key.
+        // A request with an idempotency key may repeat a write that took effect, so its refusal must not claim "not
+        // applied". A batch has not been read yet, and may hold such a write.
         let may_have_idempotency_key = || match action {
             ApiAction::Write | ApiAction::Delete => super::idempotency_key::is_in(&parts.headers),
             ApiAction::Batch => role >= Role::Write,
@@ -337,6 +339,7 @@ impl<S: NodeService> Api<S> {
             ApiAction::Dashboard => {
                 ui::serve_file(parts.uri.path(), ui::DashboardHost::Node).ok_or_else(ApiError::no_such_resource)
             }
+            // `dispatch` handles the actions on keys, so they never arrive here.
             ApiAction::Get
             | ApiAction::List
             | ApiAction::Write

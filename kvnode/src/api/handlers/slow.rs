@@ -63,11 +63,15 @@ impl SlowLog {
 
     /// Returns the number of lines suppressed since the last one, or `None` if this one is suppressed too.
     fn admit_line(&self, now: Instant) -> Option<u64> {
-        let now = u64::try_from(now.saturating_duration_since(self.begun).as_millis()).unwrap_or(u64::MAX);
+        let now_millis = u64::try_from(now.saturating_duration_since(self.begun).as_millis()).unwrap_or(u64::MAX);
         let quiet_until = self.quiet_until.load(Ordering::Relaxed);
-        let next = now + LINE_INTERVAL_MILLIS;
-        let may_log = now >= quiet_until
-            && self.quiet_until.compare_exchange(quiet_until, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+        let next_quiet_until = now_millis + LINE_INTERVAL_MILLIS;
+        // Of several concurrent requests, only the one that advances `quiet_until` logs.
+        let may_log = now_millis >= quiet_until
+            && self
+                .quiet_until
+                .compare_exchange(quiet_until, next_quiet_until, Ordering::Relaxed, Ordering::Relaxed)
+                .is_ok();
         if !may_log {
             self.suppressed.fetch_add(1, Ordering::Relaxed);
             return None;

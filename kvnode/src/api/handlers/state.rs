@@ -128,13 +128,10 @@ impl ApiState {
         operations: usize,
     ) -> Result<(), ApiError> {
         let Some(rate) = rate else { return Ok(()) };
-        let wait = match account.take_rate(rate, clock::monotonic_now()) {
-            Ok(()) => {
-                // `take_rate` has charged the first operation.
-                account.add_to_rate(rate, operations.saturating_sub(1));
-                return Ok(());
-            }
-            Err(wait) => wait,
+        let Err(wait) = account.take_rate(rate, clock::monotonic_now()) else {
+            // The first operation was admitted and charged. The others are charged without a check.
+            account.add_to_rate(rate, operations.saturating_sub(1));
+            return Ok(());
         };
 
         self.count_refusal(account, AdmissionRefusal::Rate);

@@ -186,6 +186,7 @@ async fn apply<S: NodeService>(
     for _ in 0..MAX_ATTEMPTS {
         let refused = match try_apply(api, &key, &mut change, ticket).await {
             Ok(Some(response)) => return Ok(response),
+            // Another client changed the state in between, which does not count as a failure.
             Ok(None) => continue,
             Err(refused) => refused,
         };

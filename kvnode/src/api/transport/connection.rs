@@ -93,9 +93,9 @@ fn admit<S: NodeService>(
     let Some(session) = api.connect(from.ip()) else { return };
     let acceptor = TlsAcceptor::from(tls.load_full());
     let api = api.clone();
-    let owner = tasks.clone();
+    let connection_tasks = tasks.clone();
     tasks.spawn_to_end("api connection", async move {
-        if let Err(error) = run(stream, session, acceptor, api, &owner).await {
+        if let Err(error) = run(stream, session, acceptor, api, &connection_tasks).await {
             tracing::debug!(%from, error, "client connection ended");
         }
     });
@@ -154,10 +154,11 @@ fn http1_builder() -> conn::http1::Builder {
     builder
 }
 
-/// Drives a connection until it ends, with periodic checks. `finish` starts its graceful shutdown.
+/// Drives a connection until it ends by itself, is evicted, fails a periodic check, or the node stops. `start_shutdown`
+/// asks it to close once its requests are done.
 async fn supervise<S, C, E>(
     connection: C,
-    finish: impl Fn(Pin<&mut C>),
+    start_shutdown: impl Fn(Pin<&mut C>),
     handler: &HttpConnectionHandler<S>,
     limits: &Limits,
     tasks: &Tasks,
@@ -179,7 +180,7 @@ where
             ended = &mut connection => return ended.map_err(Into::into),
             () = &mut stopping => break,
             () = &mut evicted => {
-                finish(connection.as_mut());
+                start_shutdown(connection.as_mut());
                 let ended = clock::until(clock::monotonic_now() + handler.eviction_grace(limits), connection).await;
                 return ended.map_or(Err(EVICTED.into()), |ended| ended.map_err(Into::into));
             }
@@ -191,9 +192,9 @@ where
                 }
                 match verdict {
                     // HTTP/2 can announce the close at any time. HTTP/1.1 does so in its next response.
-                    IdleVerdict::Keep if handler.is_h2 && handler.should_close() => finish(connection.as_mut()),
+                    IdleVerdict::Keep if handler.is_h2 && handler.should_close() => start_shutdown(connection.as_mut()),
                     IdleVerdict::Keep => {}
-                    IdleVerdict::Finish => finish(connection.as_mut()),
+                    IdleVerdict::Finish => start_shutdown(connection.as_mut()),
                     IdleVerdict::Close(reason) => return Err(reason.into()),
                 }
             }
@@ -212,7 +213,7 @@ where
         }
     }
 
-    finish(connection.as_mut());
+    start_shutdown(connection.as_mut());
     match clock::until(deadline, connection).await {
         Some(ended) => ended.map_err(Into::into),
         None => Err("it did not finish in time when the node stopped".into()),

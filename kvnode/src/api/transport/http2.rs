@@ -70,6 +70,7 @@ where
                 let Some(accepted) = accepted else { return Ok(()) };
                 let (request, reply) = accepted?;
                 let expects_continue = request.headers().contains_key(header::EXPECT);
+                // The body sets this flag when the handler waits for it, and `send_response` then sends `100 Continue`.
                 let wants_body = expects_continue.then(Arc::<AtomicBool>::default);
                 let remaining = parse_content_length(request.headers());
                 let request = request.map(|stream| H2RequestBody { stream, remaining, wants_body: wants_body.clone() });

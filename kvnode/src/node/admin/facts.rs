@@ -15,19 +15,19 @@ impl ClusterView {
     /// Returns the health model's input, with members in the order of [`ClusterView::nodes`].
     pub(crate) fn facts(&self) -> Facts {
         let indexes: BTreeMap<NodeId, usize> = self.nodes.iter().map(|node| node.id).zip(0..).collect();
-        let index = |id: &NodeId| indexes.get(id).copied();
-        let moving = |(partition, from, to): &(PartitionId, NodeId, NodeId)| {
-            Some(Move { partition: usize::from(partition.0), from: index(from)?, to: index(to)? })
+        let index_of = |id: &NodeId| indexes.get(id).copied();
+        let to_move = |(partition, from, to): &(PartitionId, NodeId, NodeId)| {
+            Some(Move { partition: usize::from(partition.0), from: index_of(from)?, to: index_of(to)? })
         };
         let change = self.change.as_ref();
         Facts {
-            observer: index(&self.this).map(|this| self.nodes[this].name.to_string()).unwrap_or_default(),
+            observer: index_of(&self.this).map(|this| self.nodes[this].name.to_string()).unwrap_or_default(),
             now_micros: self.local.now_micros,
             epoch: self.epoch.0,
             replicas: self.replicas,
             members: self.nodes.iter().map(|node| self.member(node)).collect(),
-            assignment: self.assignment.iter().map(|row| row.iter().filter_map(index).collect()).collect(),
-            moves: change.iter().flat_map(|change| &change.moving).filter_map(moving).collect(),
+            assignment: self.assignment.iter().map(|replicas| replicas.iter().filter_map(index_of).collect()).collect(),
+            moves: change.iter().flat_map(|change| &change.moving).filter_map(to_move).collect(),
             aborted: change.is_some_and(|change| change.held),
             changed_micros: change.map_or(0, |change| change.at_micros),
         }

@@ -39,7 +39,8 @@ pub(in crate::node) async fn run(
     let started_at = clock::monotonic_now();
     // The items share their messages, so the metrics count at most one hedge for the whole batch.
     let is_hedge_counted = Arc::new(AtomicBool::new(false));
-    let mut outbox = Outbox::with_capacity(2 * items.len());
+    let expected_requests = 2 * items.len();
+    let mut outbox = Outbox::with_capacity(expected_requests);
 
     let started: Vec<Option<PendingItem>> = items
         .into_iter()
@@ -82,6 +83,7 @@ fn start_item(
     }
 
     let coordinator = Arc::clone(coordinator);
+    // All items share this flag, so that the metrics count at most one hedge for the batch.
     let batch = Some(Arc::clone(is_hedge_counted));
     match item {
         BatchItem::Get(key) => {

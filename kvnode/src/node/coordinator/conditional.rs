@@ -111,11 +111,11 @@ impl Submission<'_> {
             // deadline. Only tests turn it off.
             let has_alternative = || proposers.get(index + 1).is_some_and(|(next, _)| coordinator.reaches(*next));
             let may_hedge = node != coordinator.id && has_alternative() && Safeguard::ForwardHedging.is_on();
-            let pending = await_attempt_result(&mut attempts, index).map(|(winner, result)| {
-                if winner < index {
+            let pending = await_attempt_result(&mut attempts, index).map(|(responder_index, result)| {
+                if responder_index < index {
                     // A replica that was marked as silent has responded first after all. The mark is removed, because
                     // sending later work elsewhere would only make proposers compete.
-                    coordinator.silent_proposers.remove(proposers[winner].0);
+                    coordinator.silent_proposers.remove(proposers[responder_index].0);
                 }
                 result
             });
@@ -127,6 +127,7 @@ impl Submission<'_> {
                 }
                 HandoverResult::Declined(failed) => {
                     self.may_be_applied |= failed.failure.may_be_applied;
+                    // The caller retries only a failure that is marked as not applied.
                     last_failure = failure::with_outcome(failed, Applied::No);
                 }
                 HandoverResult::NotStarted => {}
@@ -269,10 +270,10 @@ async fn await_attempt_result(
             return (index, result);
         }
 
-        // The refusal of an earlier attempt is ignored, because a later attempt may still apply the write. Only a test
-        // turns that safeguard off.
+        // The failure or refusal of an earlier attempt is ignored, because a later attempt may still apply the write.
         let HandoverResult::Finished(Ok(receipt)) = &result else { continue };
-        if receipt.verdict.ending.is_applied() || !Safeguard::HedgedRefusals.is_on() {
+        let test_accepts_refusals = || !Safeguard::HedgedRefusals.is_on();
+        if receipt.verdict.ending.is_applied() || test_accepts_refusals() {
             return (index, result);
         }
     }

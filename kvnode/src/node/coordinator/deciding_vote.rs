@@ -84,6 +84,7 @@ fn decided_write_consistency(requested: Consistency) -> Consistency {
 /// ordinary vote is needed. The safeguards are off only in tests that prove them necessary.
 fn first_voter(OperationContext { coordinator, route, .. }: &OperationContext) -> Option<ReplicaIndex> {
     let two_votes_are_majority = DecidingVote::is_possible(route.participants());
+    // A replica writes the record on its own vote and this node's, which is safe only if those two choose it.
     if !two_votes_are_majority && Safeguard::MajorityOfTwo.is_on() {
         return None;
     }
@@ -113,7 +114,8 @@ async fn vote_locally(
         return Some(ReplicaReply::Accepted);
     }
 
-    // The wait is short, so that the other replicas still have time to vote without this one.
+    // The wait is short, so that the other replicas still have time to vote without this one. Only a test waits until
+    // the deadline.
     let give_up_at =
         if Safeguard::LateOwnVote.is_on() { *started_at + hedging::MAX_HEDGE_DELAY } else { options.deadline };
     clock::until(give_up_at, reply_rx).await?.ok()
@@ -145,6 +147,7 @@ struct DecidingFlight {
 impl OperationMachine for DecidingFlight {
     const ORIGIN: WriteOrigin = WriteOrigin::Client;
 
+    /// Advances the vote, and sends its outcome to the proposer as soon as that is known.
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
         let give_up_at = request::outbid_deadline(&event, target);
         let route = &target.route;
@@ -177,7 +180,8 @@ impl OperationMachine for DecidingFlight {
         if is_finished {
             return FlightAction::Finish;
         }
-        give_up_at.map_or(FlightAction::Event, FlightAction::WakeAt)
+        // If a replica has outbid the proposal, the others get only until `give_up_at` to reply.
+        give_up_at.map_or(FlightAction::Wait, FlightAction::WakeAt)
     }
 
     fn on_wake(&mut self, _now: Instant, target: &OperationContext) -> FlightAction {

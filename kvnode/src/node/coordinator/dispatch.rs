@@ -46,7 +46,7 @@ pub(in crate::node) async fn get(
             client_results::record(&coordinator.client_results.reads, result.as_ref().err(), began, options);
             return result.map(|(epoch, record)| request::to_read_result(coordinator, epoch, record));
         }
-        Box::pin(clock::sleep(RETRY_DELAY)).await;
+        pause_before_retry().await;
     }
 }
 
@@ -62,7 +62,7 @@ pub(in crate::node) async fn list(
         if !should_retry(coordinator, &result, began, options) {
             return result;
         }
-        Box::pin(clock::sleep(RETRY_DELAY)).await;
+        pause_before_retry().await;
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn put_intent(
             client_results::record(&coordinator.client_results.writes, result.as_ref().err(), began, options);
             return result;
         }
-        Box::pin(clock::sleep(RETRY_DELAY)).await;
+        pause_before_retry().await;
     }
 }
 
@@ -178,6 +178,11 @@ pub(super) fn should_retry<T>(
     let window_start = coordinator.last_epoch_mismatch.lock().map_or(began, |mismatch_at| mismatch_at.max(began));
     let retry_until = options.deadline.min(window_start + RETRY_WINDOW);
     is_retryable && clock::monotonic_now() + RETRY_DELAY < retry_until
+}
+
+/// Waits for [`RETRY_DELAY`]. The timer is boxed, so that it does not enlarge the future of every operation.
+async fn pause_before_retry() {
+    Box::pin(clock::sleep(RETRY_DELAY)).await;
 }
 
 /// Runs an operation that another node forwarded.

@@ -57,26 +57,17 @@ pub(super) async fn read(
     options: OperationOptions,
 ) -> Result<Option<Record>, FailedOperation> {
     let (record, version) = request::read(coordinator, route.clone(), key.clone(), options).await?;
+    // A read from one replica must work without a quorum, so it runs no Paxos round.
     if options.consistency == Consistency::One || !is_unsettled(coordinator, &key, version) {
         return Ok(record);
     }
     // Boxed, so that the future of an ordinary read stays small.
-    Box::pin(read_settled(coordinator, &route, &key, options, (record, version))).await
+    Box::pin(settle(coordinator, &route, &key, options, (record, version), SettleFor::Read)).await
 }
 
 pub(super) fn is_unsettled(coordinator: &Coordinator, key: &Key, version: Version) -> bool {
     let has_expired = version.is_value && !clocks::is_live(&coordinator.members, version);
     has_expired && !coordinator.settled.contains(key, version.stamp) && Safeguard::SettledExpiry.is_on()
-}
-
-pub(super) async fn read_settled(
-    coordinator: &Arc<Coordinator>,
-    route: &KeyRoute,
-    key: &Key,
-    options: OperationOptions,
-    found: (Option<Record>, Version),
-) -> Result<Option<Record>, FailedOperation> {
-    settle(coordinator, route, key, options, found, SettleFor::Read).await
 }
 
 /// Runs Paxos rounds until no pending proposal is newer than the key's record, and returns that record.
@@ -88,8 +79,8 @@ async fn settle(
     (mut record, mut version): (Option<Record>, Version),
     purpose: SettleFor,
 ) -> Result<Option<Record>, FailedOperation> {
-    let turn = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
-    let _turn = turn.ok_or_else(|| failure::timed_out(route, Applied::No))?;
+    let key_guard = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
+    let _key_guard = key_guard.ok_or_else(|| failure::timed_out(route, Applied::No))?;
 
     // These rounds outbid the ballot that this node kept from the key's last write, which makes that one useless.
     drop(coordinator.key_queues.take_kept_ballot(key));
@@ -107,10 +98,7 @@ async fn settle(
             return Ok(record);
         }
 
-        // The expiry is final only once no proposer can find the value live. This clock and the proposer's may each be
-        // off by `CLOCK_BOUND`.
-        let slowest_clock = clocks::time_lower_bound_micros(&coordinator.members).saturating_sub(2 * CLOCK_BOUND);
-        let is_final = version.ended_by(slowest_clock);
+        let is_final = is_expiry_final(coordinator, version);
         match repropose_latest(coordinator, route, key, version, searched_stamp, &mut ballot, options).await {
             Ok(Some(chosen)) if chosen.stamp <= version.stamp => {
                 if is_final {
@@ -152,6 +140,12 @@ async fn settle(
     }
 }
 
+/// Whether no proposer can find the value live any more. Its clock and this node's may each be off by `CLOCK_BOUND`.
+fn is_expiry_final(coordinator: &Coordinator, version: Version) -> bool {
+    let slowest_clock = clocks::time_lower_bound_micros(&coordinator.members).saturating_sub(2 * CLOCK_BOUND);
+    version.ended_by(slowest_clock)
+}
+
 /// Marks a failure as not applied, because a read may be retried whatever its votes did.
 fn mark_not_applied(failed: FailedOperation) -> FailedOperation {
     failure::with_outcome(failed, Applied::No)
@@ -170,21 +164,10 @@ async fn repropose_latest(
 ) -> Result<Option<Proposal>, FailedOperation> {
     ballot.round = ballot.round.saturating_add(1).max(clock::wall_micros());
     let own_ballot = *ballot;
-    let mut granted = |progress| -> Result<Option<MajorityReply>, FailedOperation> {
-        match progress {
-            VoteProgress::Granted(granted) => Ok(Some(granted)),
-            VoteProgress::Outbid(promised) => {
-                ballot.round = ballot.round.max(promised.round);
-                Ok(None)
-            }
-            VoteProgress::Failed(failure) => Err(request::to_operation_error(route, failure)),
-            VoteProgress::Pending => Err(failure::timed_out(route, Applied::No)),
-        }
-    };
 
     let (promises, _) =
         request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Ballot(own_ballot), options).await;
-    let Some(promises) = granted(promises)? else { return Ok(None) };
+    let Some(promises) = majority_or_raise_ballot(promises, ballot, route)? else { return Ok(None) };
 
     let mut latest = promises.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
     // A vote drops its record once that is written, which may have happened on a single replica.
@@ -203,7 +186,25 @@ async fn repropose_latest(
     let (votes, _) =
         request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Proposal(own_ballot, &latest), options)
             .await;
-    Ok(granted(votes)?.map(|_| latest))
+    let is_chosen = majority_or_raise_ballot(votes, ballot, route)?.is_some();
+    Ok(is_chosen.then_some(latest))
+}
+
+/// Returns the majority's reply to a vote. If the vote was outbid, raises `ballot` to that round and returns `None`.
+fn majority_or_raise_ballot(
+    progress: VoteProgress,
+    ballot: &mut Ballot,
+    route: &KeyRoute,
+) -> Result<Option<MajorityReply>, FailedOperation> {
+    match progress {
+        VoteProgress::Granted(granted) => Ok(Some(granted)),
+        VoteProgress::Outbid(promised) => {
+            ballot.round = ballot.round.max(promised.round);
+            Ok(None)
+        }
+        VoteProgress::Failed(failure) => Err(request::to_operation_error(route, failure)),
+        VoteProgress::Pending => Err(failure::timed_out(route, Applied::No)),
+    }
 }
 
 #[cfg(test)]

@@ -45,11 +45,12 @@ impl OperationContext {
 
     /// Returns how long to wait before asking one more replica; `None` if this node is the only one.
     pub(super) fn hedge_delay(&self) -> Option<Duration> {
-        let other = self.route.awaited_remote(self.options.consistency.required(self.route.participants().copies()))?;
+        let required = self.options.consistency.required(self.route.participants().copies());
+        let slowest_peer = self.route.awaited_remote(required)?;
         Some(match self.batch {
             // Latencies are those of single reads, which say little about a shared message.
             Some(_) => hedging::MAX_HEDGE_DELAY,
-            None => hedging::delay(self.coordinator.peers.latency(other).map(|latency| latency.p95)),
+            None => hedging::delay(self.coordinator.peers.latency(slowest_peer).map(|latency| latency.p95)),
         })
     }
 
@@ -64,7 +65,7 @@ impl OperationContext {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FlightAction {
     /// Wait for the next event.
-    Event,
+    Wait,
     /// Wait for events, and call [`OperationMachine::on_wake`] at this time.
     WakeAt(Instant),
     Finish,
@@ -80,7 +81,7 @@ pub(super) trait OperationMachine: Send + Sized + 'static {
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction;
     /// Called at the time requested with [`FlightAction::WakeAt`].
     fn on_wake(&mut self, _now: Instant, _target: &OperationContext) -> FlightAction {
-        FlightAction::Event
+        FlightAction::Wait
     }
     /// Builds the full replica request of kind `ask`.
     fn request(&self, ask: ReplicaRequestKind, target: &OperationContext) -> ReplicaRequest;
@@ -126,6 +127,7 @@ pub(super) fn start<M: OperationMachine>(
         return machine.finish(&target, outbox);
     }
 
+    // Each operation adds to the hedge budget, which limits early hedges to a share of all operations.
     target.coordinator.hedges.earn();
     let hedge_at = if machine.may_hedge() { target.hedge_delay().map(|delay| target.started_at + delay) } else { None };
     let state = FlightState {
@@ -148,12 +150,15 @@ pub(super) fn start<M: OperationMachine>(
 }
 
 impl<M: OperationMachine> InFlightOperation<M> {
+    /// Moves the requests that the machine wants sent into `outbox`, and notes since when each reply is awaited.
     fn queue_requests(self: &Arc<Self>, state: &mut FlightState<M>, sharing: MessageSharing, outbox: &mut Outbox) {
         let Some(machine) = &state.machine else { return };
         let target = &self.target;
 
-        // Only hedges need the time. The first round uses the start time, which saves reading the clock.
-        let is_first_round = !std::mem::replace(&mut state.has_sent, true);
+        // The send time only serves to detect stalls for hedging. Where the start time is good enough, it saves reading
+        // the clock.
+        let is_first_round = !state.has_sent;
+        state.has_sent = true;
         let needs_clock = !is_first_round && !state.sends.is_empty() && machine.may_hedge();
         let sent_at = if needs_clock { clock::monotonic_now() } else { target.started_at };
 
@@ -176,7 +181,7 @@ impl<M: OperationMachine> InFlightOperation<M> {
     fn proceed(self: &Arc<Self>, mut state: MutexGuard<'_, FlightState<M>>, next: FlightAction, outbox: &mut Outbox) {
         let schedule = &self.target.coordinator.schedule;
         match next {
-            FlightAction::Event => self.queue_requests(&mut state, self.sharing, outbox),
+            FlightAction::Wait => self.queue_requests(&mut state, self.sharing, outbox),
             FlightAction::WakeAt(at) => {
                 state.wake_at = Some(at);
                 schedule.set_due(state.slot, state.due(self.target.options.deadline));
@@ -186,6 +191,7 @@ impl<M: OperationMachine> InFlightOperation<M> {
                 let Some(machine) = state.machine.take() else { return };
                 let slot = state.slot;
                 drop(state);
+                // The slot is removed last, because shutdown waits only for operations that are in the schedule.
                 machine.finish(&self.target, outbox);
                 schedule.remove(slot);
             }
@@ -197,7 +203,7 @@ impl<M: OperationMachine> InFlightOperation<M> {
         let OperationContext { coordinator, route, started_at, .. } = &self.target;
         state.hedge_at = None;
         if !state.machine.as_ref().is_some_and(M::may_hedge) {
-            return FlightAction::Event;
+            return FlightAction::Wait;
         }
 
         let mut has_stalled = false;
@@ -213,14 +219,17 @@ impl<M: OperationMachine> InFlightOperation<M> {
             }
         }
 
+        // A hedge before a stall spends from the budget. It is skipped if it would fetch from another zone a value that
+        // this zone is about to deliver, because traffic between zones is billed.
         let may_hedge_early = now < *started_at + hedging::MAX_HEDGE_DELAY && !self.awaits_value_in_zone(state);
         let should_hedge = has_stalled || (may_hedge_early && coordinator.hedges.spend());
         // The timer is set again even after a hedge, because a later round of the operation can stall too.
-        if !should_hedge || Safeguard::RepeatedHedges.is_on() {
+        let test_forbids_more_hedges = should_hedge && !Safeguard::RepeatedHedges.is_on();
+        if !test_forbids_more_hedges {
             state.hedge_at = Some(next_check);
         }
 
-        let next = if should_hedge { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Event };
+        let next = if should_hedge { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Wait };
         if !state.sends.is_empty() {
             self.target.count_hedge();
         }
@@ -271,6 +280,7 @@ impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
         self.queue_requests(&mut state, MessageSharing::Never, outbox);
     }
 
+    /// Handles the timer that is due: the deadline, a wake-up that the machine requested, or a hedge.
     fn on_due(self: Arc<Self>, now: Instant, outbox: &mut Outbox) {
         let mut state = self.state.lock();
         let deadline = self.target.options.deadline;
@@ -282,11 +292,12 @@ impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
         } else if state.hedge_at.is_some_and(|at| at <= now) {
             self.try_hedge(&mut state, now)
         } else {
-            FlightAction::Event
+            FlightAction::Wait
         };
 
-        // The slot of a finished operation may belong to another one by now.
-        if next == FlightAction::Event && state.machine.is_some() {
+        // A waiting operation needs its next timer. A finished one has no machine and must not set a timer, because its
+        // slot in the schedule may belong to another operation by now.
+        if next == FlightAction::Wait && state.machine.is_some() {
             self.target.coordinator.schedule.set_due(state.slot, state.due(deadline));
         }
         self.proceed(state, next, outbox);

@@ -43,6 +43,7 @@ pub(super) async fn read(
     match forward_operation(coordinator, route, &operation, options.deadline).await? {
         ForwardReply::Got(record) => Ok(record),
         ForwardReply::Failed(failure) => Err(with_context(route, failure)),
+        // These replies do not belong to a read, and count as no reply.
         ForwardReply::Wrote { .. } | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, Applied::No)),
     }
 }
@@ -59,6 +60,7 @@ pub(super) async fn write(
     match forward_operation(coordinator, route, &operation, options.deadline).await? {
         ForwardReply::Wrote { stamp, replaced, acked } => Ok(build_receipt(route, stamp, replaced, acked)),
         ForwardReply::Failed(failure) => Err(with_context(route, failure)),
+        // These replies do not belong to a plain write, so its outcome is unknown.
         ForwardReply::Got(_) | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, Applied::Maybe)),
     }
 }
@@ -96,6 +98,7 @@ fn is_read(operation: &ForwardedOperation) -> bool {
     matches!(operation, ForwardedOperation::Get { .. })
 }
 
+/// Forwards the operation to one usable replica after another, until an attempt has a final result.
 async fn forward_operation(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
@@ -111,6 +114,7 @@ async fn forward_operation(
         // A write goes to one replica at a time. A slow read is also sent to the next one.
         let may_hedge = is_read(operation) && replicas.last() != Some(node);
         let hedge_at = may_hedge.then(|| clock::monotonic_now() + coordinator.forward_delay(route));
+        // This wait ends at `hedge_at`, or once all replicas that were asked have failed.
         while let Some(attempt) = next_reply(&mut pending, hedge_at).await {
             match attempt {
                 ForwardAttempt::Final(result) => return result,

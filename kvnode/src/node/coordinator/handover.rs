@@ -51,6 +51,8 @@ pub(super) async fn send(
     }
 }
 
+/// Asks `node` to propose the work. The result is `NotStarted` if the peer certainly did nothing, `Declined` if it
+/// failed where another replica may succeed, and `Lost` if its outcome is unknown.
 async fn send_to_peer(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
@@ -82,18 +84,7 @@ async fn send_to_peer(
             _ => return HandoverResult::Lost,
         },
         Ok(PeerReply::Forward(ForwardReply::Failed(failure))) => {
-            // The mark keeps this node from proposing the key's next write itself, against the peer's full queue.
-            if failure.kind == FailureKind::Overloaded {
-                coordinator.activities.mark_contended(key, clock::monotonic_now());
-            }
-            let may_succeed_elsewhere =
-                matches!(failure.kind, FailureKind::NotReplica | FailureKind::QuorumUnavailable);
-            let failed = failure::with_context(route, failure);
-            return if may_succeed_elsewhere {
-                HandoverResult::Declined(failed)
-            } else {
-                HandoverResult::Finished(Err(failed))
-            };
+            return on_peer_failure(coordinator, key, failure::with_context(route, failure));
         }
         Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => {
             return HandoverResult::NotStarted;
@@ -113,6 +104,17 @@ async fn send_to_peer(
 
     let wrote = forward::build_receipt(route, verdict.stamp, verdict.ending == UpdateStatus::Replaced, acked);
     HandoverResult::Finished(Ok(UpdateReceipt { verdict, wrote }))
+}
+
+/// Decides whether the failure that a peer reported is final, or whether another replica should be tried.
+fn on_peer_failure(coordinator: &Coordinator, key: &Key, failed: FailedOperation) -> HandoverResult {
+    // The mark keeps this node from proposing the key's next write itself, against the peer's full queue.
+    if failed.failure.kind == FailureKind::Overloaded {
+        coordinator.activities.mark_contended(key, clock::monotonic_now());
+    }
+
+    let may_succeed_elsewhere = matches!(failed.failure.kind, FailureKind::NotReplica | FailureKind::QuorumUnavailable);
+    if may_succeed_elsewhere { HandoverResult::Declined(failed) } else { HandoverResult::Finished(Err(failed)) }
 }
 
 /// Whether a peer replies in time to an empty query, which takes the path of a write but needs no disk.
@@ -140,6 +142,8 @@ pub(super) async fn handle_forwarded(
 
     let activities = &coordinator.activities;
     let options = OperationOptions { consistency, deadline };
+    // Registering the request detects whether several nodes send work for the key. The reply then tells the peer that
+    // the key is contended, so that it keeps forwarding.
     let _active = activities.start(&key, from, clock::monotonic_now());
     match coordinate(coordinator, route, key.clone(), work, options, OnContention::Retry).await {
         Ok(UpdateReceipt { verdict, wrote }) if activities.is_contended(&key, clock::monotonic_now()) => {

@@ -64,13 +64,14 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
     let wanted = query.limit.saturating_add(1);
     let mut round_query = RoundQuery { start: query.start.clone(), limit: wanted, is_live_only: true };
     let began = clock::monotonic_now();
-    let mut doubts = 0;
-    let mut values = ValueSenders::OwnZone;
+    let mut rounds_in_doubt = 0;
+    let mut value_senders = ValueSenders::OwnZone;
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
 
     for _ in 0..MAX_ROUNDS {
         let request = |partitions, nodes| round_query.scan_of(&query, &ring, partitions, nodes);
-        let (plan, round) = read_round(coordinator, &ring, options, values, HashSet::new, request).await?;
+        let exclude_none = HashSet::new;
+        let (plan, round) = read_round(coordinator, &ring, options, value_senders, exclude_none, request).await?;
 
         let now = clocks::time_lower_bound_micros(&coordinator.members);
         let mut next = round.next;
@@ -86,12 +87,14 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
                 return Ok(ListResult { items, next: Some(key.to_bytes()), epoch: ring.number() });
             }
 
+            // The next round reads a live key again if a replica may hold a newer tombstone, or if no replica sent its
+            // newest value.
             is_in_doubt =
                 is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key);
             if is_in_doubt || (is_live && lacks_value) {
                 next = Some(key.to_bytes());
                 if lacks_value {
-                    values = ValueSenders::All;
+                    value_senders = ValueSenders::All;
                 }
                 break;
             }
@@ -111,8 +114,8 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         // After a doubt the next round includes tombstones, which count against its limit without filling the page. So
         // it asks for a whole page, or for the maximum if the replicas have differed before.
         let limit = if is_in_doubt {
-            doubts += 1;
-            if doubts > 1 { MAX_ROUND_RECORDS } else { query.limit }
+            rounds_in_doubt += 1;
+            if rounds_in_doubt > 1 { MAX_ROUND_RECORDS } else { query.limit }
         } else {
             wanted - items.len()
         };
@@ -215,6 +218,14 @@ fn has_all_pages(plan: &ScanPlan, pages: &PagesByScan) -> bool {
     plan.iter().all(|(node, partitions)| pages.get(&(*node, partitions.clone())).is_some_and(Option::is_some))
 }
 
+/// Returns the nodes of the plan that are asked only for versions.
+fn nodes_without_values(values: ValueSenders, plan: &ScanPlan, ring: &RingEpoch, this_node: NodeId) -> Vec<NodeId> {
+    match values {
+        ValueSenders::All => Vec::new(),
+        ValueSenders::OwnZone => scan_plan::nodes_that_only_confirm(plan, ring, this_node),
+    }
+}
+
 /// Reads one merged page from nodes that are not `excluded`. `request` builds a scan from its partitions and the number
 /// of nodes in its plan. Each failure or stall adds a plan without that node, and the first complete plan wins.
 pub(in crate::node) async fn read_round(
@@ -235,20 +246,17 @@ pub(in crate::node) async fn read_round(
     loop {
         // The plan avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
         let plan_without = |nodes: &HashSet<NodeId>| plan_scans(coordinator, ring, consistency, &(nodes | &excluded()));
-        let fast_plan = plan_without(&(&failed | &stalled));
-        let awaits_stalled = fast_plan.is_err();
-        let plan = fast_plan.or_else(|_| plan_without(&failed))?;
-        let remote = match values {
-            ValueSenders::All => Vec::new(),
-            ValueSenders::OwnZone => scan_plan::nodes_that_only_confirm(&plan, ring, coordinator.id),
-        };
+        let plan_without_stalled = plan_without(&(&failed | &stalled));
+        let needs_stalled_nodes = plan_without_stalled.is_err();
+        let plan = plan_without_stalled.or_else(|_| plan_without(&failed))?;
+        let version_only_nodes = nodes_without_values(values, &plan, ring, coordinator.id);
 
         for (node, partitions) in plan.clone() {
             // Plans share their identical scans.
             if let Entry::Vacant(entry) = pages.entry((node, partitions.clone())) {
                 entry.insert(None);
                 let request = request(partitions.clone(), plan.len());
-                let versions_only = remote.contains(&node);
+                let versions_only = version_only_nodes.contains(&node);
                 scans.push(async move {
                     let page = scan_node(coordinator, node, request, versions_only, deadline).await;
                     (page, (node, partitions))
@@ -261,7 +269,8 @@ pub(in crate::node) async fn read_round(
         let mut hedge_at = deadline.min(clock::monotonic_now() + hedge_delay);
         loop {
             let ended_scans = pages.len() - scans.len();
-            if let Some(complete) = plans.iter().find(|plan| plan.len() <= ended_scans && has_all_pages(plan, &pages)) {
+            let is_complete = |plan: &ScanPlan| plan.len() <= ended_scans && has_all_pages(plan, &pages);
+            if let Some(complete) = plans.iter().find(|plan| is_complete(plan)) {
                 for node in stalled.iter().filter(|node| !complete.contains_key(node)) {
                     coordinator.mark_slow(*node);
                 }
@@ -272,7 +281,7 @@ pub(in crate::node) async fn read_round(
             match clock::until(hedge_at, scans.next()).await.flatten() {
                 Some((Some(page), scan)) => {
                     pages.insert(scan, Some(page));
-                    if awaits_stalled {
+                    if needs_stalled_nodes {
                         // A plan without the remaining slow nodes may be possible now.
                         hedge_at = hedge_at.min(clock::monotonic_now() + HEDGE_AFTER);
                     }
@@ -297,7 +306,7 @@ pub(in crate::node) async fn read_round(
     }
 }
 
-/// Chooses the nodes to scan.
+/// Chooses the nodes to scan. Fails if a partition has no quorum without the `excluded` nodes.
 fn plan_scans(
     coordinator: &Arc<Coordinator>,
     ring: &Arc<RingEpoch>,
@@ -383,7 +392,8 @@ fn merge(pages: impl Iterator<Item = ReplicaPage>) -> MergedPage {
     MergedPage { records, next: complete_until.map(Bytes::from) }
 }
 
-/// Merges two sequences that are in key order, in one pass.
+/// Merges one replica's `items` into the records of the pages `before` it. Both are in key order. `lacks_value` means
+/// that this replica sent only versions.
 fn merge_page(
     before: Vec<(Key, MergedRecord)>,
     items: Vec<(Key, Record)>,
@@ -393,34 +403,41 @@ fn merge_page(
     let mut before = before.into_iter().peekable();
 
     for (key, record) in items {
-        merged.extend(std::iter::from_fn(|| before.next_if(|(other, _)| *other < key)));
+        while let Some(smaller) = before.next_if(|(other, _)| *other < key) {
+            merged.push(smaller);
+        }
         let Some((_, mut held)) = before.next_if(|(other, _)| *other == key) else {
             merged.push((key, MergedRecord { record, holders: HolderCounts { listed: 1, newest: 1 }, lacks_value }));
             continue;
         };
 
-        held.holders.listed += 1;
-        if record.stamp > held.record.stamp {
-            held.record = record;
-            held.holders.newest = 1;
-            held.lacks_value = lacks_value;
-        } else if record.stamp == held.record.stamp {
-            held.holders.newest += 1;
-            // A replica that erases an expired value keeps a tombstone with the same stamp. The value wins over it,
-            // because that replica's clock may have been wrong.
-            let is_erased = held.record.version().is_erased_in(record.version());
-            let may_supply_value = held.lacks_value && !is_erased;
-            let replaces_erased = record.version().outranks(held.record.version());
-            if may_supply_value || replaces_erased {
-                held.record = record;
-                held.lacks_value = lacks_value;
-            }
-        }
+        merge_record(&mut held, record, lacks_value);
         merged.push((key, held));
     }
 
     merged.extend(before);
     merged
+}
+
+/// Counts one more replica's `record` of a key, and keeps the better of it and the record that is `held` so far.
+fn merge_record(held: &mut MergedRecord, record: Record, lacks_value: bool) {
+    held.holders.listed += 1;
+    if record.stamp > held.record.stamp {
+        held.record = record;
+        held.holders.newest = 1;
+        held.lacks_value = lacks_value;
+    } else if record.stamp == held.record.stamp {
+        held.holders.newest += 1;
+        // A replica that erases an expired value keeps a tombstone with the same stamp. The value wins over it,
+        // because that replica's clock may have been wrong.
+        let is_erased_copy = held.record.version().is_erased_in(record.version());
+        let may_supply_value = held.lacks_value && !is_erased_copy;
+        let replaces_erased = record.version().outranks(held.record.version());
+        if may_supply_value || replaces_erased {
+            held.record = record;
+            held.lacks_value = lacks_value;
+        }
+    }
 }
 
 #[cfg(test)]

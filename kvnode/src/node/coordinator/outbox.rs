@@ -252,6 +252,7 @@ impl ReplicaTransport {
 
             let node = outgoing.node;
             let is_lookup = outgoing.is_lookup();
+            // Lookups get messages of their own, so that their replies do not wait for the disk sync of writes.
             let last = messages.iter_mut().rfind(|message| message.node == node && message.is_lookup == is_lookup);
             match last {
                 Some(message) if message.has_room_for(bytes) => {
@@ -263,6 +264,7 @@ impl ReplicaTransport {
         }
 
         for SharedMessage { node, requests: group, .. } in messages {
+            // A lone request is sent as a plain message, unless it needs the bounded reply size of a shared one.
             if group.len() > 1 || group[0].sharing == MessageSharing::Always {
                 self.send_shared(node, group, follow_up.clone());
             } else {
@@ -297,7 +299,7 @@ impl ReplicaTransport {
     fn send_shared(&self, node: NodeId, group: Vec<OutgoingRequest>, follow_up: FollowUpSender) {
         debug_assert!(group.len() <= MAX_SHARED_REQUESTS, "a shared message has a bounded number of requests");
 
-        // The schedule ends each operation at its own deadline.
+        // The message gets the latest deadline. No operation waits too long for that, because each has its own timer.
         let Some(deadline) = group.iter().map(|outgoing| outgoing.deadline).max() else { return };
         let (requests, recipients): (Vec<_>, Vec<_>) =
             group.into_iter().map(|outgoing| ((outgoing.epoch, outgoing.request), outgoing.recipient)).unzip();
@@ -312,9 +314,11 @@ impl ReplicaTransport {
     }
 }
 
+/// Converts a peer's reply to a single request. An unexpected kind of reply counts as a failure of that replica.
 fn to_replica_reply(reply: PeerReply) -> ReplicaReply {
     match reply {
         PeerReply::Register(reply) => reply,
+        // A read repair is sent as `WriteMany`, with one record.
         PeerReply::WrittenMany => ReplicaReply::Written,
         PeerReply::Refused(refusal) => ReplicaReply::Refused(refusal),
         _ => ReplicaReply::Refused(ReplicaRefusal::StoreFailed),

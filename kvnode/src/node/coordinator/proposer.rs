@@ -104,7 +104,8 @@ impl Proposer {
         }
     }
 
-    /// Decides the writes of one turn, and returns their results in the same order.
+    /// Decides the writes of one turn, and returns their results in the same order. A lone conditional write is a plain
+    /// compare-and-set. Anything else runs as a batch of updates.
     pub(super) async fn run_writes(&mut self, writes: Vec<QueuedWrite>) -> Result<Vec<UpdateReceipt>, FailedOperation> {
         if let [QueuedWrite::Change(change)] = writes.as_slice() {
             return Ok(vec![self.run_conditional_write(change).await?]);
@@ -142,24 +143,26 @@ impl Proposer {
         }
     }
 
+    /// Applies the updates in one proposal, and returns a receipt for each, in the same order.
     async fn run_batch(&mut self, updates: Vec<AtomicUpdate>) -> Result<Vec<UpdateReceipt>, FailedOperation> {
         let id = OperationId(rand::random());
         let (mut cas, step) = Cas::start_batch(updates, id, self.ballot(), self.route.epoch.floor());
         self.run(&mut cas, step).await?;
         let verdicts = cas.verdicts().ok_or_else(|| failure::timed_out(&self.route, Applied::Maybe))?;
 
-        let stamps = verdicts.iter().filter(|verdict| verdict.ending.is_applied()).map(|verdict| verdict.stamp);
-        let newest = stamps.max();
+        let applied_stamps = verdicts.iter().filter(|verdict| verdict.ending.is_applied()).map(|verdict| verdict.stamp);
+        let newest = applied_stamps.max();
         if let Some(stamp) = newest {
             self.spread_over_zones(stamp).await?;
         }
 
-        let shared = self.receipt(newest.unwrap_or_default());
+        // The batch wrote one record, so all its receipts name the same replicas.
+        let batch_receipt = self.receipt(newest.unwrap_or_default());
         let receipts = verdicts.iter().map(|verdict| {
             let replaced = verdict.ending == UpdateStatus::Replaced;
             UpdateReceipt {
                 verdict: *verdict,
-                wrote: WriteReceipt { stamp: verdict.stamp, replaced, ..shared.clone() },
+                wrote: WriteReceipt { stamp: verdict.stamp, replaced, ..batch_receipt.clone() },
             }
         });
         Ok(receipts.collect())
@@ -169,8 +172,8 @@ impl Proposer {
         Ballot { epoch: self.route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() }
     }
 
+    /// Gives `cas` its rules, its cluster and the time. Safeguards are off only in tests that prove them necessary.
     fn configure(&self, cas: &mut Cas) {
-        // Only the simulator disables a rule, to prove that the rule is needed.
         for (safeguard, rule) in RETRY_RULES {
             if !safeguard.is_on() {
                 cas.disable_rule(rule);
@@ -182,7 +185,8 @@ impl Proposer {
             cas.set_cluster(self.route.epoch.cluster());
         }
 
-        // A condition of `*` can hold again when the write is retried, so its outcome is retained for longer.
+        // A condition such as `If-Match: *` can hold again when the write is retried. Pinning the name of such a write,
+        // its idempotency key, retains its outcome for longer.
         cas.pin_name();
 
         // Stamps are tagged with the epoch, so that writes after a forced recovery do not reuse the ETags of lost ones.
@@ -205,6 +209,8 @@ impl Proposer {
         if !owns_round_zero && Safeguard::RoundZeroOwner.is_on() {
             return None;
         }
+        // Ballots of round 0 differ only in their proposer number. It includes how often this node has started, so that
+        // a restart never repeats a ballot.
         let start_count = coordinator.members.local.claim()?.process().start;
         let proposer_number = coordinator.key_queues.next_proposer_number(start_count)?;
         Some(cas.try_round_zero(proposer_number))
@@ -244,6 +250,8 @@ impl Proposer {
                     self.yield_if_contended(cas)?;
                     clock::sleep_until(backoff.next_attempt_at(clock::monotonic_now(), rand::random())).await;
                     self.follow_ring(cas);
+                    // Rounds follow the wall clock, so the ballot must catch up with those that others began during the
+                    // pause.
                     cas.raise_round(clock::wall_micros());
                     cas.retry()
                 }
@@ -265,7 +273,8 @@ impl Proposer {
         Ok(())
     }
 
-    /// Returns the key's version on this node, durable or not; `None` if the disk is slow.
+    /// Returns the key's version on this node, durable or not. The version only predicts a cheaper first step, so this
+    /// returns `None` instead of waiting if the disk is known to be stuck or the read is not quick.
     async fn own_version(&self) -> Option<Version> {
         if self.coordinator.is_own_disk_slow(hedging::MAX_HEDGE_DELAY) {
             return None;
@@ -292,6 +301,8 @@ impl Proposer {
     /// earlier attempt applied it, it is only known to be on a quorum, so the key's newest record is written again.
     async fn spread_over_zones(&self, stamp: Stamp) -> Result<(), FailedOperation> {
         let zones = self.route.zones();
+        // If every replica has a zone of its own, any quorum spans zones. This proposer's own write has already waited
+        // for a second zone.
         let has_distinct_zones = (1..zones.len()).all(|index| !zones[..index].contains(&zones[index]));
         let is_own_write = self.last_receipt.as_ref().is_some_and(|receipt| receipt.stamp == stamp);
         if has_distinct_zones || is_own_write {
@@ -336,6 +347,7 @@ impl Proposer {
         .await
     }
 
+    /// Gives `cas` the result of a quorum read, fetches anything else that it needs, and returns the next step.
     async fn on_read(&mut self, cas: &mut Cas, (record, version): VersionedRecord) -> CasStep {
         let coordinator = &self.coordinator;
         let route = &self.route;
@@ -362,17 +374,20 @@ impl Proposer {
         cas.on_read_of_all(version, now)
     }
 
+    /// Runs the prepare phase of Paxos, and returns the next step.
     async fn prepare(&mut self, cas: &mut Cas, ballot: Ballot) -> CasStep {
         let route = self.route.clone();
         let key = self.key.clone();
         let (progress, voters) =
             request::vote(&self.coordinator, route, key, RequestPayload::Ballot(ballot), self.options).await;
+
+        // The zero ballot only probes whether the key has votes, so its failure is no sign of contention. Telling `cas`
+        // directly moves it on to a real ballot, without the pause that follows a lost vote.
+        let is_probe = ballot == Ballot::ZERO;
         let mut granted = match progress {
             VoteProgress::Granted(granted) => granted,
-            // The zero ballot only asks whether the key has votes, so its failure is no sign of contention. `cas` moves
-            // on to a real ballot at once, whereas `self.on_outbid` would pause.
-            VoteProgress::Outbid(promised) if ballot == Ballot::ZERO => return cas.on_outbid(promised),
-            _ if ballot == Ballot::ZERO => return cas.on_outbid(ballot),
+            VoteProgress::Outbid(promised) if is_probe => return cas.on_outbid(promised),
+            VoteProgress::Failed(_) | VoteProgress::Pending if is_probe => return cas.on_outbid(Ballot::ZERO),
             VoteProgress::Outbid(promised) => return self.on_outbid(cas, promised),
             VoteProgress::Failed(failure) => {
                 return self.on_failure(cas, request::to_operation_error(&self.route, failure));
@@ -390,7 +405,8 @@ impl Proposer {
         let step = cas.on_prepared(granted, now);
 
         // Promises that all report the same version are also a quorum read of it, which saves a round trip.
-        let is_quorum_read = voters.versions_agree || !Safeguard::AgreeingPromises.is_on();
+        let test_ignores_disagreement = || !Safeguard::AgreeingPromises.is_on();
+        let is_quorum_read = voters.versions_agree || test_ignores_disagreement();
         if step == CasStep::Read
             && is_quorum_read
             && let Some(found) = self.record_of(cas, newest).await
@@ -472,6 +488,8 @@ impl Proposer {
         cas.on_failure()
     }
 
+    /// Turns the outcome `Failed`, with which nothing was applied, into the last failure of a step. After any other
+    /// outcome the ballot is kept, so that the key's next write can skip the prepare phase.
     fn finish(&mut self, cas: &mut Cas, outcome: CasOutcome) -> Result<CasOutcome, FailedOperation> {
         if outcome == CasOutcome::Failed {
             let failed =
@@ -488,7 +506,8 @@ impl Proposer {
         UpdateReceipt { verdict, wrote: WriteReceipt { replaced: false, ..self.receipt(Stamp::ZERO) } }
     }
 
-    /// Returns the receipt of the write with this stamp. The caller must set its `replaced`.
+    /// Returns the receipt of the write with this stamp. Its `replaced` field is a placeholder, because only the caller
+    /// knows whether the key had a value.
     fn receipt(&self, stamp: Stamp) -> WriteReceipt {
         if let Some(receipt) = &self.last_receipt
             && receipt.stamp == stamp

@@ -51,6 +51,7 @@ pub(super) async fn run(
 
     match result {
         TurnResult::Finished(result) => result,
+        // The write never got its turn: its time ran out, or the queue refused it as unable to finish in time.
         _ if clock::monotonic_now() >= options.deadline => Err(failure::timed_out(route, Applied::No)),
         _ => Err(failure::from_kind(route, FailureKind::Overloaded, Applied::No)),
     }
@@ -85,14 +86,15 @@ struct TurnRequest<'a> {
 }
 
 impl TurnRequest<'_> {
-    /// Joins a key's waiting work, and calls `start` if no task serves it yet.
-    async fn wait_in<T>(self, queues: &WorkByKey<T>, work: T, start: impl FnOnce()) -> TurnResult {
+    /// Queues work for the key and waits for its result. Calls `spawn_server` if no task serves the queue yet.
+    /// `TooLate` means that the work never started, because the queue was too long.
+    async fn wait_in<T>(self, queues: &WorkByKey<T>, work: T, spawn_server: impl FnOnce()) -> TurnResult {
         let Self { route, key, kind, options } = self;
         let ticket = queues.next_ticket();
         let (result_tx, mut result_rx) = oneshot::channel();
         let work = QueuedWork { ticket, work, result_tx };
         match queues.push(key, Waiting { work, kind, options, since: clock::monotonic_now() }) {
-            QueuePlace::First => start(),
+            QueuePlace::First => spawn_server(),
             QueuePlace::Behind => {}
             QueuePlace::Refused => return TurnResult::TooLate,
         }
@@ -107,11 +109,15 @@ impl TurnRequest<'_> {
             // A shared turn may run on until the later deadline of another request.
             None => None,
         };
-        let applied = if kind == TurnKind::Refusals { Applied::No } else { Applied::Maybe };
+
+        let only_reads = kind == TurnKind::Refusals;
+        let applied = if only_reads { Applied::No } else { Applied::Maybe };
         result.unwrap_or_else(|| TurnResult::Finished(Err(failure::timed_out(route, applied))))
     }
 }
 
+/// Responds to the queued writes whose conditions are known to fail. Those of one turn share a read, which supplies the
+/// key's current version for their refusals.
 async fn serve_refusals(coordinator: Arc<Coordinator>, key: Key) {
     while let Some(turn) = coordinator.key_queues.refusals.next_turn(&key, clock::monotonic_now()) {
         let read = async {
@@ -124,6 +130,7 @@ async fn serve_refusals(coordinator: Arc<Coordinator>, key: Key) {
     }
 }
 
+/// Proposes the key's queued writes, one turn at a time, until none is left.
 async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
     let queues = &coordinator.key_queues;
     loop {
@@ -145,6 +152,8 @@ async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
     }
 }
 
+/// Proposes the writes of a turn together, and sends each its result. No proposal is made if the key's last one shows
+/// that all their conditions fail.
 async fn run_turn(coordinator: &Arc<Coordinator>, route: KeyRoute, key: &Key, turn: Turn<QueuedWork<ProposedWrite>>) {
     let began = clock::monotonic_now();
     if turn.work.iter().all(|queued| is_ruled_out(coordinator, &route, key, &queued.work.write)) {

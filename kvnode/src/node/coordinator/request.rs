@@ -108,7 +108,7 @@ impl OperationMachine for ReadOperation {
 
     fn on_event(&mut self, event: QuorumEvent, _target: &OperationContext, sends: &mut Sends) -> FlightAction {
         self.progress = self.machine.on_event(event, sends);
-        if matches!(self.progress, get::ReadProgress::Pending) { FlightAction::Event } else { FlightAction::Finish }
+        if matches!(self.progress, get::ReadProgress::Pending) { FlightAction::Wait } else { FlightAction::Finish }
     }
 
     fn request(&self, ask: ReplicaRequestKind, target: &OperationContext) -> ReplicaRequest {
@@ -119,6 +119,7 @@ impl OperationMachine for ReadOperation {
         !self.is_repeated
     }
 
+    /// Sends the read's result to the caller, which may have stopped waiting, or repeats the read once.
     fn finish(self, target: &OperationContext, outbox: &mut Outbox) {
         let OperationContext { coordinator, route, options, .. } = target;
         let (record, repaired) = match self.progress {
@@ -246,7 +247,7 @@ impl OperationMachine for VoteOperation {
         }
 
         // Once a replica has outbid the vote, the others get only a short time to reply. `on_wake` then gives up.
-        let Some(give_up_at) = give_up_at else { return FlightAction::Event };
+        let Some(give_up_at) = give_up_at else { return FlightAction::Wait };
         let asks_if_key_has_votes = matches!(self.request, ReplicaRequest::Prepare { ballot: Ballot::ZERO, .. });
         if asks_if_key_has_votes {
             // One replica has votes, so the others probably do too, and their replies are not worth the wait.
@@ -295,6 +296,7 @@ pub(super) fn vote(
 
     let record = if let RequestPayload::Proposal(_, proposal) = payload { proposal.record.as_ref() } else { None };
     let stores_value = record.is_some_and(|record| record.version().is_value);
+    // A value that too few replicas have space for fails at once, without a vote. A delete is still allowed.
     if stores_value && let Some(failure) = coordinator.disk_full_failure(&route, Consistency::Quorum) {
         drop(result_tx.send((vote::VoteProgress::Failed(failure), Voters::default())));
     } else {

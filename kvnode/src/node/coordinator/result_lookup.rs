@@ -12,7 +12,6 @@ use protocol::key::Key;
 use protocol::record::Record;
 use protocol::register::cas::Cas;
 use protocol::register::history::EvictedResults;
-use protocol::register::result_cache::CachedResults;
 
 use super::route::KeyRoute;
 use super::state::Coordinator;
@@ -36,13 +35,8 @@ pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, evi
     coordinator.results.learn(&evicted);
     let Ok(request) = UpdateMessage::Learn(evicted).encode().map(PeerRequest::Update) else { return };
     for node in peer_replicas(coordinator, route) {
-        coordinator.peers.call(
-            node,
-            &request,
-            TrafficClass::Client,
-            clock::monotonic_now() + REPLY_TIMEOUT,
-            Box::new(drop),
-        );
+        let deadline = clock::monotonic_now() + REPLY_TIMEOUT;
+        coordinator.peers.call(node, &request, TrafficClass::Client, deadline, Box::new(|_reply| {}));
     }
 }
 
@@ -90,11 +84,9 @@ pub(super) async fn look_up_results(
     let Some(query) = cas.sought(now_micros) else { return };
 
     let mut recalled = coordinator.results.recall(&query);
-    let mut supply_and_check_complete = |recalled: &CachedResults| {
-        cas.set_recalled(recalled.clone());
-        cas.sought(now_micros).is_none()
-    };
-    if supply_and_check_complete(&recalled) {
+    cas.set_recalled(recalled.clone());
+    let has_all_results = |cas: &Cas| cas.sought(now_micros).is_none();
+    if has_all_results(cas) {
         return;
     }
 
@@ -110,7 +102,8 @@ pub(super) async fn look_up_results(
             && let Ok(UpdateMessage::Recalled(peer_results)) = UpdateMessage::decode(body)
         {
             recalled.merge(peer_results);
-            if supply_and_check_complete(&recalled) {
+            cas.set_recalled(recalled.clone());
+            if has_all_results(cas) {
                 return;
             }
             // After one reply the other replicas get only a short time, so that a hung one does not hold up the write.

@@ -26,30 +26,31 @@ pub(super) struct KeyRoute {
 }
 
 impl KeyRoute {
+    /// Lists the nodes that hold or receive the partition, and ranks them by what `candidate` reports about each.
+    /// `this` is the local node.
     pub(super) fn new(
         epoch: Arc<RingEpoch>,
         partition: PartitionId,
         this: NodeId,
         candidate: impl Fn(&RingNode) -> ReplicaCandidate,
     ) -> Self {
-        // Only the first `count` entries of these arrays are used. The rest is filler.
-        let mut nodes = [this; MAX_PARTICIPANTS];
-        let mut zones = [0; MAX_PARTICIPANTS];
-        let mut candidates = [ReplicaCandidate::UNKNOWN; MAX_PARTICIPANTS];
-        let mut count = 0;
-
         // The destination of a move comes after the replicas.
         let destination = ReplicaIndex(u8::try_from(epoch.replica_count()).unwrap_or(u8::MAX));
         let moving = epoch
             .move_of(partition)
             .map(|planned| MovingReplica { from: ReplicaIndex(planned.position), to: destination });
         // This is always `None`, except where the simulator proves that quorums need both nodes of a move.
-        let left_out = moving.and_then(excluded_from_quorum);
+        let excluded_by_test = moving.and_then(excluded_from_quorum);
         let holders = || {
             let all = epoch.replicas(partition).chain(epoch.arriving(partition)).take(MAX_PARTICIPANTS).enumerate();
-            all.filter(|(index, _)| Some(*index) != left_out).map(|(_, node)| node)
+            all.filter(|(index, _)| Some(*index) != excluded_by_test).map(|(_, node)| node)
         };
 
+        // Fixed arrays avoid an allocation. Only their first `count` entries are used, and the rest is filler.
+        let mut nodes = [this; MAX_PARTICIPANTS];
+        let mut zones = [0; MAX_PARTICIPANTS];
+        let mut candidates = [ReplicaCandidate::UNKNOWN; MAX_PARTICIPANTS];
+        let mut count = 0;
         for replica in holders() {
             nodes[count] = replica.id;
             // A zone's number is the index of its first replica.
@@ -59,7 +60,7 @@ impl KeyRoute {
             count += 1;
         }
 
-        let moving = if left_out.is_none() { moving } else { None };
+        let moving = if excluded_by_test.is_none() { moving } else { None };
         let (order, count) = routing::rank_replicas(&candidates[..count]);
         Self { epoch, partition, nodes, zones, order, count, moving, this }
     }

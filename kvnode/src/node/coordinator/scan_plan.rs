@@ -31,6 +31,7 @@ pub(super) fn plan(
 
     // Only nodes with a rank are asked. Each node, worst first, is dropped unless a partition needs it for its quorum.
     for &node in ranking.iter().rev() {
+        // The node is dropped on trial, and gets its rank back if that breaks a quorum.
         let rank = rank_by_node[node].take();
         let lacks_quorum = |group: &usize| ranked_replicas(&grouped.groups[*group], &rank_by_node).count() < required;
         if grouped.by_node[node].iter().any(lacks_quorum) {

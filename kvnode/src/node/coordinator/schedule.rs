@@ -119,13 +119,13 @@ impl OperationSchedule {
             state.free.push(slot);
         }
 
-        // On a quiet node the timer is postponed. It is still set for the hedge of the finished operation, and would
-        // wake the process for nothing.
+        // The timer may still be set for the hedge of the finished operation. If no other operation is running or
+        // likely to start soon, it would wake the process for nothing, so it is postponed as far as is allowed.
         let is_empty = state.free.len() == state.slots.len();
         let is_quiet = is_empty && !state.has_frequent_starts;
-        let latest_sweep = state.last_start.map(|last| last + LONGEST_SLEEP);
-        if is_quiet && state.sweep_at < latest_sweep {
-            state.sweep_at = latest_sweep;
+        let latest_wake_up = state.last_start.map(|last| last + LONGEST_SLEEP);
+        if is_quiet && state.sweep_at < latest_wake_up {
+            state.sweep_at = latest_wake_up;
             self.changed.notify_one();
         }
         // The lock is released before the removed operation is dropped.
@@ -135,7 +135,8 @@ impl OperationSchedule {
     /// Sends requests after the tasks that are ready now have added theirs.
     pub(super) fn defer(&self, mut outbox: Outbox) {
         // Local lookups gain nothing from waiting, and would all run on one thread.
-        let mut at_once: Outbox = outbox.extract_if(.., |it| it.node == self.links.id && it.is_lookup()).collect();
+        let mut at_once: Outbox =
+            outbox.extract_if(.., |request| request.node == self.links.id && request.is_lookup()).collect();
 
         let mut state = self.state.lock();
         if state.sweep_at.is_none() {
@@ -163,11 +164,11 @@ impl OperationSchedule {
         self.state.lock().sweep_at
     }
 
-    /// Sends the deferred requests and calls the due operations (a sweep), until no operation is left.
+    /// Sends deferred requests as they arrive, and calls the due operations at each `sweep_at`, until none is left.
     async fn run(&self) {
         while let Some(at) = self.sweep_at() {
             let mut timer = pin!(clock::sleep_until(at));
-            // A wake-up for deferred requests keeps the timer. Only a new sweep time replaces it.
+            // `changed` signals either deferred requests or a new sweep time. Only the latter needs a new timer.
             while self.sweep_at() == Some(at) {
                 let deferred = std::mem::take(&mut self.state.lock().deferred);
                 self.links.send(deferred);

@@ -188,6 +188,7 @@ impl Coordinator {
             self.replica.observe(stamp);
         }
         if let ReplicaRequest::Prepare { key, ballot, .. } = request {
+            // The peer's ballot outbids any lower one that this node kept for the key's next write.
             self.key_queues.drop_kept_below(key, *ballot);
         }
         if let ReplicaRequest::Prepare { key, .. }
@@ -235,6 +236,8 @@ impl Coordinator {
         near.map(|node| node.api.clone())
     }
 
+    /// Returns the facts by which a replica is ranked. One that is not `usable`, such as this node while its disk is
+    /// stuck, is asked last.
     pub(super) fn candidate(&self, replica: &RingNode) -> ReplicaCandidate {
         ReplicaCandidate {
             is_self: replica.id == self.id,

@@ -57,7 +57,7 @@ pub(in crate::node) async fn write_if_until(
     };
 
     let UpdateReceipt { verdict, wrote } =
-        run_with_retries(coordinator, &key, change.map(QueuedWrite::Change), has_idempotency_key, options).await?;
+        submit_and_record(coordinator, &key, change.map(QueuedWrite::Change), has_idempotency_key, options).await?;
 
     let result = match verdict.ending {
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
@@ -121,18 +121,19 @@ pub(in crate::node) async fn update(
     let name = if Safeguard::OperationIds.is_on() { name } else { None };
     let expiry = ttl.map(|ttl| write::expiry_from_ttl(coordinator, ttl)).transpose();
     let issued = name.map(|_| issue_time(coordinator, issued));
+    // A failure to set the expiry time is passed on, so that it is recorded and reported like any other.
     let work = expiry.map(|expires_at| {
         if let UpdateEffect::Write(Content::Value(value)) = &mut effect {
             value.expires_at = expires_at;
         }
         QueuedWrite::Update(AtomicUpdate { name, issued, condition, effect, expires_at })
     });
-    run_with_retries(coordinator, &key, work, name.is_some(), options).await
+    submit_and_record(coordinator, &key, work, name.is_some(), options).await
 }
 
 /// Submits a client's write, and records its result for the node's health. `work` is an error if the write could not be
 /// built, which is then reported like any other failure.
-async fn run_with_retries(
+async fn submit_and_record(
     coordinator: &Arc<Coordinator>,
     key: &Key,
     work: Result<QueuedWrite, FailedOperation>,
@@ -172,7 +173,8 @@ async fn submit_to_all(
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
     let is_delete = matches!(work.content(), Some(Content::Tombstone));
-    // A replica that is known to be unreachable or full fails the request here, before anything is applied.
+    // A replica that is known to be unreachable or full fails the request here, before anything is applied. A full disk
+    // still accepts deletes.
     let check_replicas = || async {
         let route = coordinator.route(key)?;
         coordinator.check_reachable(&route, Consistency::All)?;
@@ -192,6 +194,7 @@ async fn submit_to_all(
         let rewritten = retry_briefly(coordinator, options, rewrite).await;
         // A quorum has already applied the work, so a failure here must not be reported as "not applied".
         if let Some(receipt) = rewritten.map_err(|failed| failure::with_outcome(failed, Applied::Maybe))? {
+            // The rewritten record may be a later write's, so only its acknowledgements are taken over.
             updated.wrote = WriteReceipt { stamp: updated.wrote.stamp, replaced: updated.wrote.replaced, ..receipt };
         }
     }

@@ -108,14 +108,14 @@ pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl
     let is_chosen = matches!(input, WriteInput::Chosen(_));
     let mut sends = Sends::new();
     let (machine, progress, content) = match input {
-        WriteInput::New(intent) if consistency == Consistency::One && !target.route.includes_self() => {
+        WriteInput::New(value) if consistency == Consistency::One && !target.route.includes_self() => {
             // This node's clock has not seen the key's earlier stamps, so one replica is asked for its version first.
             let machine = QuorumWrite::start_after_one_version(participants, zones, &mut sends);
-            (machine, WriteProgress::Pending, Some(intent.map_or(Content::Tombstone, Content::Value)))
+            (machine, WriteProgress::Pending, Some(value.map_or(Content::Tombstone, Content::Value)))
         }
-        WriteInput::New(intent) => {
+        WriteInput::New(value) => {
             let (machine, progress) = QuorumWrite::start(participants, zones, consistency, &mut sends);
-            (machine, progress, Some(intent.map_or(Content::Tombstone, Content::Value)))
+            (machine, progress, Some(value.map_or(Content::Tombstone, Content::Value)))
         }
         WriteInput::Chosen(record) => {
             let mut machine = QuorumWrite::of_chosen(participants, zones, consistency);
@@ -182,6 +182,8 @@ impl<A: WriteCallback> WriteOperation<A> {
         flight::start(target, self, sends, MessageSharing::Allowed, outbox);
     }
 
+    /// Acts on the machine's progress: stamps and sends the record once the key's highest version is known, and
+    /// responds to the client once the write has succeeded or failed.
     fn advance(&mut self, mut progress: WriteProgress, target: &OperationContext, sends: &mut Sends) -> FlightAction {
         if let WriteProgress::NeedStamp { highest } = progress {
             self.replaced = clocks::is_live(&target.coordinator.members, highest);
@@ -211,7 +213,7 @@ impl<A: WriteCallback> WriteOperation<A> {
         if self.machine.is_settled() && self.ring_change_refusal.is_none() {
             FlightAction::Finish
         } else {
-            FlightAction::Event
+            FlightAction::Wait
         }
     }
 
@@ -238,8 +240,8 @@ impl<A: WriteCallback> WriteOperation<A> {
             return self.reply(Err(failure::timed_out(&previous.route, Applied::Maybe)));
         };
 
-        let target = OperationContext::new(&previous.coordinator, route, previous.key.clone(), previous.options);
-        let target = OperationContext { started_at: previous.started_at, ..target };
+        let mut target = OperationContext::new(&previous.coordinator, route, previous.key.clone(), previous.options);
+        target.started_at = previous.started_at;
         let mut sends = Sends::new();
         // The record keeps its stamp, so the write skips the round that reads versions, just as for a chosen record.
         self.machine =
@@ -266,7 +268,8 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
         self.advance(progress, target, sends)
     }
 
-    /// Restarts a refused write once this node has adopted the refusing replica's epoch, after a short delay for peers.
+    /// Decides what becomes of a write that a replica refused during a ring change. It waits while this node lacks the
+    /// replica's epoch, fails if the replica has been rebuilding for too long, and restarts otherwise.
     fn on_wake(&mut self, now: Instant, target: &OperationContext) -> FlightAction {
         let Some(failure) = self.ring_change_refusal else { return self.next() };
         match failure.kind {
@@ -327,7 +330,7 @@ pub(super) fn build_receipt(route: &KeyRoute, machine: &QuorumWrite, replaced: b
     }
 }
 
-/// Stores a hint for each replica that missed a write.
+/// Stores a hint for each peer that missed a write. If this node missed it, the record goes straight into its store.
 pub(super) fn store_hints(OperationContext { coordinator, route, key, .. }: &OperationContext, machine: &QuorumWrite) {
     let Some(record) = machine.record() else { return };
     for replica in machine.missed() {

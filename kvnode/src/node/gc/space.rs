@@ -20,10 +20,13 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
         clock::sleep(MAINTENANCE_INTERVAL).await;
         gc.record_time();
         let task_gc = Arc::clone(&gc);
-        rewrites = gc.tasks.run_blocking("disk space", move || maintain(&task_gc, rewrites)).await.unwrap_or(rewrites);
+        let maintenance = gc.tasks.run_blocking("disk space", move || maintain(&task_gc, rewrites));
+        // If the task panics, the schedule of rewrites stays as it was.
+        rewrites = maintenance.await.unwrap_or(rewrites);
     }
 }
 
+/// Measures and publishes the garbage, and starts a rewrite of the store if one is due. Returns the updated schedule.
 fn maintain(gc: &Gc, mut rewrites: RewriteSchedule) -> RewriteSchedule {
     let storage = &gc.storage;
     storage.maintain_space();

@@ -54,13 +54,14 @@ impl<'a> Sweeper<'a> {
         }
     }
 
-    /// Sweeps all pages, and calls `on_page` once the change of each is durable.
+    /// Sweeps all pages, and calls `on_page` once the change of each is durable. Returns `None` if it stopped early.
     pub(super) async fn run(mut self, on_page: impl Fn(&SweptPage)) -> Option<SweepTotals> {
         while let Some(page) = self.sweep_page().await {
             on_page(&page);
             self.advance(&page).await;
         }
-        // Also after a failure: a disk may be too full for the rest of the sweep until the store was rewritten.
+        // An unfinished sweep reports its freed bytes too. They trigger the rewrite of the store that a full disk may
+        // need before the sweep can finish.
         self.gc.freed_bytes.fetch_add(self.totals.bytes, Ordering::Relaxed);
         self.is_done().then_some(self.totals)
     }
@@ -69,12 +70,14 @@ impl<'a> Sweeper<'a> {
         self.partitions.is_empty()
     }
 
-    /// Sweeps the current page, which stays the same until [`Sweeper::advance`].
+    /// Sweeps the current page, which stays the same until [`Sweeper::advance`]. Returns `None` if no partition is
+    /// left, the ring has changed, or the store failed.
     pub(super) async fn sweep_page(&mut self) -> Option<SweptPage> {
         let Self { gc, sweep, page_rows, .. } = *self;
         let partition = *self.partitions.last()?;
 
-        // The lock keeps a partition from starting to move while its rows are dropped. Erasing is safe in any epoch.
+        // The lock keeps a partition from starting to move while its rows are dropped. Erasing expired values keeps
+        // their rows, and so is safe in any epoch.
         let _same_ring = if matches!(sweep, Sweep::ExpiredValues { .. }) {
             None
         } else {
@@ -120,11 +123,14 @@ impl<'a> Sweeper<'a> {
             self.partitions.pop();
         }
 
-        let operations_before = std::mem::replace(&mut self.operations, self.gc.storage.committed_operations());
-        self.page_rows = next_page_rows(page.scanned, page.selected.len(), self.operations - operations_before);
+        let operations_now = self.gc.storage.committed_operations();
+        let writes_since_last_page = operations_now - self.operations;
+        self.operations = operations_now;
+        self.page_rows = next_page_rows(page.scanned, page.selected.len(), writes_since_last_page);
 
         let pause = (self.page_began.elapsed() * self.pause_factor).min(MAX_PAUSE);
-        // Much garbage hurries only the sweeps that something waits for, and not the routine ones.
+        // A low pause factor marks a sweep that a GC run or a nearly full disk waits for. Only such a sweep stops
+        // pausing when garbage piles up.
         let is_awaited = self.pause_factor <= AWAITED_PAUSE_FACTOR;
         let is_hurried = is_awaited && self.gc.repair.gc_progress.is_hurried.load(Ordering::Relaxed);
         let is_catching_up = self.page_rows != MIN_PAGE_ROWS;

@@ -36,8 +36,8 @@ const DELAY_PER_NODE: Duration = Duration::from_secs(2);
 /// Takes this node's steps of each GC run, and advances the GC horizon when that is its turn. Runs until shutdown.
 pub(in crate::node) async fn run(gc: Arc<Gc>) {
     // The first sweep also runs without a horizon, because it counts the votes that the last process left.
-    let mut swept_up_to = None;
-    let mut erases_all_up_to = 0;
+    let mut swept_up_to: Option<u64> = None;
+    let mut urgent_horizon = 0;
 
     loop {
         clock::sleep(POLL_INTERVAL).await;
@@ -48,16 +48,16 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
         // A very recent horizon means that the run is urgent, and erases all expired values. That is remembered,
         // because the horizon ages while the run goes on.
         if gc_horizon.is_pending() && policy::erases_all_expired(gc_horizon, clocks::now_micros(&gc.members)) {
-            erases_all_up_to = gc_horizon.announced;
+            urgent_horizon = gc_horizon.announced;
         }
 
-        let needs_sweep = swept_up_to < Some(gc_horizon.in_force);
+        let needs_sweep = swept_up_to.is_none_or(|swept| swept < gc_horizon.in_force);
         if needs_sweep && drop_garbage(&gc, &ring).await.is_some() {
             swept_up_to = Some(gc_horizon.in_force);
         }
 
         if gc_horizon.is_pending() && gc.repair.gc_progress.awaits_preparation(ring.number()) {
-            let which = if erases_all_up_to == gc_horizon.announced { Erase::All } else { Erase::Old };
+            let which = if urgent_horizon == gc_horizon.announced { Erase::All } else { Erase::Old };
             // After a failure the preparation is still awaited, so the next iteration repeats it.
             prepare(&gc, &ring, which).await;
         }
@@ -70,13 +70,14 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
     }
 }
 
-/// Takes the steps between the full repair and the enforcement. All replicas erase the same values here: one that
-/// dropped a tombstone would otherwise copy the expired value back from another.
+/// Readies this node for the enforcement of the horizon: settles its unfinished writes and erases its expired values.
+/// Returns `None` if a step was aborted.
 async fn prepare(gc: &Gc, ring: &RingEpoch, which: Erase) -> Option<()> {
     // An unfinished conditional write could otherwise win after the other replicas have dropped their votes.
     if Safeguard::SettledBeforeGc.is_on() {
         votes::settle_all(gc, ring).await?;
     }
+    // All replicas erase the same values, or one that dropped a tombstone would copy the expired value back.
     expiry::erase(gc, which, AWAITED_PAUSE_FACTOR).await?;
     gc.repair.gc_progress.set_prepared(ring.number());
     Some(())
@@ -94,7 +95,8 @@ async fn next_gc_epoch(gc: &Arc<Gc>, ring: &RingEpoch) -> Option<RingEpoch> {
         }
         let next = tombstone_gc::enforce(ring)?;
         // Every node must have repaired under this epoch, or a replica that missed a delete would bring the key back.
-        let has_repaired = |repaired_epoch| repaired_epoch == ring.number() || !Safeguard::TwoPhaseCollection.is_on();
+        let test_skips_repair = || !Safeguard::TwoPhaseCollection.is_on();
+        let has_repaired = |repaired_epoch| repaired_epoch == ring.number() || test_skips_repair();
         return all_pass_barrier(gc, ring, has_repaired).await.then_some(next);
     }
 
@@ -133,7 +135,8 @@ async fn all_pass_barrier(gc: &Arc<Gc>, ring: &RingEpoch, is_ready: impl Fn(Epoc
     let nodes = ring.nodes().iter().map(|node| node.id);
     let mut replies: FuturesUnordered<_> = nodes.map(|node| barrier::run_on_node(&gc.repair, node)).collect();
     while let Some(reply) = replies.next().await {
-        if !reply.is_some_and(|reply| reply.adopted == ring.number() && is_ready(reply.ready_for_gc)) {
+        let has_passed = reply.is_some_and(|reply| reply.adopted == ring.number() && is_ready(reply.ready_for_gc));
+        if !has_passed {
             return false;
         }
     }

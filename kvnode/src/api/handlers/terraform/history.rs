@@ -113,7 +113,9 @@ impl<'a> StateHistory<'a> {
     /// Deletes the versions that are no longer kept. After a failure, the next run deletes the rest.
     pub(super) async fn prune<S: NodeService>(self, api: &Api<S>) {
         let options = quorum_options();
-        for number in &self.listed[..self.listed.len().saturating_sub(KEPT_VERSIONS)] {
+        let surplus = self.listed.len().saturating_sub(KEPT_VERSIONS);
+        let oldest_versions = &self.listed[..surplus];
+        for number in oldest_versions {
             let Ok(key) = self.key_of(*number) else { return };
             if api.node.delete(key, options).await.is_err() {
                 return;

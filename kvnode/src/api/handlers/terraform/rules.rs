@@ -64,6 +64,7 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
         (TerraformChange::ForceUnlock, Some(held)) => record_end(&mut stored.header, &held),
         (TerraformChange::Unlock(id), Some(held)) if *id == held.id => {
             record_end(&mut stored.header, &held);
+            // The most recent ids are kept, so that the next arm recognises a repeated unlock.
             stored.header.released.insert(0, held.id);
             stored.header.released.truncate(MAX_RELEASED_LOCK_IDS);
         }
@@ -124,7 +125,8 @@ fn check_serial_order(state: &UploadedState, held: &Lock) -> Result<(), ApiError
 /// because a script may send the same one for every run.
 fn fingerprint(lock: &Lock) -> Option<u64> {
     let digits = lock.id.replace('-', "");
-    if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+    let is_uuid = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    if !is_uuid {
         return None;
     }
     let created = lock.info["Created"].as_str()?;

@@ -46,6 +46,8 @@ pub(super) async fn receive(
         .unwrap_or_else(timed_out)
 }
 
+/// Compresses the body with gzip, and checks its size and MD5. The result lacks the gzip header, because the stored
+/// value gets its own, which holds the lock.
 async fn compress(
     body: RequestBody<'_>,
     headers: &HeaderMap,
