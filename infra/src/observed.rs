@@ -116,16 +116,16 @@ impl ObservedCluster {
     /// Returns a digest (64 hexadecimal digits) that changes exactly when something that a plan depends on changes.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        let mut lines: Vec<String> = self
-            .found
-            .iter()
-            .map(|found| {
-                let fields: Vec<String> =
-                    found.spec.fields().iter().map(|field| format!("{}={}", field.name, field.value)).collect();
-                format!("{}|{}|{:?}|{:?}|{}", found.kind(), found.id, found.condition, found.tags, fields.join(";"))
-            })
-            .collect();
+        let mut lines = Vec::new();
+        for found in &self.found {
+            let fields: Vec<String> =
+                found.spec.fields().iter().map(|field| format!("{}={}", field.name, field.value)).collect();
+            let settings = fields.join(";");
+            lines.push(format!("{}|{}|{:?}|{:?}|{settings}", found.kind(), found.id, found.condition, found.tags));
+        }
         lines.extend(self.unseen.iter().map(|unseen| format!("unseen|{}|{}", unseen.action, unseen.reason)));
+
+        // Sorting makes the digest independent of the order of the cloud's listings. A zero byte ends each line.
         lines.sort_unstable();
         let mut hash = Sha256::new();
         for line in &lines {

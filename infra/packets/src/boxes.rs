@@ -122,9 +122,9 @@ impl Boxes {
             let interval =
                 family_intervals.iter().find(|interval| (interval.low..=interval.high).contains(&family_bit));
             if let Some(interval) = interval
-                && interval.then != NONE
+                && interval.later_fields != NONE
             {
-                stack.push(PartialBox { family, settled: Vec::new(), rest: interval.then });
+                stack.push(PartialBox { family, settled: Vec::new(), rest: interval.later_fields });
             }
         }
         Self { nodes, stack }
@@ -155,7 +155,7 @@ impl Iterator for Boxes {
             // The lowest interval is pushed last, so that it is expanded first.
             for interval in field_intervals(&self.nodes, partial.rest, dimension, partial.family).into_iter().rev() {
                 let settled = partial.settled.iter().copied().chain([interval]).collect();
-                self.stack.push(PartialBox { family: partial.family, settled, rest: interval.then });
+                self.stack.push(PartialBox { family: partial.family, settled, rest: interval.later_fields });
             }
         }
     }

@@ -120,7 +120,7 @@ impl Diagram {
         id
     }
 
-    /// Returns the slot that holds the node, or the free slot for it.
+    /// Finds the node's slot, or the free slot for it, by linear probing. The table's size is a power of two.
     fn slot_of(&self, node: &DecisionNode) -> usize {
         let mask = self.unique_table.len() - 1;
         let mut slot = hash_key((node.variable, node.zero, node.one)) & mask;
@@ -159,17 +159,20 @@ impl Diagram {
         nodes
     }
 
-    /// Appends a subgraph in post-order. The recursion depth is at most the number of variables. Only the empty set
-    /// maps to [`NONE`], so that id also marks unvisited nodes.
+    /// Appends a subgraph to `nodes`, children first, and returns its root's id there. The recursion depth is at most
+    /// the number of variables.
     fn export_subgraph(
         &self,
         id: DecisionNodeId,
         exported_ids: &mut [DecisionNodeId],
         nodes: &mut Vec<DecisionNode>,
     ) -> DecisionNodeId {
-        if id == NONE || exported_ids[id as usize] != NONE {
+        // `exported_ids` holds `NONE` for a node that has not been visited, and for the empty set itself.
+        let is_exported = id == NONE || exported_ids[id as usize] != NONE;
+        if is_exported {
             return exported_ids[id as usize];
         }
+
         let node = self.nodes[id as usize];
         let zero = self.export_subgraph(node.zero, exported_ids, nodes);
         let one = self.export_subgraph(node.one, exported_ids, nodes);
@@ -194,10 +197,12 @@ impl Diagram {
         // Both orders of a commutative operation share one cache entry.
         let swap = operation != SetOperation::Difference && right < left;
         let (left, right) = if swap { (right, left) } else { (left, right) };
-        if let Some(result) = self.caches[operation as usize].get((NO_VARIABLE, left, right)) {
+        let cache_key = (NO_VARIABLE, left, right);
+        if let Some(result) = self.caches[operation as usize].get(cache_key) {
             return result;
         }
 
+        // Both sets are split on the earliest bit that either tests, and the matching halves are combined.
         let left_node = self.nodes[left as usize];
         let right_node = self.nodes[right as usize];
         let variable = left_node.variable.min(right_node.variable);
@@ -206,7 +211,7 @@ impl Diagram {
         let zero = self.combine(operation, left_zero, right_zero);
         let one = self.combine(operation, left_one, right_one);
         let result = self.node(variable, zero, one);
-        self.caches[operation as usize].put((NO_VARIABLE, left, right), result);
+        self.caches[operation as usize].put(cache_key, result);
         result
     }
 
@@ -229,8 +234,8 @@ impl Diagram {
         self.rename_subgraph(root, new_name, &mut renamed_ids, &mut OperationCache::new())
     }
 
-    /// Renames the variables of a subgraph. The recursion depth is at most the number of variables. Only the empty set
-    /// maps to [`NONE`], so that id also marks unvisited nodes.
+    /// Returns a copy of a subgraph in which each variable is replaced by its `new_name`. The recursion depth is at
+    /// most the number of variables.
     fn rename_subgraph(
         &mut self,
         id: DecisionNodeId,
@@ -238,9 +243,12 @@ impl Diagram {
         renamed_ids: &mut [DecisionNodeId],
         cache: &mut OperationCache,
     ) -> DecisionNodeId {
-        if id == NONE || renamed_ids[id as usize] != NONE {
+        // `renamed_ids` holds `NONE` for a node that has not been visited, and for the empty set itself.
+        let is_renamed = id == NONE || renamed_ids[id as usize] != NONE;
+        if is_renamed {
             return renamed_ids[id as usize];
         }
+
         let node = self.nodes[id as usize];
         let zero = self.rename_subgraph(node.zero, new_name, renamed_ids, cache);
         let one = self.rename_subgraph(node.one, new_name, renamed_ids, cache);

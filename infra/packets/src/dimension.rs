@@ -160,7 +160,7 @@ pub(super) fn contains_packet(nodes: &[DecisionNode], root: DecisionNodeId, pack
 pub(super) struct FieldInterval {
     pub(super) low: u128,
     pub(super) high: u128,
-    pub(super) then: DecisionNodeId,
+    pub(super) later_fields: DecisionNodeId,
 }
 
 /// Returns a field's intervals in order, except those that lead to the empty set. The set must test no earlier field.
@@ -171,7 +171,9 @@ pub(super) fn field_intervals(
     family: AddressFamily,
 ) -> Vec<FieldInterval> {
     let mut intervals = Vec::new();
-    collect_intervals(nodes, id, Dimension { first: dimension.first, bits: family.bits(dimension) }, 0, &mut intervals);
+    let field = Dimension { first: dimension.first, bits: family.bits(dimension) };
+    let lowest_value = 0;
+    collect_intervals(nodes, id, field, lowest_value, &mut intervals);
     intervals
 }
 
@@ -193,14 +195,16 @@ fn collect_intervals(
     if node.variable >= first + bits {
         let high = low + max_value(bits);
         match intervals.last_mut() {
-            Some(last) if last.then == id && last.high + 1 == low => last.high = high,
-            _ => intervals.push(FieldInterval { low, high, then: id }),
+            // Adjacent intervals that lead to the same set are merged.
+            Some(last) if last.later_fields == id && last.high + 1 == low => last.high = high,
+            _ => intervals.push(FieldInterval { low, high, later_fields: id }),
         }
         return;
     }
 
     let (zero, one) = node.cofactors(id, first);
     let lower_bits = Dimension { first: first + 1, bits: bits - 1 };
+    let upper_half_start = low + max_value(lower_bits.bits) + 1;
     collect_intervals(nodes, zero, lower_bits, low, intervals);
-    collect_intervals(nodes, one, lower_bits, low + max_value(lower_bits.bits) + 1, intervals);
+    collect_intervals(nodes, one, lower_bits, upper_half_start, intervals);
 }

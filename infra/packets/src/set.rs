@@ -103,6 +103,7 @@ impl PacketSet {
         let icmp = diagram.combine(SetOperation::Intersection, set, all_icmp);
         let others = diagram.combine(SetOperation::Difference, set, all_icmp);
 
+        // ICMP has its type and code in the place of a port, so only its addresses are swapped.
         let icmp_replies = diagram.rename(icmp, swap_address_variable);
         let other_replies = diagram.rename(others, |variable| swap_port_variable(swap_address_variable(variable)));
         let root = diagram.combine(SetOperation::Union, icmp_replies, other_replies);
@@ -153,7 +154,7 @@ impl PacketSet {
             return if operation == SetOperation::Difference { Self::none() } else { self.clone() };
         }
         // Ids from two node lists are comparable only if one is a terminal, which has the same id in both.
-        let has_terminal = self.root <= ALL || other.root <= ALL;
+        let has_terminal = matches!(self.root, NONE | ALL) || matches!(other.root, NONE | ALL);
         if has_terminal && let Some(root) = operation.trivial_result(self.root, other.root) {
             return match root {
                 NONE => Self::none(),
@@ -205,13 +206,14 @@ fn build_block(diagram: &mut Diagram, block: &PacketBlock) -> DecisionNodeId {
     diagram.node(FAMILY.first, ipv4, ipv6)
 }
 
-/// Returns the subset of `then` in which the address field at `first` lies in one of `nets`.
+/// Returns the subset of `later_fields` in which the address field that starts at `first_variable` lies in one of
+/// `nets`.
 fn restrict_to_networks(
     diagram: &mut Diagram,
-    first: u16,
+    first_variable: u16,
     family: AddressFamily,
     nets: &[IpNet],
-    then: DecisionNodeId,
+    later_fields: DecisionNodeId,
 ) -> DecisionNodeId {
     let mut nets: Vec<&IpNet> = nets.iter().filter(|net| AddressFamily::of(net.addr()) == family).collect();
     // The union is fastest if similar networks are adjacent.
@@ -220,7 +222,7 @@ fn restrict_to_networks(
         let bits = if family == AddressFamily::V4 { 32 } else { 128 };
         let low = address_to_bits(net.network());
         let high = low + max_value(bits - u16::from(net.prefix_len()));
-        restrict_to_range(diagram, first, bits, &(low..=high), then)
+        restrict_to_range(diagram, first_variable, bits, &(low..=high), later_fields)
     };
     let sets = nets.into_iter().map(&mut set_of).collect();
     diagram.union_of(sets)

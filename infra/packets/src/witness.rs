@@ -103,23 +103,25 @@ fn all_addresses_of(family: AddressFamily) -> Vec<IpNet> {
     all_addresses().into_iter().filter(|net| AddressFamily::of(net.addr()) == family).collect()
 }
 
-/// Picks a low value for each field in turn, among the packets that the earlier picks leave (an interval's `then`). The
-/// source port is instead the one nearest to a typical client port.
+/// Picks a low value for each field in turn, among the packets that the earlier picks leave. The source port is instead
+/// the one nearest to a typical client port.
 fn lowest_packet(diagram: &Diagram, set: DecisionNodeId) -> Option<Packet> {
     let nodes = diagram.nodes();
     // The family is not known yet, but the last argument matters only for address fields.
     let family_bit = *field_intervals(nodes, set, FAMILY, AddressFamily::V4).first()?;
     let family = if family_bit.low == 0 { AddressFamily::V4 } else { AddressFamily::V6 };
 
-    let protocol = *field_intervals(nodes, family_bit.then, PROTOCOL, family).first()?;
-    let (source, rest) = first_host_address(&field_intervals(nodes, protocol.then, SOURCE, family))?;
+    let protocol = *field_intervals(nodes, family_bit.later_fields, PROTOCOL, family).first()?;
+    let (source, rest) = first_host_address(&field_intervals(nodes, protocol.later_fields, SOURCE, family))?;
     let (destination, rest) = first_host_address(&field_intervals(nodes, rest, DESTINATION, family))?;
     let destination_ports = *field_intervals(nodes, rest, DESTINATION_PORT, family).first()?;
 
     let has_ports = protocol.low == u128::from(TCP) || protocol.low == u128::from(UDP);
     let preferred_port = if has_ports { PREFERRED_SOURCE_PORT } else { 0 };
-    let source_port =
-        nearest_port(&field_intervals(nodes, destination_ports.then, SOURCE_PORT, family), preferred_port.into())?;
+    let source_port = nearest_port(
+        &field_intervals(nodes, destination_ports.later_fields, SOURCE_PORT, family),
+        preferred_port.into(),
+    )?;
     Some(Packet {
         protocol: narrow(protocol.low),
         source: family.address(source),
@@ -131,9 +133,9 @@ fn lowest_packet(diagram: &Diagram, set: DecisionNodeId) -> Option<Packet> {
 
 /// Returns the lowest address, or the next one if the lowest looks like the network address of a block of four or more.
 fn first_host_address(intervals: &[FieldInterval]) -> Option<(u128, DecisionNodeId)> {
-    let FieldInterval { low, high, then } = *intervals.first()?;
+    let FieldInterval { low, high, later_fields } = *intervals.first()?;
     let is_network_address = low.is_multiple_of(4) && high - low >= 3;
-    Some((if is_network_address { low + 1 } else { low }, then))
+    Some((if is_network_address { low + 1 } else { low }, later_fields))
 }
 
 fn nearest_port(intervals: &[FieldInterval], preferred_port: u128) -> Option<u128> {

@@ -186,8 +186,9 @@ pub fn decide_after_lookup(
     }
 
     // A new resource may not be visible yet, so an empty result is believed only after a timeout.
+    let unknown_outcome_timeout = limits.soak;
     let timeout = match cause {
-        LookupCause::Unknown => limits.soak,
+        LookupCause::Unknown => unknown_outcome_timeout,
         LookupCause::Exists => limits.invisible,
     };
     if waited < timeout {
@@ -197,6 +198,7 @@ pub fn decide_after_lookup(
     }
 
     match cause {
+        // The name is taken, yet the cluster has no such resource, so someone else owns it.
         LookupCause::Exists => LookupDecision::Foreign,
         LookupCause::Unknown if recreated < limits.recreations => LookupDecision::Create,
         LookupCause::Unknown => LookupDecision::Stop,

@@ -73,14 +73,14 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
             return Ok(machine.into_outcome());
         }
 
-        let wake = machine.wake().map(|at| at.saturating_sub(clock.now()));
-        let mut alarm = pin!(async {
-            match wake {
+        let time_to_next_poll = machine.wake().map(|at| at.saturating_sub(clock.now()));
+        let mut timer = pin!(async {
+            match time_to_next_poll {
                 Some(after) => clock.sleep(after).await,
                 None => std::future::pending().await,
             }
         });
-        let event = poll_fn(|context| {
+        let wakeup = poll_fn(|context| {
             if let Poll::Ready(Some((step, result))) = running.poll_next_unpin(context) {
                 return Poll::Ready(LoopEvent::Completed(step, result));
             }
@@ -88,11 +88,11 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
             if !cancelled && cancel.as_mut().poll(context).is_ready() {
                 return Poll::Ready(LoopEvent::Cancelled);
             }
-            alarm.as_mut().poll(context).map(|()| LoopEvent::Woke)
+            timer.as_mut().poll(context).map(|()| LoopEvent::Woke)
         })
         .await;
 
-        match event {
+        match wakeup {
             LoopEvent::Completed(step, result) => machine.finished(step, clock.now(), result),
             LoopEvent::Cancelled => {
                 cancelled = true;

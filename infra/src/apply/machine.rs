@@ -238,19 +238,22 @@ impl<'p> ApplyMachine<'p> {
     /// Returns the commands to run now. The result of each must be passed to [`ApplyMachine::finished`].
     pub fn poll(&mut self, now: Duration) -> Vec<StepCommand> {
         self.started_at.get_or_insert(now);
-        if self.deadline.is_some_and(|deadline| now >= deadline) && !self.stopping && !self.is_over() {
+        let is_past_deadline = self.deadline.is_some_and(|deadline| now >= deadline);
+        if is_past_deadline && !self.stopping && !self.is_over() {
             self.outcome.late = true;
             self.stop(now);
         }
+
         let mut commands = Vec::new();
         while self.in_flight < self.concurrency_limit {
-            let Some(step) = self.next_due_step(now) else { break };
+            let Some(step) = self.resume_or_start_step(now) else { break };
             let Some(progress) = self.active.get(&step) else { continue };
             let planned = &self.plan.steps[step];
             let operation = progress.operation(planned, self.nonce_of(planned.kind()), &self.ids);
             self.in_flight += 1;
             commands.push(StepCommand { step, operation, ids: Arc::clone(&self.ids) });
         }
+
         if self.is_over() {
             self.emit_summary(now);
         }
@@ -331,13 +334,14 @@ impl<'p> ApplyMachine<'p> {
             .copied()
             .collect();
         outcome.not_started = (0..self.plan.steps.len()).filter(|id| !started.contains(id)).collect();
+        // Steps that are still in progress are left to the next run.
         outcome.left.extend(self.active.keys());
         outcome.ids = Arc::unwrap_or_clone(self.ids);
         outcome
     }
 
-    /// Returns the next step that is due, preferring steps in progress to new ones.
-    fn next_due_step(&mut self, now: Duration) -> Option<StepId> {
+    /// Takes a step in progress whose timer has expired, or else starts a step whose dependencies are done.
+    fn resume_or_start_step(&mut self, now: Duration) -> Option<StepId> {
         if self.timers.first().is_some_and(|(at, _)| *at <= now) {
             return self.timers.pop_first().map(|(_, step)| step);
         }
@@ -359,6 +363,7 @@ impl<'p> ApplyMachine<'p> {
         Some(step)
     }
 
+    /// Halves the concurrency limit when the cloud throttles a call, and raises it by one after each success.
     fn adjust_concurrency(&mut self, result: &OperationResult) {
         match result.failure() {
             Some(failure) if failure.class == FailureClass::Throttled => {
@@ -439,10 +444,13 @@ impl<'p> ApplyMachine<'p> {
         self.events.push(ApplyEvent { at_ms: millis(now), subject: EventStep::of(self.plan, step), news });
     }
 
+    /// Emits the run's summary event, at most once.
     fn emit_summary(&mut self, now: Duration) {
-        if std::mem::replace(&mut self.summary_emitted, true) {
+        if self.summary_emitted {
             return;
         }
+        self.summary_emitted = true;
+
         let done = self.outcome.done.len();
         let failed = self.outcome.failed.len();
         let left = self.outcome.left.len();

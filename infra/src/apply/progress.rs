@@ -78,21 +78,21 @@ pub(super) struct StepProgress {
     pub(super) started: Duration,
     phase: StepPhase,
     /// The time at which the step's current phase began.
-    since: Duration,
+    phase_started: Duration,
     id: Option<String>,
     /// Failures in this phase by class, because each class has its own timeout.
-    tries: BTreeMap<FailureClass, FailureCount>,
+    failures_by_class: BTreeMap<FailureClass, FailureCount>,
     /// Number of times that the create call was repeated after a lookup.
-    recreated: u32,
+    repeated_creates: u32,
     /// Number of times that the resource failed and was replaced.
-    replaced: u32,
+    replacement_count: u32,
     /// Whether to recreate the resource after the current deletion.
     recreate_after_delete: bool,
     /// Ids of failed resources, which must not be adopted.
     failed_ids: BTreeSet<String>,
-    deleted: Option<DeletionTimes>,
+    deletion_times: Option<DeletionTimes>,
     holders: Vec<ResourceHolder>,
-    reported: Option<String>,
+    last_reported_wait: Option<String>,
     /// A persistent "not found" from configuring. The next poll shows whether the resource or a dependency is missing.
     configure_not_found: Option<CloudFailure>,
     /// Whether a deletion was denied before. The second denial is final.
@@ -110,16 +110,16 @@ impl StepProgress {
         Self {
             started: now,
             phase,
-            since: now,
+            phase_started: now,
             id,
-            tries: BTreeMap::new(),
-            recreated: 0,
-            replaced: 0,
+            failures_by_class: BTreeMap::new(),
+            repeated_creates: 0,
+            replacement_count: 0,
             recreate_after_delete: false,
             failed_ids: BTreeSet::new(),
-            deleted: None,
+            deletion_times: None,
             holders: Vec::new(),
-            reported: None,
+            last_reported_wait: None,
             configure_not_found: None,
             was_deletion_denied: false,
         }
@@ -137,7 +137,7 @@ impl StepProgress {
             // A create call is retried only if the previous one was refused or left no visible resource.
             StepPhase::Creating => true,
             // A deletion that was refused as "in use" has left the resource in place for the next run to find.
-            StepPhase::Deleting => self.tries.contains_key(&FailureClass::InUse),
+            StepPhase::Deleting => self.failures_by_class.contains_key(&FailureClass::InUse),
             StepPhase::Finding { .. } | StepPhase::Configuring | StepPhase::ListingHolders { .. } => false,
         }
     }
@@ -146,11 +146,12 @@ impl StepProgress {
     pub(super) fn operation(&self, step: &PlanStep, nonce: &str, ids: &ResourceIds) -> CloudOperation {
         let id = self.id().to_owned();
         match self.phase {
-            StepPhase::Creating => CloudOperation::Create {
-                token: desired_resource(step)
-                    .map(|desired| client_token(nonce, desired, ids, self.replaced))
-                    .unwrap_or_default(),
-            },
+            StepPhase::Creating => {
+                // Only a delete step lacks a desired resource, and it never enters this phase.
+                let token =
+                    desired_resource(step).map(|desired| client_token(nonce, desired, ids, self.replacement_count));
+                CloudOperation::Create { token: token.unwrap_or_default() }
+            }
             StepPhase::Finding { .. } => CloudOperation::Find,
             StepPhase::Configuring => CloudOperation::Configure { id, fresh: self.needs_full_configuration(step) },
             StepPhase::AwaitingReady | StepPhase::AwaitingDeletion => CloudOperation::Poll { id },
@@ -161,7 +162,7 @@ impl StepProgress {
 
     /// Returns whether to apply all settings rather than only the planned changes.
     fn needs_full_configuration(&self, step: &PlanStep) -> bool {
-        !matches!(step.action, StepAction::Update { .. }) || self.replaced > 0
+        !matches!(step.action, StepAction::Update { .. }) || self.replacement_count > 0
     }
 
     /// Handles the result of the last operation.
@@ -185,6 +186,8 @@ impl StepProgress {
             OperationResult::Configured(Err(failure)) => {
                 self.on_failure(context, OperationKind::Configure, failure, events)
             }
+            // The cloud has terminated the resource on its own. That is a problem unless the step is deleting it
+            // anyway.
             OperationResult::Seen(Err(failure))
                 if failure.is_termination() && !matches!(self.phase, StepPhase::AwaitingDeletion) =>
             {
@@ -203,8 +206,8 @@ impl StepProgress {
 
     fn enter(&mut self, phase: StepPhase, at: Duration) -> StepTransition {
         self.phase = phase;
-        self.since = at;
-        self.tries.clear();
+        self.phase_started = at;
+        self.failures_by_class.clear();
         StepTransition::At(at)
     }
 
@@ -228,8 +231,8 @@ impl StepProgress {
     }
 
     fn poll_whether_gone(&mut self, context: &StepContext<'_>) -> StepTransition {
-        let first = self.deleted.map_or(context.now, |deleted| deleted.first);
-        self.deleted = Some(DeletionTimes { first, last: context.now });
+        let first = self.deletion_times.map_or(context.now, |deleted| deleted.first);
+        self.deletion_times = Some(DeletionTimes { first, last: context.now });
         self.enter(StepPhase::AwaitingDeletion, context.now)
     }
 
@@ -239,10 +242,10 @@ impl StepProgress {
             return StepTransition::Done;
         }
         self.recreate_after_delete = false;
-        self.deleted = None;
+        self.deletion_times = None;
 
         // Each replacement waits longer, because the usual cause is a dependency that has not propagated yet.
-        let backoff = context.limits.before_replacement * self.replaced;
+        let backoff = context.limits.before_replacement * self.replacement_count;
         self.enter(StepPhase::Creating, context.now + backoff)
     }
 
@@ -254,10 +257,11 @@ impl StepProgress {
         failure: CloudFailure,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        let tries = self.tries.entry(failure.class).or_insert(FailureCount { count: 0, since: context.now });
-        tries.count = tries.count.saturating_add(1);
-        let attempt = tries.count;
-        let waited = context.now.saturating_sub(tries.since);
+        let failures =
+            self.failures_by_class.entry(failure.class).or_insert(FailureCount { count: 0, since: context.now });
+        failures.count = failures.count.saturating_add(1);
+        let attempt = failures.count;
+        let waited = context.now.saturating_sub(failures.since);
         let history = RetryHistory { attempt, waited, jitter: context.jitter };
 
         let limits = context.limits.for_kind(context.step.kind());
@@ -310,8 +314,8 @@ impl StepProgress {
         }
 
         let inconclusive_failures = [FailureClass::Transient, FailureClass::Unknown, FailureClass::Gone];
-        let may_be_deleted =
-            self.deleted.is_some() || inconclusive_failures.iter().any(|class| self.tries.contains_key(class));
+        let may_be_deleted = self.deletion_times.is_some()
+            || inconclusive_failures.iter().any(|class| self.failures_by_class.contains_key(class));
         let is_first_denied_deletion = operation == OperationKind::Delete && !self.was_deletion_denied;
         if is_first_denied_deletion && may_be_deleted {
             return Some(DenialCause::RepeatedDeletion);
@@ -333,10 +337,14 @@ impl StepProgress {
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
         let cause = if failure.class == FailureClass::Exists { LookupCause::Exists } else { LookupCause::Unknown };
-        events.push(ApplyEventKind::Retrying { failure: failure.clone(), after_ms: 0, attempt: self.recreated + 1 });
+        events.push(ApplyEventKind::Retrying {
+            failure: failure.clone(),
+            after_ms: 0,
+            attempt: self.repeated_creates + 1,
+        });
 
-        // Repeating a call with an unknown outcome could create a duplicate. Only the test that shows this skips the
-        // lookup.
+        // Repeating a call with an unknown outcome could create a duplicate. The safeguard is disabled only in the test
+        // that demonstrates this.
         if cause == LookupCause::Unknown && context.limits.is_disabled(ApplySafeguard::FindAfterUnknown) {
             return self.enter(StepPhase::Creating, context.now);
         }
@@ -351,11 +359,11 @@ impl StepProgress {
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
         // A failed resource can survive its deletion if it was not yet visible to the delete call. Delete it again.
-        let may_delete_again = self.is_lookup_after_conflict() && self.recreated < context.limits.recreations;
+        let may_delete_again = self.is_lookup_after_conflict() && self.repeated_creates < context.limits.recreations;
         if may_delete_again && let Some(id) = ids.iter().find(|id| self.failed_ids.contains(*id)) {
             self.id = Some(id.clone());
             self.recreate_after_delete = true;
-            self.recreated += 1;
+            self.repeated_creates += 1;
             return self.enter(StepPhase::Deleting, context.now);
         }
 
@@ -365,31 +373,32 @@ impl StepProgress {
             let kind = context.step.kind();
             ids.retain(|id| !context.planned_deletions.contains(&(kind, id.clone())) && !self.failed_ids.contains(id));
         }
-        ids.sort_unstable();
 
-        self.tries.clear();
-        let waited = context.now.saturating_sub(self.since);
+        self.failures_by_class.clear();
+        let waited = context.now.saturating_sub(self.phase_started);
         // Only the `Finding` phase requests a lookup, so a result in any other phase is ignored.
         let StepPhase::Finding { cause, failure, polled } = &mut self.phase else {
             return StepTransition::At(context.now);
         };
 
         *polled += 1;
-        match decision::decide_after_lookup(*cause, ids.len(), *polled, waited, self.recreated, context.limits) {
+        match decision::decide_after_lookup(*cause, ids.len(), *polled, waited, self.repeated_creates, context.limits) {
             LookupDecision::Adopt => {
+                // Adopting the lowest id makes the choice independent of the order of the listing.
+                ids.sort_unstable();
                 let id = ids.swap_remove(0);
                 events.push(ApplyEventKind::Adopted { id: id.clone() });
                 self.on_created(context, id)
             }
             LookupDecision::Again { after } => StepTransition::At(context.now + after),
             LookupDecision::Create => {
-                self.recreated += 1;
+                self.repeated_creates += 1;
                 self.enter(StepPhase::Creating, context.now)
             }
             LookupDecision::Foreign => StepTransition::Failed(StepFailureReason::Foreign { failure: failure.clone() }),
             LookupDecision::Stop => StepTransition::Failed(StepFailureReason::GaveUp {
                 failure: failure.clone(),
-                attempts: self.recreated + 1,
+                attempts: self.repeated_creates + 1,
                 waited_seconds: context.now.saturating_sub(self.started).as_secs(),
             }),
         }
@@ -400,37 +409,39 @@ impl StepProgress {
         matches!(self.phase, StepPhase::Finding { cause: LookupCause::Exists, .. })
     }
 
+    /// Handles the status that a successful poll returned. The success resets the retry limits.
     fn on_status(
         &mut self,
         context: &StepContext<'_>,
-        condition: ResourceStatus,
+        status: ResourceStatus,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        self.tries.clear();
+        self.failures_by_class.clear();
         match self.phase {
-            StepPhase::AwaitingDeletion => self.check_deletion(context, &condition, events),
-            _ => self.check_readiness(context, condition, events),
+            StepPhase::AwaitingDeletion => self.check_deletion(context, &status, events),
+            _ => self.check_readiness(context, status, events),
         }
     }
 
+    /// Finishes the step if its resource is ready. Otherwise it keeps waiting, replaces the resource, or fails.
     fn check_readiness(
         &mut self,
         context: &StepContext<'_>,
-        condition: ResourceStatus,
+        status: ResourceStatus,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        let waited = context.now.saturating_sub(self.since);
+        let waited = context.now.saturating_sub(self.phase_started);
         let kind = context.step.kind();
 
         // Configuring kept failing with "not found". If the resource itself exists, a dependency is missing.
         if let Some(failure) = self.configure_not_found.take() {
-            return match condition {
+            return match status {
                 ResourceStatus::Gone => self.on_vanished(context, events),
                 _ => StepTransition::Failed(StepFailureReason::Vanished { what: failure.to_string() }),
             };
         }
 
-        match decision::decide_readiness(kind, condition, waited, context.limits) {
+        match decision::decide_readiness(kind, status, waited, context.limits) {
             ReadyDecision::Done => StepTransition::Done,
             ReadyDecision::Again { after, what } => self.wait(context, after, what, events),
             ReadyDecision::Broken { reason } => self.replace(context, reason, events),
@@ -441,13 +452,13 @@ impl StepProgress {
                 });
                 self.mark_for_replacement();
                 // The deletion is already under way, so the step only waits for it.
-                self.deleted = Some(DeletionTimes { first: context.now, last: context.now });
+                self.deletion_times = Some(DeletionTimes { first: context.now, last: context.now });
                 self.enter(StepPhase::AwaitingDeletion, context.now)
             }
-            ReadyDecision::Vanished => self.on_vanished(context, events),
             ReadyDecision::Leaving { state } => StepTransition::Failed(StepFailureReason::Vanished {
                 what: format!("{} is being deleted ({state})", self.id()),
             }),
+            ReadyDecision::Vanished => self.on_vanished(context, events),
             ReadyDecision::TimedOut { what } => {
                 StepTransition::Failed(StepFailureReason::TimedOut { what, waited_seconds: waited.as_secs() })
             }
@@ -483,12 +494,14 @@ impl StepProgress {
 
     /// Whether the step may recreate its resource. Only the planner may replace one that predates this run.
     fn may_replace(&self, context: &StepContext<'_>) -> bool {
-        self.replaced < context.limits.replacements && !matches!(context.step.action, StepAction::Update { .. })
+        self.replacement_count < context.limits.replacements
+            && !matches!(context.step.action, StepAction::Update { .. })
     }
 
+    /// Starts deleting a broken resource in order to recreate it, or fails the step if it may not be replaced.
     fn replace(&mut self, context: &StepContext<'_>, why: String, events: &mut Vec<ApplyEventKind>) -> StepTransition {
         if !self.may_replace(context) {
-            return StepTransition::Failed(StepFailureReason::Broken { why, times: self.replaced + 1 });
+            return StepTransition::Failed(StepFailureReason::Broken { why, times: self.replacement_count + 1 });
         }
         events.push(ApplyEventKind::Replacing { why, id: self.id().to_owned() });
         self.mark_for_replacement();
@@ -496,22 +509,25 @@ impl StepProgress {
     }
 
     fn mark_for_replacement(&mut self) {
-        self.replaced += 1;
+        self.replacement_count += 1;
         self.recreate_after_delete = true;
-        self.deleted = None;
+        self.deletion_times = None;
         self.failed_ids.extend(self.id.clone());
     }
 
+    /// Handles the status of a resource that should disappear: moves on, waits, deletes it again, or times out.
     fn check_deletion(
         &mut self,
         context: &StepContext<'_>,
-        condition: &ResourceStatus,
+        status: &ResourceStatus,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        let deleted = self.deleted.unwrap_or(DeletionTimes { first: self.since, last: self.since });
+        // If the cloud has accepted no delete call, the wait counts from the start of this phase.
+        let deleted =
+            self.deletion_times.unwrap_or(DeletionTimes { first: self.phase_started, last: self.phase_started });
         let waited = context.now.saturating_sub(deleted.first);
         let since_last_delete = context.now.saturating_sub(deleted.last);
-        match decision::decide_deletion(context.step.kind(), condition, waited, since_last_delete, context.limits) {
+        match decision::decide_deletion(context.step.kind(), status, waited, since_last_delete, context.limits) {
             DeleteDecision::Done => self.on_deleted(context),
             DeleteDecision::Again { after, what } => self.wait(context, after, what, events),
             DeleteDecision::Delete => self.enter(StepPhase::Deleting, context.now),
@@ -531,7 +547,7 @@ impl StepProgress {
         let StepPhase::ListingHolders { retry_at } = self.phase else { return StepTransition::At(context.now) };
         // Calling `enter` would clear the record of refusals, and so restart their timeout.
         self.phase = StepPhase::Deleting;
-        let refusals = self.tries.get(&FailureClass::InUse);
+        let refusals = self.failures_by_class.get(&FailureClass::InUse);
         let blocked_since = refusals.map_or(context.now, |refusals| refusals.since);
         let is_first_refusal = refusals.is_some_and(|refusals| refusals.count == 1);
 
@@ -548,27 +564,27 @@ impl StepProgress {
         StepTransition::At(retry_at.max(context.now))
     }
 
+    /// Schedules the next poll after `delay`. It reports `what` the step waits for only when that changes.
     fn wait(
         &mut self,
         context: &StepContext<'_>,
-        after: Duration,
+        delay: Duration,
         what: String,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        if self.reported.as_ref() != Some(&what) {
+        if self.last_reported_wait.as_ref() != Some(&what) {
             events.push(ApplyEventKind::Waiting {
                 id: self.id().to_owned(),
                 what: what.clone(),
-                since_ms: millis(self.since),
+                since_ms: millis(self.phase_started),
             });
-            self.reported = Some(what);
+            self.last_reported_wait = Some(what);
         }
-        StepTransition::At(context.now + after)
+        StepTransition::At(context.now + delay)
     }
 }
 
-/// Whether a step may change the rules of a group that gets the cluster's tag in the same plan: the VPC's default
-/// group, or one that has lost its tags.
+/// Returns whether a step changes a security group that may get the cluster's tag only during this plan.
 fn depends_on_late_tag(plan: &Plan, step: &PlanStep) -> bool {
     let restores_tag = |other: &PlanStep| match &other.action {
         StepAction::Update { changes, .. } if other.kind() == Kind::SecurityGroup => {
@@ -577,7 +593,9 @@ fn depends_on_late_tag(plan: &Plan, step: &PlanStep) -> bool {
         _ => false,
     };
     match desired_resource(step).map(|resource| &resource.spec) {
+        // AWS creates a VPC's default group without tags.
         Some(Spec::SecurityGroup(group)) => group.default,
+        // A rule may belong to a group whose lost tag another step restores.
         _ => step.kind() == Kind::SecurityGroupRule && plan.steps.iter().any(restores_tag),
     }
 }

@@ -25,7 +25,9 @@ pub(super) fn client_token(nonce: &str, resource: &DesiredResource, ids: &Resour
         let id = reference.key().and_then(|key| ids.get(key));
         let _ = writeln!(text, "{reference}={}", id.map_or("", String::as_str));
     }
-    hex::encode(&Sha256::digest(text.as_bytes())[..16])
+
+    let token_bytes: usize = 16;
+    hex::encode(&Sha256::digest(text.as_bytes())[..token_bytes])
 }
 
 #[cfg(test)]

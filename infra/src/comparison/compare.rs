@@ -42,8 +42,9 @@ pub(super) fn diff_graphs(
         differences.extend(mismatches);
     }
 
-    differences
-        .extend(unmatched.into_values().flatten().map(|node| resource_difference(DifferenceKind::OnlySecond, node)));
+    for node in unmatched.into_values().flatten() {
+        differences.push(resource_difference(DifferenceKind::OnlySecond, node));
+    }
     differences.sort_by(|left, right| sort_key(left).cmp(&sort_key(right)));
 
     EngineComparison {
@@ -131,6 +132,8 @@ fn diff_resources(
         .collect()
 }
 
+/// Compares the fields of two resources of one kind, which list them in the same order. Images are compared only if
+/// both sides have one.
 fn diff_fields(node: &ResourceNode, counterpart: &ResourceNode) -> Vec<FieldMismatch> {
     let differing =
         node.fields.iter().zip(&counterpart.fields).filter(|(expected, seen)| expected.value.differs(&seen.value));
@@ -218,12 +221,12 @@ pub(super) fn add_unmodelled_resources(comparison: &mut EngineComparison, detail
 /// Records each value that the plan does not know, as not compared if it is in `NOT_COMPARED` and as undetermined
 /// otherwise. Drops the differences that an undetermined value could explain, such as a missing resource.
 pub(super) fn record_unknown_values(comparison: &mut EngineComparison, details: &TerraformDetails) {
-    for UnknownAttribute { kind, what } in &details.unknown {
+    for UnknownAttribute { kind, what: attribute_path } in &details.unknown {
         let exemption = NOT_COMPARED
             .iter()
-            .find(|(resource_type, attribute, _)| is_attribute_of_type(what, resource_type, attribute));
+            .find(|(resource_type, attribute, _)| is_attribute_of_type(attribute_path, resource_type, attribute));
         if let Some((_, _, why)) = exemption {
-            comparison.not_compared.push(UncomparedValue { what: what.clone(), why: (*why).to_owned() });
+            comparison.not_compared.push(UncomparedValue { what: attribute_path.clone(), why: (*why).to_owned() });
             continue;
         }
 
@@ -231,13 +234,13 @@ pub(super) fn record_unknown_values(comparison: &mut EngineComparison, details: 
         let may_stem_from_unknown = |difference: &EngineDifference| match difference.way {
             DifferenceKind::OnlyFirst | DifferenceKind::OnlySecond => difference.kind == kind,
             DifferenceKind::Differs => {
-                difference.by_reference && is_attribute_at_address(what, difference.address.as_deref())
+                difference.by_reference && is_attribute_at_address(attribute_path, difference.address.as_deref())
             }
         };
         comparison.differences.retain(|difference| !may_stem_from_unknown(difference));
         comparison
             .undetermined
-            .push(UncomparedValue { what: what.clone(), why: "known only after the apply".to_owned() });
+            .push(UncomparedValue { what: attribute_path.clone(), why: "known only after the apply".to_owned() });
     }
 }
 

@@ -118,6 +118,7 @@ impl<'a> KeyMatcher<'a> {
             IdentifiedBy::Content => [Self::by_content, Self::by_role, Self::by_name],
             IdentifiedBy::Tag | IdentifiedBy::Name => [Self::by_role, Self::by_name, Self::by_default],
         };
+        // A key matches if the other side has it, and no resource of this side has taken it yet.
         for strategy in strategies {
             for index in &indexes {
                 if self.keys[*index].is_none()
@@ -184,7 +185,8 @@ impl<'a> KeyMatcher<'a> {
         let found = self.found[index];
         let key = self.keys[index].clone().unwrap_or_else(|| ResourceKey::new(found.kind(), found.id.clone()));
 
-        // A VPC's default security group is always named `default`.
+        // A security group has an AWS name (`own_name`) besides its `Name` tag. That of a default group is fixed, so it
+        // is not compared.
         let own_name = match &found.spec {
             Spec::SecurityGroup(group) if !group.default => location.and_then(|location| location.own_name.clone()),
             _ => None,

@@ -143,8 +143,8 @@ impl EngineComparison {
     }
 }
 
-/// Returns the desired resources for the inputs that Terraform had: the account and binary digest found in the file.
-/// `account` is the locally known account, used as a fallback.
+/// Returns the desired resources for the account and the digests that Terraform used. The account comes from
+/// cluster.yaml, or else from `reading`, or else from the locally known `account`.
 #[must_use]
 pub fn desired_resources_for_reading(
     network: &Network,
@@ -208,8 +208,8 @@ pub fn compare(
     compare::add_unmodelled_resources(&mut comparison, details);
     compare::record_unknown_values(&mut comparison, details);
 
-    // `unseen` lists the kinds that could not be read. Each unknown value of a plan appears there too, and must not be
-    // reported twice.
+    // The kinds that could not be read (`unseen`) are undetermined too. In a plan with unknown values, `unseen` repeats
+    // those values, which were recorded above.
     if details.unknown.is_empty() {
         for unseen in &snapshot.observed.unseen {
             comparison.undetermined.push(UncomparedValue { what: unseen.action.clone(), why: unseen.reason.clone() });

@@ -111,25 +111,26 @@ fn first_release(spec: &Spec) -> Option<AlarmRelease> {
 /// Returns the role and specification of each alarm that one definition stands for.
 fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, template: &Alarm) -> Vec<(String, Alarm)> {
     let network = list.network;
-    let watching = |namespace: &str, kind, reference| Alarm {
+    let on_aws_metric = |namespace: &str, kind, reference| Alarm {
         namespace: namespace.to_owned(),
         watched: Some((kind, reference)),
         ..template.clone()
     };
-    let single = |alarm: Option<Alarm>| alarm.map(|alarm| (name.to_owned(), alarm)).into_iter().collect();
+    let at_most_one = |alarm: Option<Alarm>| alarm.map(|alarm| (name.to_owned(), alarm)).into_iter().collect();
     let per_node = |alarm: &dyn Fn(&str) -> Alarm| {
         network.nodes().iter().map(|node| (format!("{}-{name}", node.name), alarm(node.name.as_str()))).collect()
     };
 
+    // The listener refers to the load balancer and the certificate. A cluster without one gets neither alarm.
     let listener =
         list.specs().find_map(|spec| if let Spec::Listener(listener) = spec { Some(listener) } else { None });
     match scope {
-        AlarmScope::Cluster => single(Some(template.clone())),
-        AlarmScope::Backup => single(network.has_backups().then(|| template.clone())),
-        AlarmScope::Prometheus => single(network.has_prometheus().then(|| template.clone())),
+        AlarmScope::Cluster => at_most_one(Some(template.clone())),
+        AlarmScope::Backup => at_most_one(network.has_backups().then(|| template.clone())),
+        AlarmScope::Prometheus => at_most_one(network.has_prometheus().then(|| template.clone())),
         AlarmScope::Node => per_node(&|node| Alarm { dimensions: [format!("Node={node}")].into(), ..template.clone() }),
         AlarmScope::Instance => per_node(&|node| {
-            let mut alarm = watching("AWS/EC2", Kind::Instance, ResourceKey::new(Kind::Instance, node).into());
+            let mut alarm = on_aws_metric("AWS/EC2", Kind::Instance, ResourceKey::new(Kind::Instance, node).into());
             // An instance alarm is named after the EC2 action that it triggers. Not every type supports `recover`.
             let supports_action = name != "recover" || is_recoverable(&network.draft().instance_type);
             if supports_action {
@@ -137,11 +138,11 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
             }
             alarm
         }),
-        AlarmScope::LoadBalancer => single(
-            listener.map(|https| watching("AWS/ApplicationELB", Kind::LoadBalancer, https.load_balancer.clone())),
+        AlarmScope::LoadBalancer => at_most_one(
+            listener.map(|https| on_aws_metric("AWS/ApplicationELB", Kind::LoadBalancer, https.load_balancer.clone())),
         ),
-        AlarmScope::Certificate => single(
-            listener.map(|https| watching("AWS/CertificateManager", Kind::Certificate, https.certificate.clone())),
+        AlarmScope::Certificate => at_most_one(
+            listener.map(|https| on_aws_metric("AWS/CertificateManager", Kind::Certificate, https.certificate.clone())),
         ),
     }
 }

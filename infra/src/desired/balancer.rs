@@ -103,6 +103,7 @@ fn add_load_balancer(list: &mut ResourceList<'_>) {
         alias: network.alias(),
     };
     let key = list.add("main", network.name("alb"), Spec::LoadBalancer(balancer), needs);
+    // Route 53 records cannot be tagged, so kvctl finds the DNS record through this tag.
     if let Some(alias) = network.alias() {
         list.tag(&key, ALIAS_TAG, &alias.to_string());
     }

@@ -42,6 +42,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
 
     let mut services = SERVICES.to_vec();
     if network.has_alerts() {
+        // This is CloudWatch, to which the nodes publish their metrics.
         services.push("monitoring");
     }
     if network.draft().session_kms_key.is_some() {

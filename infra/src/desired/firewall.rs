@@ -142,6 +142,7 @@ fn private_entries(list: &ResourceList<'_>) -> Vec<AllowEntry> {
     use Direction::{In, Out};
     let ports = list.network.ports();
     let vpc = list.network.vpc().to_string();
+    // The second argument is the entry number, which sets the order in which AWS evaluates the entries.
     let mut entries = vec![
         AllowEntry::new(In, 200, TCP, single_port_range(ports.api), &vpc),
         AllowEntry::new(In, 210, TCP, single_port_range(ports.peer), &vpc),
@@ -205,7 +206,7 @@ fn path_mtu_entries(list: &ResourceList<'_>, side: AclSide) -> Vec<AllowEntry> {
 /// Returns the entries that the extra rules need in one ACL.
 fn extra_rule_entries(list: &ResourceList<'_>, side: AclSide) -> Vec<AllowEntry> {
     let entries = list.network.extra_entries().into_iter().filter(|entry| entry.side == side);
-    let entry = |entry: ExtraAclEntry| {
+    let to_allow_entry = |entry: ExtraAclEntry| {
         let protocol = match entry.protocol {
             AclProtocol::Tcp => TCP,
             AclProtocol::Udp => UDP,
@@ -213,5 +214,5 @@ fn extra_rule_entries(list: &ResourceList<'_>, side: AclSide) -> Vec<AllowEntry>
         };
         AllowEntry::new(entry.direction, entry.number, protocol, entry.ports, &entry.cidr.to_string())
     };
-    entries.map(entry).collect()
+    entries.map(to_allow_entry).collect()
 }

@@ -26,6 +26,8 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     }
 }
 
+/// Returns what every instance needs in order to boot: the files that it downloads, and the endpoints and rules for its
+/// traffic.
 fn shared_dependencies(list: &ResourceList<'_>) -> Vec<ResourceKey> {
     let mut needs = list.keys(Kind::Object);
     needs.extend(list.keys(Kind::GatewayEndpoint));
@@ -41,7 +43,7 @@ fn security_groups() -> [ResourceKey; 2] {
     [ClusterGroup::Nodes, ClusterGroup::Monitoring].map(|group| ResourceKey::new(Kind::SecurityGroup, group.role()))
 }
 
-fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared: &[ResourceKey]) {
+fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared_needs: &[ResourceKey]) {
     let network = list.network;
     let name = node.name.as_str();
     let volume = Spec::Volume(Volume {
@@ -53,7 +55,9 @@ fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared:
     });
     let volume = list.add(name, network.name(&format!("vol-{name}")), volume, Vec::new());
 
-    let mut needs = shared.to_vec();
+    // At boot, the instance needs its secrets and a path to the internet, through its own subnet and that of its NAT
+    // gateway.
+    let mut needs = shared_needs.to_vec();
     needs.extend(routing::egress_dependencies(zone, network.gateway_zone(zone)));
     let subnets = [zone.private_role(), network.gateway_zone(zone).public_role()];
     needs.extend(subnets.map(|subnet| ResourceKey::new(Kind::NetworkAclAssociation, subnet)));

@@ -22,7 +22,9 @@ impl<'a> ResourceList<'a> {
 
     /// Returns the resources, without dependencies on gateways, routes and ACLs that this network lacks.
     pub(super) fn resources(mut self) -> Vec<DesiredResource> {
-        if self.network.vpc_id().is_some() || self.network.is_offline() {
+        let is_existing_vpc = self.network.vpc_id().is_some();
+        let lacks_nat_gateways = self.network.is_offline();
+        if is_existing_vpc || lacks_nat_gateways {
             let keys: BTreeSet<ResourceKey> = self.resources.iter().map(|resource| resource.key.clone()).collect();
             for resource in &mut self.resources {
                 resource.needs.retain(|need| keys.contains(need));
@@ -81,9 +83,10 @@ impl<'a> ResourceList<'a> {
         }
     }
 
+    /// Returns the user's tags together with the built-in ones.
     fn tags(&self, role: &str, name: &str) -> Tags {
         let draft = self.network.draft();
-        let tags = [
+        let built_in = [
             ("Environment", draft.environment.as_str()),
             ("Project", &draft.project),
             (MANAGED_BY, "kvctl"),
@@ -92,8 +95,8 @@ impl<'a> ResourceList<'a> {
             (CLUSTER_TAG, self.network.cluster()),
             (ROLE_TAG, role),
         ];
-        let tags = tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        draft.tags.clone().into_iter().chain(tags).collect()
+        let built_in = built_in.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        draft.tags.clone().into_iter().chain(built_in).collect()
     }
 
     /// Returns the keys of the resources of `kind` added so far.

@@ -66,7 +66,10 @@ pub(super) fn read_artifacts_policy(network: &Network, inputs: &DesiredInputs) -
 /// keeps what they overwrite.
 pub(super) fn write_backups_policy(network: &Network, inputs: &DesiredInputs) -> String {
     let bucket = format!("arn:{}:s3:::{}", network.partition(), network.backup_bucket(&inputs.account));
-    let allow = |actions: [&str; 2], path: &str| json!({ "Effect": "Allow", "Action": actions, "Resource": [format!("{bucket}{path}")] });
+    let allow = |actions: [&str; 2], path: &str| {
+        let resource = format!("{bucket}{path}");
+        json!({ "Effect": "Allow", "Action": actions, "Resource": [resource] })
+    };
     document(&[
         allow(["s3:ListBucket", "s3:ListBucketMultipartUploads"], ""),
         allow(["s3:AbortMultipartUpload", "s3:PutObject"], "/*"),
@@ -123,10 +126,8 @@ pub(super) fn read_secrets_policy(network: &Network, inputs: &DesiredInputs) -> 
     ])
 }
 
-/// Nodes may read a volume's history and mark the cluster's volumes as formatted. They cannot mark one as unformatted.
-///
-/// `DescribeVolumes` cannot be limited to resources. The `Null` condition forbids a `DeleteTags` call without keys,
-/// which would delete every tag.
+/// Allows nodes to describe volumes, and to delete the tag that marks one of the cluster's volumes as unformatted. They
+/// cannot set that tag. `DescribeVolumes` cannot be limited to resources.
 pub(super) fn volume_formatting_policy(network: &Network, inputs: &DesiredInputs) -> String {
     document(&[
         json!({ "Effect": "Allow", "Action": ["ec2:DescribeVolumes"], "Resource": ["*"] }),

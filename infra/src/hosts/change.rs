@@ -48,12 +48,15 @@ impl Hosts {
         let mut combined = self.draft.clone();
         let mut setup = self.setup.clone();
         for host in others {
-            let ssh_jump = known.jump(host).map(|jump| jump.to_string());
-            // `NO_JUMP` keeps a host that was reached directly from getting the new file's jump host.
-            let ssh_jump = ssh_jump.or_else(|| setup.jump.as_ref().map(|_| NO_JUMP.to_owned()));
-            // Without a setting of its own, a leaving host would get the new file's directory.
-            let data_dir =
-                known.data_dir(host).or_else(|| setup.data_dir.as_ref().map(|_| DEFAULT_DATA_DIR.to_owned()));
+            // A host that used the defaults must now state them, or it would inherit the new cluster-wide settings.
+            let mut ssh_jump = known.jump(host).map(|jump| jump.to_string());
+            if ssh_jump.is_none() && setup.jump.is_some() {
+                ssh_jump = Some(NO_JUMP.to_owned());
+            }
+            let mut data_dir = known.data_dir(host);
+            if data_dir.is_none() && setup.data_dir.is_some() {
+                data_dir = Some(DEFAULT_DATA_DIR.to_owned());
+            }
             let overrides =
                 HostOverrides { ssh_jump, own_volume: known.own_volume(host), data_dir, ..known.setup_of(host) };
             if overrides != HostOverrides::default() {

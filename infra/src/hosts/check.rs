@@ -90,8 +90,12 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
                 "for example 10.0.0.11",
             ));
         }
-        if let Some((other, _)) = parsed.iter().find(|(_, other)| *other == address) {
-            problems.push(validation_error(&path, format!("{address} is {other} too"), "each machine runs one node"));
+        if let Some((earlier_path, _)) = parsed.iter().find(|(_, other)| *other == address) {
+            problems.push(validation_error(
+                &path,
+                format!("{address} is {earlier_path} too"),
+                "each machine runs one node",
+            ));
         }
         parsed.push((path, address));
     }
@@ -117,26 +121,29 @@ fn check_names(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<No
         for (position, host) in zone.hosts.iter().enumerate() {
             let path = format!("zones[{index}].hosts[{position}].name");
             let name = host.name.clone().unwrap_or_else(|| layout::node_name(&zone.name, position + 1));
-            match name.parse::<NodeName>() {
-                Ok(name) => {
-                    // A clash of two generated names comes from a repeated zone name, which is reported separately.
-                    let involves_explicit_name = host.name.is_some() || explicit_names.contains(&name);
-                    if names.contains(&name) && involves_explicit_name {
-                        problems.push(validation_error(
-                            path,
-                            format!("node {name} is named twice"),
-                            "give it a name of its own",
-                        ));
-                    }
-                    if host.name.is_some() {
-                        explicit_names.push(name.clone());
-                    }
-                    names.push(name);
-                }
+            let name = match name.parse::<NodeName>() {
+                Ok(name) => name,
                 // An invalid generated name comes from an invalid zone name, which is reported separately.
-                Err(error) if host.name.is_some() => problems.push(layout::invalid_name_error(&path, &error)),
-                Err(_) => {}
+                Err(_) if host.name.is_none() => continue,
+                Err(error) => {
+                    problems.push(layout::invalid_name_error(&path, &error));
+                    continue;
+                }
+            };
+
+            // A clash of two generated names comes from a repeated zone name, which is reported separately.
+            let involves_explicit_name = host.name.is_some() || explicit_names.contains(&name);
+            if names.contains(&name) && involves_explicit_name {
+                problems.push(validation_error(
+                    path,
+                    format!("node {name} is named twice"),
+                    "give it a name of its own",
+                ));
             }
+            if host.name.is_some() {
+                explicit_names.push(name.clone());
+            }
+            names.push(name);
         }
     }
     names

@@ -86,13 +86,20 @@ pub struct JumpHost {
 impl JumpHost {
     /// Parses `[user@]host[:port]`. No part can be mistaken for an option of ssh or for shell syntax.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (user, rest) = text.split_once('@').map_or((None, text), |(user, rest)| (Some(user), rest));
+        let (user, rest) = match text.split_once('@') {
+            Some((user, rest)) => (Some(user), rest),
+            None => (None, text),
+        };
         let (host, port) = match rest.strip_prefix('[') {
+            // An IPv6 address is in brackets, because it contains colons.
             Some(bracketed) => match bracketed.split_once(']')? {
                 (host, "") => (host, None),
                 (host, port) => (host, Some(port.strip_prefix(':')?)),
             },
-            None => rest.split_once(':').map_or((rest, None), |(host, port)| (host, Some(port))),
+            None => match rest.split_once(':') {
+                Some((host, port)) => (host, Some(port)),
+                None => (rest, None),
+            },
         };
         let port = port.map(str::parse::<u16>).transpose().ok()?;
         let is_valid = is_safe_ssh_argument(host) && user.is_none_or(is_safe_ssh_argument) && port != Some(0);
@@ -144,15 +151,16 @@ impl HostsOptions {
     }
 }
 
-/// The path goes into an inventory, a systemd unit and shell commands, each with special characters of its own.
-fn check_data_dir(path: &str, text: Option<&str>, problems: &mut Vec<ValidationError>) {
+/// Checks that the setting at `key` is an absolute path of plain names. It goes into an inventory, a systemd unit and
+/// shell commands, each with special characters of its own.
+fn check_data_dir(key: &str, text: Option<&str>, problems: &mut Vec<ValidationError>) {
     let Some(text) = text else { return };
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     let is_name = |part: &str| !["", ".", ".."].contains(&part) && part.chars().all(is_plain);
-    let parts = text.strip_prefix('/').map(|rest| rest.strip_suffix('/').unwrap_or(rest));
-    if !parts.is_some_and(|parts| parts.split('/').all(is_name)) {
+    let without_outer_slashes = text.strip_prefix('/').map(|rest| rest.strip_suffix('/').unwrap_or(rest));
+    if !without_outer_slashes.is_some_and(|path| path.split('/').all(is_name)) {
         let reason = format!("{text:?} is not an absolute path of letters, digits and ._-");
-        problems.push(validation_error(path, reason, "for example /srv/kvnode"));
+        problems.push(validation_error(key, reason, "for example /srv/kvnode"));
     }
 }
 

@@ -140,6 +140,8 @@ pub(super) fn entries(vpc: Ipv4Net, rules: &[TrafficRule]) -> Vec<ExtraAclEntry>
         .collect()
 }
 
+/// Returns the entries for one rule, in the ACL of its own group and in those of its peer. They are numbered from
+/// `number` on.
 fn entries_for_rule(vpc: Ipv4Net, number: u16, rule: &TrafficRule) -> Vec<ExtraAclEntry> {
     let (tcp, ports) = match rule.packets {
         ProtocolPorts::Tcp(ports) => (true, ports),
@@ -300,14 +302,15 @@ pub(super) fn check_entry_quota(
     for entry in entries(vpc, rules) {
         *counts.entry((entry.side, entry.direction)).or_default() += 1;
     }
-    let over_quota = counts
-        .into_iter()
-        .find(|((side, direction), count)| side.built_in_entries(*direction, client_count) + count > MAX_ACL_ENTRIES);
-    if let Some(((side, direction), count)) = over_quota {
+
+    for ((side, direction), count) in counts {
         let room = MAX_ACL_ENTRIES.saturating_sub(side.built_in_entries(direction, client_count));
-        let reason =
-            format!("the rules need {count} entries in one direction of a network ACL, which has room for {room}");
-        errors.push(validation_error("rules", reason, "merge them into wider port or address ranges"));
+        if count > room {
+            let reason =
+                format!("the rules need {count} entries in one direction of a network ACL, which has room for {room}");
+            errors.push(validation_error("rules", reason, "merge them into wider port or address ranges"));
+            return;
+        }
     }
 }
 

@@ -53,10 +53,12 @@ impl NetworkSpec {
         if leaving.is_empty() {
             return;
         }
-        let combined = Self { zones: [self.zones.clone(), leaving].concat(), ..self.clone() };
+
+        // The leaving zones are included only to reserve their blocks. They come last, so `zip` drops them.
+        let with_leaving = Self { zones: [self.zones.clone(), leaving].concat(), ..self.clone() };
         // Errors are ignored here; `Network::parse` reports them.
-        let pairs = parse_vpc_cidr(&combined, &mut Vec::new())
-            .and_then(|vpc| allocate_subnets(&combined, vpc, &mut Vec::new()));
+        let pairs = parse_vpc_cidr(&with_leaving, &mut Vec::new())
+            .and_then(|vpc| allocate_subnets(&with_leaving, vpc, &mut Vec::new()));
         for (zone, (private, public)) in self.zones.iter_mut().zip(pairs.unwrap_or_default()) {
             zone.private_cidr = Some(private.to_string());
             zone.public_cidr = Some(public.to_string());
@@ -126,14 +128,12 @@ pub(super) fn allocate_subnets(
         taken.push((path, net));
         Some(net)
     };
-    let explicit: Vec<(Option<Ipv4Net>, Option<Ipv4Net>)> = draft
-        .zones
-        .iter()
-        .enumerate()
-        .map(|(index, zone)| {
-            (parse_explicit(index, zone, ZoneSubnet::Private), parse_explicit(index, zone, ZoneSubnet::Public))
-        })
-        .collect();
+    let mut explicit_private = Vec::new();
+    let mut explicit_public = Vec::new();
+    for (index, zone) in draft.zones.iter().enumerate() {
+        explicit_private.push(parse_explicit(index, zone, ZoneSubnet::Private));
+        explicit_public.push(parse_explicit(index, zone, ZoneSubnet::Public));
+    }
     if errors.len() > errors_before {
         return None;
     }
@@ -141,10 +141,11 @@ pub(super) fn allocate_subnets(
     let prefix_len = subnet_prefix_len(vpc, draft.zones.len());
     let mut allocator = SubnetAllocator { vpc, prefix_len, taken: taken.into_iter().map(|(_, net)| net).collect() };
     let private: Vec<_> =
-        explicit.iter().map(|(private, _)| private.or_else(|| allocator.take(MAX_PRIVATE_PREFIX))).collect();
+        explicit_private.into_iter().map(|block| block.or_else(|| allocator.take(MAX_PRIVATE_PREFIX))).collect();
     let public: Vec<_> =
-        explicit.iter().map(|(_, public)| public.or_else(|| allocator.take(MAX_PUBLIC_PREFIX))).collect();
+        explicit_public.into_iter().map(|block| block.or_else(|| allocator.take(MAX_PUBLIC_PREFIX))).collect();
 
+    // A block that is still missing did not fit, and fails the whole allocation.
     let pairs: Option<SubnetPairs> =
         private.into_iter().zip(public).map(|(private, public)| private.zip(public)).collect();
     if pairs.is_none() {
@@ -158,6 +159,8 @@ pub(super) fn allocate_subnets(
     pairs
 }
 
+/// Checks that `net` is inside the VPC, is large enough, and overlaps none of the `taken` blocks, which are listed with
+/// their paths in cluster.yaml.
 fn check_subnet(
     net: Ipv4Net,
     vpc: Ipv4Net,
@@ -183,8 +186,9 @@ fn check_subnet(
         errors.push(validation_error(path, reason, format!("{} for example", widen_to_prefix(net, max_prefix))));
     }
 
-    if let Some((other, overlapped)) = taken.iter().find(|(_, other)| other.contains(&net) || net.contains(other)) {
-        let reason = format!("{net} overlaps {overlapped} ({other})");
+    if let Some((other_path, overlapped)) = taken.iter().find(|(_, other)| other.contains(&net) || net.contains(other))
+    {
+        let reason = format!("{net} overlaps {overlapped} ({other_path})");
         errors.push(validation_error(
             path,
             reason,

@@ -57,9 +57,16 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     check_instances(&draft, &mut errors);
 
     let clients = parse_client_cidrs(&draft, &mut errors);
-    let built_in = vpc.map_or_else(Vec::new, |vpc| rules::built_in_rules(&draft, owns_vpc.then_some(vpc), &clients));
+    let built_in = match vpc {
+        Some(vpc) => {
+            let own_vpc = owns_vpc.then_some(vpc);
+            rules::built_in_rules(&draft, own_vpc, &clients)
+        }
+        None => Vec::new(),
+    };
     let extra = rules::parse_extra(&draft, &built_in, &mut errors);
-    // The ACLs of an existing VPC are its owner's, and `parse_extra` has already reported too many rules.
+    // kvctl writes ACLs only in its own VPC. If there are too many rules, `parse_extra` has reported that, and a quota
+    // error would repeat it.
     if let Some(vpc) = vpc
         && owns_vpc
         && extra.len() <= rules::MAX_EXTRA_RULES
@@ -98,6 +105,7 @@ struct TrafficSettings {
     clients: Vec<Ipv4Net>,
 }
 
+/// Builds the network from validated settings. `subnets` has the private and the public block of each zone.
 fn build(
     draft: NetworkSpec,
     existing: ExistingResources,
@@ -115,10 +123,9 @@ fn build(
         let zone: topology::ZoneName = zone_spec.name.parse().map_err(|error| invalid_name("zones", &error))?;
         for (node, ordinal) in zone_spec.node_names(&draft.region).zip(1_u8..) {
             let node = node.parse().map_err(|error| invalid_name("zones", &error))?;
-            let explicit_address = existing
-                .zones
-                .get(&zone_spec.name)
-                .and_then(|known| known.addresses.get(usize::from(ordinal) - 1)?.parse().ok());
+            let index = usize::from(ordinal) - 1;
+            let listed_address = existing.zones.get(&zone_spec.name).and_then(|known| known.addresses.get(index));
+            let explicit_address = listed_address.and_then(|text| text.parse().ok());
             nodes.push(AwsNode {
                 name: node,
                 zone: zone.clone(),
@@ -305,10 +312,18 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
     layout::check_replication(&local, errors);
     let is_layout_valid = errors.len() == errors_before && !has_zone_errors;
 
-    layout::check_ports(local.ports, errors);
-    let api = ("ports.api", local.ports.api);
-    let peer = ("ports.peer", local.ports.peer);
-    let gossip = ("ports.gossip", local.ports.gossip);
+    check_node_ports(draft, errors);
+
+    if is_layout_valid && !draft.accept_zone_outage && !layout::survives_zone_loss(&local) {
+        errors.push(layout::zone_outage_error(&local));
+    }
+}
+
+fn check_node_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+    layout::check_ports(draft.ports, errors);
+    let api = ("ports.api", draft.ports.api);
+    let peer = ("ports.peer", draft.ports.peer);
+    let gossip = ("ports.gossip", draft.ports.gossip);
     for (path, port) in [api, peer, gossip] {
         if EPHEMERAL.contains(&port) {
             let reason = format!("port {port} is in Linux's ephemeral port range");
@@ -321,10 +336,6 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
             let reason = format!("port {port} is used by Prometheus or the node exporter");
             errors.push(validation_error(path, reason, "choose another port"));
         }
-    }
-
-    if is_layout_valid && !draft.accept_zone_outage && !layout::survives_zone_loss(&local) {
-        errors.push(layout::zone_outage_error(&local));
     }
 }
 
@@ -354,6 +365,7 @@ fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         Some(_) => {}
     }
 
+    // AWS ids have 17 hexadecimal digits, and older ones have 8.
     let is_hex_id = |id: &str| matches!(id.len(), 8 | 17) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_parameter =
         image.starts_with('/') && image.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));

@@ -59,9 +59,10 @@ fn named_groups(name: &str) -> Vec<ClusterGroup> {
 /// Parses the `denied` rows, and records an error for each invalid one.
 pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> Vec<DeniedTraffic> {
     let mut denied = Vec::new();
+    // Each row of the file is expanded to one entry for each of its port ranges and destination groups.
     for (index, rows) in parse_rows(draft, errors, parse_row).into_iter().enumerate() {
         for row in rows {
-            // The only valid source that is not a rule's peer is the internet.
+            // A source is written like a rule's peer, except for `internet`, which becomes 0.0.0.0/0.
             let from = rules::parse_peer(&row.from.to_string()).unwrap_or(RulePeer::Cidr(Ipv4Net::default()));
             for to in named_groups(&row.to) {
                 denied.push(DeniedTraffic {
@@ -200,12 +201,12 @@ pub(super) fn find_contradictions(network: &Network) -> Vec<ValidationError> {
     errors
 }
 
-/// Returns whether `rule` allows a forbidden packet to the members of `to`. An egress rule alone grants no access.
+/// Returns whether `rule` lets a forbidden packet in to the members of `to`.
 fn allows_denied_traffic(network: &Network, rule: &TrafficRule, to: ClusterGroup, forbidden: &PacketSet) -> bool {
     let senders = from_addresses(peer_addresses(network, rule.other).into_iter().map(IpNet::V4).collect());
-    // ICMP "fragmentation needed" grants no access either.
-    rule.direction == Direction::In
-        && rule.packets != ProtocolPorts::TOO_LARGE
+    // Neither an outbound rule nor ICMP "fragmentation needed" (`TOO_LARGE`) gives anyone access.
+    let grants_access = rule.direction == Direction::In && rule.packets != ProtocolPorts::TOO_LARGE;
+    grants_access
         && blocks_overlap(&member_addresses(network, rule.group), &member_addresses(network, to))
         && senders.intersection(&to_ports(rule.packets)).overlaps(forbidden)
 }

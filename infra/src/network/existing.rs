@@ -67,6 +67,7 @@ impl Network {
     }
 }
 
+/// Checks the names of the existing instance profile and flow log role.
 pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &mut Vec<ValidationError>) {
     if existing.instance_profile.is_some() && !draft.node_policies.is_empty() {
         let reason = "kvctl does not change the role of an existing instance_profile".to_owned();
@@ -74,9 +75,11 @@ pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &
     }
 
     let generated_name = |kind: &str| format!("{}-{}-{kind}-{}", draft.project, draft.environment, draft.region);
+    let max_profile_name_length = 128;
+    let max_role_name_length = 64;
     let names = [
-        ("instance_profile", &existing.instance_profile, 128, generated_name("profile-nodes")),
-        ("flow_log_role", &existing.flow_log_role, 64, generated_name("role-flow-logs")),
+        ("instance_profile", &existing.instance_profile, max_profile_name_length, generated_name("profile-nodes")),
+        ("flow_log_role", &existing.flow_log_role, max_role_name_length, generated_name("role-flow-logs")),
     ];
     for (key, name, max_length, reserved_name) in names {
         let Some(name) = name else { continue };

@@ -16,6 +16,7 @@ impl Network {
     /// Whether all CIDR blocks and node addresses are known.
     #[must_use]
     pub fn is_placed(&self) -> bool {
+        // In a VPC that kvctl creates, all of them follow from the specification.
         if self.vpc_id().is_none() {
             return true;
         }
@@ -82,42 +83,21 @@ pub(super) fn parse_subnets(
     errors: &mut Vec<ValidationError>,
 ) -> Option<SubnetPairs> {
     let errors_before = errors.len();
-    let needs_public = draft.zones.len() > 1 && draft.load_balancer.as_deref() != Some("internal");
+    let has_public_balancer = draft.zones.len() > 1 && draft.load_balancer.as_deref() != Some("internal");
     let empty_zone = ExistingZone::default();
     let mut pairs = SubnetPairs::new();
 
     for (number, zone) in (0_u8..).zip(&draft.zones) {
-        let known = existing.zones.get(&zone.name).unwrap_or(&empty_zone);
+        let existing_zone = existing.zones.get(&zone.name).unwrap_or(&empty_zone);
         let path = format!("zones[{number}]");
 
-        let subnet_id_error = |key: &str, id: &str| {
-            (!is_id(id, "subnet-")).then(|| {
-                let reason = format!("{id:?} is not a subnet ID");
-                validation_error(format!("{path}.{key}"), reason, "for example subnet-0123456789abcdef0")
-            })
-        };
-        let missing_error =
-            |key: &str, fix: &str| validation_error(path.clone(), format!("{} has no {key}", zone.name), fix);
-        match &known.private_subnet {
-            Some(id) => errors.extend(subnet_id_error("private_subnet", id)),
-            None => {
-                let fix = "add it; `kvctl cluster init` with --vpc finds the subnets";
-                errors.push(missing_error("private_subnet", fix));
-            }
-        }
-        match &known.public_subnet {
-            Some(id) => errors.extend(subnet_id_error("public_subnet", id)),
-            None if needs_public => {
-                errors.push(missing_error("public_subnet", "add it, or set load_balancer: internal"));
-            }
-            None => {}
-        }
+        check_subnet_ids(&zone.name, existing_zone, &path, has_public_balancer, errors);
 
         let mut parse_block =
             |text: &Option<String>, key: &str| parse_cidr(text.as_deref()?, &format!("{path}.{key}"), errors);
         let private = parse_block(&zone.private_cidr, "private_cidr");
         let public = parse_block(&zone.public_cidr, "public_cidr");
-        check_addresses(&known.addresses, private, &path, errors);
+        check_addresses(&existing_zone.addresses, private, &path, errors);
 
         // A block from the reserved range 240.0.0.0/4 stands in until `placement` has filled in the real one.
         let private = private.unwrap_or_else(|| Ipv4Net::new_assert([240, 0, number, 0].into(), 24));
@@ -125,6 +105,39 @@ pub(super) fn parse_subnets(
     }
 
     (errors.len() == errors_before).then_some(pairs)
+}
+
+/// Checks that a zone has a valid ID for its private subnet, and for its public one if that is given or needed.
+fn check_subnet_ids(
+    zone_name: &str,
+    existing_zone: &ExistingZone,
+    path: &str,
+    has_public_balancer: bool,
+    errors: &mut Vec<ValidationError>,
+) {
+    let subnet_id_error = |key: &str, id: &str| {
+        (!is_id(id, "subnet-")).then(|| {
+            let reason = format!("{id:?} is not a subnet ID");
+            validation_error(format!("{path}.{key}"), reason, "for example subnet-0123456789abcdef0")
+        })
+    };
+    let missing_error = |key: &str, fix: &str| validation_error(path, format!("{zone_name} has no {key}"), fix);
+
+    match &existing_zone.private_subnet {
+        Some(id) => errors.extend(subnet_id_error("private_subnet", id)),
+        None => {
+            let fix = "add it; `kvctl cluster init` with --vpc finds the subnets";
+            errors.push(missing_error("private_subnet", fix));
+        }
+    }
+
+    match &existing_zone.public_subnet {
+        Some(id) => errors.extend(subnet_id_error("public_subnet", id)),
+        None if has_public_balancer => {
+            errors.push(missing_error("public_subnet", "add it, or set load_balancer: internal"));
+        }
+        None => {}
+    }
 }
 
 fn check_addresses(addresses: &[String], subnet: Option<Ipv4Net>, path: &str, errors: &mut Vec<ValidationError>) {

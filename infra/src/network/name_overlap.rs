@@ -28,8 +28,9 @@ impl Network {
 
         // The policy of a cluster OTHER covers `OTHER-WORD-*` for each of `PREFIX_WORDS`, which may match this
         // cluster's name. OTHER has at least two words: a project and an environment.
+        let min_words_in_name = 2;
         let words: Vec<&str> = cluster.split('-').collect();
-        words.iter().enumerate().skip(2).find_map(|(index, word)| {
+        words.iter().enumerate().skip(min_words_in_name).find_map(|(index, word)| {
             let (_, resources) = PREFIX_WORDS.iter().find(|(prefix, _)| prefix == word)?;
             let other = words[..index].join("-");
             Some(format!(

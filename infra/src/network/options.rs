@@ -99,12 +99,12 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         ("nat", &draft.nat, &["per-zone", NAT_SINGLE, NAT_NONE][..]),
         ("load_balancer", &draft.load_balancer, &["public", INTERNAL]),
     ];
-    for (key, word, known) in choices {
-        if let Some(word) = word.as_deref().filter(|word| !known.contains(word)) {
+    for (key, value, allowed_values) in choices {
+        if let Some(value) = value.as_deref().filter(|value| !allowed_values.contains(value)) {
             errors.push(validation_error(
                 key,
-                format!("unknown value {word:?}"),
-                format!("write {}", known.join(" or ")),
+                format!("unknown value {value:?}"),
+                format!("write {}", allowed_values.join(" or ")),
             ));
         }
     }
@@ -162,8 +162,10 @@ fn check_arns(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
 fn check_hosted_zone(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let Some(zone) = &draft.hosted_zone else { return };
     let mut refuse = |reason: &str, fix: &str| errors.push(validation_error("hosted_zone", reason.to_owned(), fix));
-    let plain = zone.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
-    if !plain || !(1..=32).contains(&zone.len()) {
+
+    let max_id_length = 32;
+    let has_id_characters = zone.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
+    if !has_id_characters || !(1..=max_id_length).contains(&zone.len()) {
         refuse(&format!("{zone:?} is not the id of a hosted zone"), "for example Z0123456789ABCDEFGHIJ");
     }
     if draft.domain.as_deref().is_none_or(|domain| domain.starts_with('*')) {

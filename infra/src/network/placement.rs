@@ -49,15 +49,17 @@ pub struct SubnetLayout {
 }
 
 impl ExistingResources {
-    /// Fills in the blocks and addresses that the file leaves open from the cluster as it was last applied.
+    /// Copies the blocks and addresses that cluster.yaml leaves open from `known`, the cluster as it was last applied.
     pub fn keep_addresses(&mut self, draft: &mut NetworkSpec, known: &Network) {
         if self.vpc_id != known.existing.vpc_id {
             return;
         }
         // In a VPC that kvctl creates, the nodes' addresses follow from the blocks, so only those need keeping.
         if self.vpc_id.is_none() {
-            return draft.keep_addresses(known.draft());
+            draft.keep_addresses(known.draft());
+            return;
         }
+
         draft.vpc_cidr.clone_from(&known.draft.vpc_cidr);
         for zone in &mut draft.zones {
             let Some(previous_spec) = known.draft.zones.iter().find(|old| old.name == zone.name) else { continue };
@@ -83,11 +85,12 @@ impl ExistingResources {
         if self.vpc_id != before.vpc_id {
             return self;
         }
-        for (name, before) in &before.zones {
-            let current = self.zones.entry(name.clone()).or_insert_with(|| before.clone());
+        for (name, previous) in &before.zones {
+            let current = self.zones.entry(name.clone()).or_insert_with(|| previous.clone());
+            // Addresses are in node order, and a zone that shrinks loses its last nodes.
             let staying_count = current.addresses.len();
-            if current.private_subnet == before.private_subnet {
-                current.addresses.extend(before.addresses.iter().skip(staying_count).cloned());
+            if current.private_subnet == previous.private_subnet {
+                current.addresses.extend(previous.addresses.iter().skip(staying_count).cloned());
             }
         }
         self
@@ -136,33 +139,7 @@ impl VpcLayout {
         zone.private_cidr = Some(private.cidr.to_string());
         zone.public_cidr = public.map(|public| public.cidr.to_string());
 
-        let mut free_private = private.free;
-        for (index, node) in zone.node_names(network.region()).enumerate() {
-            let lacks_address = index == existing.addresses.len();
-            if lacks_address {
-                // A node that already has an address in this subnet keeps it, and takes none of the free ones.
-                let current = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
-                let address = match current {
-                    Some(address) => Some(address),
-                    None if free_private == 0 => None,
-                    None => {
-                        free_private -= 1;
-                        self.free_address(private.cidr, &existing.addresses)
-                    }
-                };
-                let address = address
-                    .ok_or_else(|| (format!("{} has no free address for {node}", private.id), "use another subnet"))?;
-                existing.addresses.push(address.to_string());
-            }
-
-            let address = &existing.addresses[index];
-            if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
-                return Err((
-                    format!("the address {address} of {node} is in use by {holder}"),
-                    "free it, or set another one in `addresses`",
-                ));
-            }
-        }
+        let free_private = self.assign_node_addresses(network, zone, private, existing)?;
 
         // In the nodes' subnet, the load balancer has only the addresses that the new nodes leave.
         let (id, free) = match public {
@@ -179,6 +156,46 @@ impl VpcLayout {
         Ok(())
     }
 
+    /// Extends `existing.addresses`, which is in node order, to all nodes of the zone, and checks that nothing else
+    /// uses them. Returns how many addresses of the `private` subnet remain free, or a reason and a suggested fix.
+    fn assign_node_addresses(
+        &self,
+        network: &Network,
+        zone: &AwsZoneSpec,
+        private: &SubnetLayout,
+        existing: &mut ExistingZone,
+    ) -> Result<u32, (String, &'static str)> {
+        let mut free_count = private.free;
+        for (index, node) in zone.node_names(network.region()).enumerate() {
+            let lacks_address = index == existing.addresses.len();
+            if lacks_address {
+                // A node that already has an address in this subnet keeps it, and takes none of the free ones.
+                let current = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
+                let subnet_full = || (format!("{} has no free address for {node}", private.id), "use another subnet");
+                let address = match current {
+                    Some(address) => address,
+                    None if free_count == 0 => return Err(subnet_full()),
+                    None => {
+                        free_count -= 1;
+                        self.free_address(private.cidr, &existing.addresses).ok_or_else(subnet_full)?
+                    }
+                };
+                existing.addresses.push(address.to_string());
+            }
+
+            let address = &existing.addresses[index];
+            if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
+                return Err((
+                    format!("the address {address} of {node} is in use by {holder}"),
+                    "free it, or set another one in `addresses`",
+                ));
+            }
+        }
+        Ok(free_count)
+    }
+
+    /// Returns the lowest address that is neither in use nor `chosen` for another node. The subnet's first addresses
+    /// are tried last.
     fn free_address(&self, subnet: Ipv4Net, chosen: &[String]) -> Option<Ipv4Addr> {
         let preferred = subnet.hosts().skip(FIRST_NODE_ADDRESS as usize);
         preferred.chain(subnet.hosts()).find(|address| {
@@ -204,20 +221,7 @@ impl VpcLayout {
         let best_public = |zone: &str| self.emptiest_subnet(|subnet| subnet.zone == zone && subnet.is_public);
 
         if !zones_are_fixed {
-            // A regular zone's name is the region plus one letter. Validation rejects the others, such as Local Zones.
-            let mut usable: Vec<&str> = self
-                .subnets
-                .iter()
-                .filter(|subnet| !subnet.is_public && subnet.zone.len() == draft.region.len() + 1)
-                .map(|subnet| subnet.zone.as_str())
-                .collect();
-            usable.sort_unstable();
-            usable.dedup();
-            if usable.len() >= draft.zones.len() {
-                for (zone, name) in draft.zones.iter_mut().zip(usable) {
-                    name.clone_into(&mut zone.name);
-                }
-            }
+            self.move_to_usable_zones(&mut draft);
         }
 
         draft.vpc_cidr = self.cidr.to_string();
@@ -229,6 +233,7 @@ impl VpcLayout {
         } else if !has_public_balancer {
             draft.load_balancer = Some("internal".to_owned());
         }
+        // An isolated subnet has no default route, so the cluster must work without the internet.
         if draft.zones.iter().any(|zone| best_private(&zone.name).is_some_and(|subnet| subnet.is_isolated)) {
             draft.nat = Some("none".to_owned());
         }
@@ -244,15 +249,33 @@ impl VpcLayout {
             };
             let private = best_private(&zone.name).ok_or_else(missing)?;
             let public = if has_public_balancer { best_public(&zone.name) } else { None };
-            let known = ExistingZone {
+            let subnet_ids = ExistingZone {
                 private_subnet: Some(private.id.clone()),
                 public_subnet: public.map(|subnet| subnet.id.clone()),
                 addresses: Vec::new(),
             };
-            existing.zones.insert(zone.name.clone(), known);
+            existing.zones.insert(zone.name.clone(), subnet_ids);
         }
 
         Network::parse_with(draft, existing)
+    }
+
+    /// Renames the draft's zones to the first ones that have a private subnet, if there are enough of those.
+    fn move_to_usable_zones(&self, draft: &mut NetworkSpec) {
+        // A regular zone's name is the region plus one letter. Validation rejects the others, such as Local Zones.
+        let mut usable: Vec<&str> = self
+            .subnets
+            .iter()
+            .filter(|subnet| !subnet.is_public && subnet.zone.len() == draft.region.len() + 1)
+            .map(|subnet| subnet.zone.as_str())
+            .collect();
+        usable.sort_unstable();
+        usable.dedup();
+        if usable.len() >= draft.zones.len() {
+            for (zone, name) in draft.zones.iter_mut().zip(usable) {
+                name.clone_into(&mut zone.name);
+            }
+        }
     }
 }
 

@@ -159,13 +159,13 @@ impl TrafficRule {
     }
 }
 
-/// The built-in rules. `vpc` is none for an existing VPC, which is not trusted as a whole.
-pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients: &[Ipv4Net]) -> Vec<TrafficRule> {
+/// The built-in rules. `own_vpc` is none for an existing VPC, which is not trusted as a whole.
+pub(super) fn built_in_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clients: &[Ipv4Net]) -> Vec<TrafficRule> {
     let ports = draft.ports;
-    let scrapers = vpc.map_or(RulePeer::Group(ClusterGroup::Monitoring), RulePeer::Cidr);
+    let scrapers = own_vpc.map_or(RulePeer::Group(ClusterGroup::Monitoring), RulePeer::Cidr);
     let nodes = RulePeer::Group(ClusterGroup::Nodes);
 
-    let mut rules = node_api_rules(draft, vpc, clients);
+    let mut rules = node_api_rules(draft, own_vpc, clients);
     rules.extend([
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(ports.peer), nodes, "replication between nodes"),
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::udp(ports.gossip), nodes, "membership between nodes"),
@@ -206,13 +206,14 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
         group,
         direction: Direction::Out,
         packets: ProtocolPorts::All,
-        other: RulePeer::Cidr(Ipv4Net::default()),
+        other: anywhere,
         description: "everything out".to_owned(),
     }));
     rules
 }
 
-/// The built-in rules for the nodes' API port.
+/// The built-in rules for the nodes' API port. A VPC that kvctl creates (`own_vpc`) is trusted as a whole. In an
+/// existing VPC, each source needs a rule.
 fn node_api_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clients: &[Ipv4Net]) -> Vec<TrafficRule> {
     let allow = |peer, description: &str| {
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(draft.ports.api), peer, description)

@@ -28,8 +28,9 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let mut seen: BTreeSet<String> = BUILT_IN_TAGS.iter().map(|key| key.to_lowercase()).collect();
     for (key, value) in &draft.tags {
         let lower = key.to_lowercase();
-        let is_unavailable = RESERVED_PREFIXES.iter().any(|prefix| lower.starts_with(prefix)) || !seen.insert(lower);
-        let (reason, fix) = if is_unavailable {
+        let is_reserved = RESERVED_PREFIXES.iter().any(|prefix| lower.starts_with(prefix));
+        let is_duplicate = !seen.insert(lower);
+        let (reason, fix) = if is_reserved || is_duplicate {
             ("this tag name is reserved by kvctl or AWS, or is used twice".to_owned(), "choose another name")
         } else if !is_valid_tag_text(key, MAX_KEY_LENGTH) || !is_valid_tag_text(value, MAX_VALUE_LENGTH) {
             let reason =

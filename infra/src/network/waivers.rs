@@ -76,15 +76,17 @@ pub struct Waiver {
 
 impl Waiver {
     /// Splits a resource such as `bastion/tcp/22/from/CIDR+CIDR` into the part before `/from/` and the source blocks.
-    /// The error is the text of a block that is malformed or has host bits set.
+    /// Only one check has sources; the resource of any other `check` is returned whole. The error is the text of a
+    /// block that is malformed or has host bits set.
     pub(crate) fn split_sources<'a>(check: &str, resource: &'a str) -> Result<(&'a str, Option<Vec<IpNet>>), &'a str> {
         if check != CHECK_WITH_SOURCES {
             return Ok((resource, None));
         }
         let Some((group, blocks)) = resource.rsplit_once("/from/") else { return Ok((resource, None)) };
 
-        let parse = |text: &'a str| text.parse::<IpNet>().ok().filter(|block| *block == block.trunc()).ok_or(text);
-        let sources = blocks.split('+').map(parse).collect::<Result<Vec<_>, _>>()?;
+        let parse_block =
+            |text: &'a str| text.parse::<IpNet>().ok().filter(|block| *block == block.trunc()).ok_or(text);
+        let sources = blocks.split('+').map(parse_block).collect::<Result<Vec<_>, _>>()?;
         // When waivers are applied, the empty name matches every group.
         let group = if group == "*" { "" } else { group };
         Ok((group, Some(sources)))

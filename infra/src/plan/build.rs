@@ -16,7 +16,7 @@ use crate::resource::{
 use crate::topology::NodeName;
 
 /// Maximum rounds of breaking dependency cycles. Each round turns the updates in a cycle into replacements.
-const MAX_ESCALATIONS: usize = 16;
+const MAX_CYCLE_BREAKING_ROUNDS: usize = 16;
 /// kvctl's value of the `ManagedBy` tag.
 const MANAGER: &str = "kvctl";
 
@@ -40,6 +40,8 @@ impl Plan {
         Self::build(MANAGER, desired, observed, outdated)
     }
 
+    /// Plans the steps from `observed` to `desired`, and replaces the instances of the `outdated` nodes. A resource
+    /// whose `ManagedBy` tag is not `manager` blocks the plan.
     fn build(manager: &str, desired: &[DesiredResource], observed: &ObservedCluster, outdated: &[NodeName]) -> Self {
         let owned = OwnedResources::of(observed);
         let matching = Matching::of(desired, &owned);
@@ -48,6 +50,7 @@ impl Plan {
             observed.unseen.iter().flat_map(|unreadable| unreadable.kinds.clone()).collect();
         let conflicts = name_conflicts(desired, &owned, &matching, &observed.cluster);
         let conflicting_keys: BTreeSet<&ResourceKey> = conflicts.iter().filter_map(conflicting_resource_key).collect();
+        // A resource is not created if it may exist unseen, or if a foreign resource has its name.
         let is_blocked = |resource: &DesiredResource| {
             unreadable_kinds.contains(&resource.key.kind) || conflicting_keys.contains(&resource.key)
         };
@@ -59,17 +62,13 @@ impl Plan {
         }
         let steps = order_steps(&mut decisions);
 
-        let desired_kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
-        let relevant = observed
-            .unseen
-            .iter()
-            .filter(|unreadable| unreadable.kinds.iter().any(|kind| desired_kinds.contains(kind)));
-        let mut blockers: Vec<Blocker> = relevant.cloned().map(Blocker::Unseen).collect();
+        let mut blockers = unreadable_kind_blockers(desired, observed);
         blockers.extend(other_manager_blockers(&owned, manager));
         blockers.extend(conflicts.iter().cloned());
         blockers.extend(immutable_setting_blockers(desired, &owned, &matching));
 
-        // This must follow `order_steps`, which can turn an update into a replacement, whose old id must not be used.
+        // The ids of the resources that stay are collected last, because `order_steps` can turn an update into a
+        // replacement.
         let mut ids = Vec::new();
         for (index, resource) in desired.iter().enumerate() {
             if decisions.actions[index].keeps_resource()
@@ -121,17 +120,20 @@ impl Plan {
 /// Orders the steps. If updates and replacements form a cycle, the updates become replacements too, as for a load
 /// balancer whose subnet is replaced.
 fn order_steps(decisions: &mut PlanDecisions<'_>) -> Vec<PlanStep> {
-    for _ in 0..MAX_ESCALATIONS {
+    for _ in 0..MAX_CYCLE_BREAKING_ROUNDS {
         let mut graph = StepGraph::of(decisions);
         match graph.sort() {
             Ok(order) => return build_steps(decisions, &graph, &order),
             Err(DependencyCycle(cycle)) => {
-                if !replace_updates_in_cycle(decisions, &cycle) {
+                let replaced_any = replace_updates_in_cycle(decisions, &cycle);
+                if !replaced_any {
                     break;
                 }
             }
         }
     }
+
+    // Replacements did not resolve the cycle, so some of its dependencies are dropped.
     let mut graph = StepGraph::of(decisions);
     let order = graph.sort_breaking_cycles();
     build_steps(decisions, &graph, &order)
@@ -202,16 +204,19 @@ fn desired_step(decisions: &PlanDecisions<'_>, index: usize, after: BTreeSet<Ste
 fn delete_step(decisions: &PlanDecisions<'_>, index: ObservedIndex, after: BTreeSet<StepId>) -> PlanStep {
     let found: &ObservedResource = decisions.owned.found[index];
     let status = decisions.matching.statuses[index];
+    // A matched resource is being replaced, so its deletion has the same key as its creation. Any other is keyed by its
+    // id.
     let (key, name) = match status {
         MatchStatus::Kept(desired) => (decisions.desired[desired].key.clone(), decisions.desired[desired].name.clone()),
         _ => (ResourceKey::new(found.kind(), found.id.clone()), found.name.clone()),
     };
-    let idle = matches!(found.condition, ResourceStatus::Failed { .. }) || is_unused_duplicate(decisions, index);
+    let is_failed_or_unused =
+        matches!(found.condition, ResourceStatus::Failed { .. }) || is_unused_duplicate(decisions, index);
     PlanStep {
         key,
         name: if name.is_empty() { found.id.clone() } else { name },
         because: decisions.deletions[index].clone().unwrap_or_default(),
-        risk: risk::deletion_risk(found.kind(), idle),
+        risk: risk::deletion_risk(found.kind(), is_failed_or_unused),
         action: StepAction::Delete { found: found.clone() },
         after,
     }
@@ -256,6 +261,13 @@ fn other_manager_blockers(owned: &OwnedResources<'_>, own_manager: &str) -> Vec<
     blockers
 }
 
+/// Returns a blocker for each failed read that covers a desired kind of resource.
+fn unreadable_kind_blockers(desired: &[DesiredResource], observed: &ObservedCluster) -> Vec<Blocker> {
+    let desired_kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
+    let failed_reads = observed.unseen.iter().filter(|read| read.kinds.iter().any(|kind| desired_kinds.contains(kind)));
+    failed_reads.cloned().map(Blocker::Unseen).collect()
+}
+
 /// Returns a blocker for each desired name that a foreign resource already has.
 fn name_conflicts(
     desired: &[DesiredResource],
@@ -295,20 +307,21 @@ const fn conflicting_resource_key(blocker: &Blocker) -> Option<&ResourceKey> {
 
 /// Returns a note for each network ACL in which the extra rules leave no room for ICMP "fragmentation needed".
 fn path_mtu_notes(desired: &[DesiredResource]) -> Vec<PlanNote> {
+    let fragmentation_needed = PortRange::TOO_LARGE;
     let allows_path_mtu = |acl: &ResourceKey, direction: Direction| {
         desired.iter().any(|resource| match &resource.spec {
             Spec::NetworkAclEntry(entry) => {
                 entry.acl.key() == Some(acl)
                     && entry.direction == direction
-                    && entry.ports == Some(PortRange::TOO_LARGE)
+                    && entry.ports == Some(fragmentation_needed)
             }
             _ => false,
         })
     };
     let acls = desired.iter().filter(|resource| resource.key.kind == Kind::NetworkAcl);
-    let full_acls = acls.filter(|acl| {
-        [Direction::In, Direction::Out].into_iter().any(|direction| !allows_path_mtu(&acl.key, direction))
-    });
+    let full_acls =
+        acls.filter(|acl| !allows_path_mtu(&acl.key, Direction::In) || !allows_path_mtu(&acl.key, Direction::Out));
+
     let text = "the rules in cluster.yaml use all its entries, so ICMP \"fragmentation needed\" is blocked and large \
         responses may never arrive through a tunnel. Merge some rules";
     full_acls.map(|acl| PlanNote { key: acl.key.clone(), name: acl.name.clone(), text: text.to_owned() }).collect()

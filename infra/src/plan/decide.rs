@@ -68,9 +68,9 @@ impl<'a> PlanDecisions<'a> {
 
         for (index, resource) in desired.iter().enumerate() {
             let action = match matching.kept[index] {
-                Some(found) => decisions.compare(index, found),
+                Some(found) => decisions.decide_existing(index, found),
                 None if blocked(resource) => PlannedAction::Blocked,
-                None => decisions.create(index),
+                None => decisions.decide_missing(index),
             };
             decisions.actions.push(action);
         }
@@ -99,10 +99,9 @@ impl<'a> PlanDecisions<'a> {
             } else {
                 // The resource itself is not being deleted, so this status comes from its parent.
                 let is_parent_being_deleted = matching.statuses[index] == MatchStatus::Deleting;
-                if is_parent_being_deleted || decisions.attaches_retained_volume(index) {
-                    continue;
+                if !is_parent_being_deleted && !decisions.attaches_retained_volume(index) {
+                    decisions.deletions[index] = Some("the cluster is being removed".to_owned());
                 }
-                decisions.deletions[index] = Some("the cluster is being removed".to_owned());
             }
         }
         decisions
@@ -117,7 +116,8 @@ impl<'a> PlanDecisions<'a> {
         }
     }
 
-    fn compare(&mut self, index: DesiredIndex, found_index: ObservedIndex) -> PlannedAction {
+    /// Returns the action for a desired resource that exists, and adds a note for each problem that it leaves alone.
+    fn decide_existing(&mut self, index: DesiredIndex, found_index: ObservedIndex) -> PlannedAction {
         let resource = &self.desired[index];
         let found = self.owned.found[found_index];
         let differing = differences(resource, found, &self.specs[found_index]);
@@ -146,15 +146,17 @@ impl<'a> PlanDecisions<'a> {
             self.note(index, format!("{}; it is left as it is", describe_difference(difference)));
         }
 
-        match (&found.condition, changes.is_empty()) {
-            (ResourceStatus::Pending { state }, true) => PlannedAction::Await(state.clone()),
-            (_, true) => PlannedAction::Same,
-            (_, false) => PlannedAction::Update(changes),
+        if !changes.is_empty() {
+            return PlannedAction::Update(changes);
+        }
+        match &found.condition {
+            ResourceStatus::Pending { state } => PlannedAction::Await(state.clone()),
+            _ => PlannedAction::Same,
         }
     }
 
     /// Returns the action that creates a missing resource. Its reason names any predecessor that is being deleted.
-    fn create(&mut self, index: DesiredIndex) -> PlannedAction {
+    fn decide_missing(&self, index: DesiredIndex) -> PlannedAction {
         let Some(predecessor) = self.matching.deleting.get(&index) else {
             return PlannedAction::Create("it does not exist".to_owned());
         };
@@ -174,11 +176,11 @@ impl<'a> PlanDecisions<'a> {
                 MatchStatus::Kept(_) | MatchStatus::Deleting => continue,
                 MatchStatus::Duplicate(kept) => {
                     let users = self.owned.dependents(kept);
-                    let kept = &self.owned.found[kept].id;
+                    let kept_id = &self.owned.found[kept].id;
                     match users {
-                        0 => format!("a duplicate; {kept} is kept"),
-                        1 => format!("a duplicate; {kept} is in use by 1 resource"),
-                        _ => format!("a duplicate; {kept} is in use by {users} resources"),
+                        0 => format!("a duplicate; {kept_id} is kept"),
+                        1 => format!("a duplicate; {kept_id} is in use by 1 resource"),
+                        _ => format!("a duplicate; {kept_id} is in use by {users} resources"),
                     }
                 }
                 MatchStatus::Extra => "not part of the cluster".to_owned(),
@@ -225,7 +227,9 @@ impl<'a> PlanDecisions<'a> {
             .owned
             .find(Kind::Volume, &attachment.volume)
             .is_some_and(|volume| !self.is_desired(volume) && self.deletions[volume].is_none());
-        let instance_stays = self.owned.deleted_with[index].is_none_or(|instance| self.deletions[instance].is_none());
+        // An attachment is deleted with its instance.
+        let instance = self.owned.deleted_with[index];
+        let instance_stays = instance.is_none_or(|instance| self.deletions[instance].is_none());
         is_volume_retained && instance_stays
     }
 
@@ -251,6 +255,7 @@ impl<'a> PlanDecisions<'a> {
 
     /// Cascades replacements and deletions to the resources that refer to the affected ones.
     pub(super) fn cascade(&mut self) {
+        // Replacing a resource deletes the existing one.
         for (index, action) in self.actions.iter().enumerate() {
             if let (PlannedAction::Replace(why), Some(found)) = (action, self.matching.kept[index])
                 && self.deletions[found].is_none()
@@ -259,17 +264,17 @@ impl<'a> PlanDecisions<'a> {
             }
         }
 
+        // Each deletion may force the replacement of a resource that refers to it, which is a further deletion.
         let mut pending: Vec<ObservedIndex> =
             (0..self.deletions.len()).filter(|index| self.deletions[*index].is_some()).collect();
         while let Some(deleted) = pending.pop() {
             for user in self.owned.users[deleted].clone() {
-                if let Some(why) = self.cascade_to_dependent(deleted, user) {
-                    if let MatchStatus::Kept(index) = self.matching.statuses[user] {
-                        self.actions[index] = PlannedAction::Replace(why.clone());
-                    }
-                    self.deletions[user] = Some(why);
-                    pending.push(user);
+                let Some(why) = self.cascade_to_dependent(deleted, user) else { continue };
+                if let MatchStatus::Kept(index) = self.matching.statuses[user] {
+                    self.actions[index] = PlannedAction::Replace(why.clone());
                 }
+                self.deletions[user] = Some(why);
+                pending.push(user);
             }
         }
     }
@@ -277,28 +282,28 @@ impl<'a> PlanDecisions<'a> {
     /// Applies a deletion to `user`, a kept resource that refers to `deleted`. Returns a reason if `user` must be
     /// replaced, and otherwise records any update that it needs.
     fn cascade_to_dependent(&mut self, deleted: ObservedIndex, user: ObservedIndex) -> Option<String> {
-        let MatchStatus::Kept(index) = self.matching.statuses[user] else { return None };
+        let MatchStatus::Kept(desired_user) = self.matching.statuses[user] else { return None };
         let is_already_deleted = self.deletions[user].is_some();
         // A volume may hold data, so no cascade replaces it.
-        if is_already_deleted || self.desired[index].key.kind == Kind::Volume {
+        if is_already_deleted || self.desired[desired_user].key.kind == Kind::Volume {
             return None;
         }
 
-        let name = self.label(deleted);
+        let deleted_name = self.label(deleted);
         if self.owned.deleted_with[user] == Some(deleted) {
-            return Some(format!("it is deleted together with {name}"));
+            return Some(format!("it is deleted together with {deleted_name}"));
         }
 
         // A deleted resource that is still desired is being replaced, so the fields that refer to it need its new id.
         let MatchStatus::Kept(replaced) = self.matching.statuses[deleted] else { return None };
         let reference = Reference::Key(self.desired[replaced].key.clone());
-        // `fields` has references as keys, for matching. The observed fields have the ids, for the old value.
-        let fields = self.specs[user].fields();
-        let field_pairs = fields.iter().zip(self.owned.found[user].spec.fields());
+        // The reference is matched by key, but the change shows the observed id as its old value.
+        let fields_with_keys = self.specs[user].fields();
+        let field_pairs = fields_with_keys.iter().zip(self.owned.found[user].spec.fields());
         let mut changes = Vec::new();
         for (field, observed) in field_pairs.filter(|(field, _)| refers_to(&field.value, &reference)) {
             match field.on_change {
-                OnChange::Replace => return Some(format!("it refers to {name}, which is being replaced")),
+                OnChange::Replace => return Some(format!("it refers to {deleted_name}, which is being replaced")),
                 OnChange::Configure => changes.push(FieldDifference {
                     field: field.name.to_owned(),
                     from: observed.value.to_string(),
@@ -309,10 +314,11 @@ impl<'a> PlanDecisions<'a> {
             }
         }
 
-        self.add_changes(index, changes);
+        self.add_changes(desired_user, changes);
         None
     }
 
+    /// Plans `changes` as an update of a resource. A field that already has a planned change keeps that one.
     fn add_changes(&mut self, index: DesiredIndex, changes: Vec<FieldDifference>) {
         if changes.is_empty() {
             return;

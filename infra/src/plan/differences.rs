@@ -49,6 +49,7 @@ impl Plan {
             };
             differences.push(match &step.action {
                 StepAction::Await { .. } => continue,
+                // A replacement is reported once, at its delete step.
                 StepAction::Create { .. } if replaced.contains(&step.key) => continue,
                 StepAction::Create { resource } => {
                     difference(DifferenceState::Missing, None, describe_settings(&resource.spec))
@@ -90,6 +91,7 @@ fn describe_rule(rule: &SecurityGroupRule, observed: &ObservedCluster) -> String
         Peer::Group(group) => name_group(group),
     };
 
+    // AWS writes "-1" for all protocols.
     let protocol = if rule.protocol == "-1" { "all traffic" } else { &rule.protocol };
     let ports = rule.ports.map(|ports| format!("/{ports}")).unwrap_or_default();
     let direction = if rule.direction == Direction::In { "from" } else { "to" };

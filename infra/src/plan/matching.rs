@@ -152,6 +152,7 @@ impl Matching {
         })
     }
 
+    /// Keeps the best of the `candidates` for a desired resource, and marks the others as its duplicates.
     fn keep_one(
         &mut self,
         desired: &[DesiredResource],

@@ -36,7 +36,7 @@ pub(super) struct StepGraph<'d, 'a> {
     after: Vec<BTreeSet<StepIndex>>,
     /// Soft dependencies, which are dropped if they form a cycle.
     soft_after: Vec<BTreeSet<StepIndex>>,
-    make_steps: Vec<Option<StepIndex>>,
+    step_of_desired: Vec<Option<StepIndex>>,
     delete_steps: Vec<Option<StepIndex>>,
     desired_by_key: HashMap<&'a ResourceKey, DesiredIndex>,
 }
@@ -48,7 +48,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             nodes: Vec::new(),
             after: Vec::new(),
             soft_after: Vec::new(),
-            make_steps: vec![None; decisions.desired.len()],
+            step_of_desired: vec![None; decisions.desired.len()],
             delete_steps: vec![None; decisions.owned.found.len()],
             desired_by_key: decisions
                 .desired
@@ -74,7 +74,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     fn add_nodes(&mut self) {
         for (index, action) in self.decisions.actions.iter().enumerate() {
             if !matches!(action, PlannedAction::Same | PlannedAction::Blocked) {
-                self.make_steps[index] = Some(self.nodes.len());
+                self.step_of_desired[index] = Some(self.nodes.len());
                 self.nodes.push(StepNode::Make(index));
             }
         }
@@ -109,7 +109,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     }
 
     /// Returns the desired resource that an observed one is matched to.
-    fn successor(&self, index: ObservedIndex) -> Option<DesiredIndex> {
+    fn desired_match(&self, index: ObservedIndex) -> Option<DesiredIndex> {
         match self.decisions.matching.statuses[index] {
             MatchStatus::Kept(desired) => Some(desired),
             _ => None,
@@ -127,7 +127,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     /// Orders a step after the resources that it refers to. A creation also follows its `needs` and the deletion of the
     /// resource that it replaces.
     fn wait_for_references(&mut self, index: DesiredIndex) {
-        let Some(step) = self.make_steps[index] else { return };
+        let Some(step) = self.step_of_desired[index] else { return };
         let resource = &self.decisions.desired[index];
         let is_created = self.will_be_created(index);
 
@@ -137,7 +137,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             keys.extend_from_slice(&resource.needs);
         }
         for key in keys {
-            let dependency = self.desired_by_key.get(&key).and_then(|index| self.make_steps[*index]);
+            let dependency = self.desired_by_key.get(&key).and_then(|index| self.step_of_desired[*index]);
             self.add_dependency(Some(step), dependency);
         }
 
@@ -151,28 +151,28 @@ impl<'d, 'a> StepGraph<'d, 'a> {
 
     /// Orders a deletion after the steps that delete or update the resources that refer to it.
     fn wait_for_users(&mut self, index: ObservedIndex) {
-        let Some(step) = self.deleting_step(index) else { return };
+        let Some(deletion) = self.deleting_step(index) else { return };
         let owned = self.decisions.owned;
         let kind = owned.found[index].kind();
-        let is_replaced = self.successor(index).is_some_and(|desired| self.will_be_created(desired));
+        let is_replaced = self.desired_match(index).is_some_and(|desired| self.will_be_created(desired));
         let is_recreated_after_deletion = is_replaced && !creates_before_delete(kind);
 
         for user in &owned.users[index] {
             if self.decisions.deletions[*user].is_some() {
-                self.add_dependency(Some(step), self.deleting_step(*user));
+                self.add_dependency(Some(deletion), self.deleting_step(*user));
                 continue;
             }
             let MatchStatus::Kept(desired) = self.decisions.matching.statuses[*user] else { continue };
             if !matches!(self.decisions.actions[desired], PlannedAction::Update(_)) {
                 continue;
             }
-            let update = self.make_steps[desired];
+            let update = self.step_of_desired[desired];
             match owned.found[*user].kind() {
                 // The route's new target exists only after this deletion, so the route has to dangle briefly.
                 Kind::Route if is_recreated_after_deletion => {}
                 // Any other route is updated first, unless that would form a cycle.
-                Kind::Route => self.add_soft_dependency(Some(step), update),
-                _ => self.add_dependency(Some(step), update),
+                Kind::Route => self.add_soft_dependency(Some(deletion), update),
+                _ => self.add_dependency(Some(deletion), update),
             }
         }
     }
@@ -183,23 +183,27 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
-    /// An internet gateway cannot be detached while its VPC has public addresses in use.
+    /// Deletes an internet gateway after the resources that may hold public addresses in its VPC, because AWS refuses
+    /// to detach it while any is in use.
     fn wait_for_public_addresses(&mut self, index: ObservedIndex) {
         let owned = self.decisions.owned;
         let Spec::InternetGateway(gateway) = &owned.found[index].spec else { return };
         let Some(vpc) = gateway.vpc.as_ref().and_then(|vpc| owned.find(Kind::Vpc, vpc)) else { return };
-        let Some(step) = self.delete_steps[index] else { return };
+        let Some(gateway_deletion) = self.delete_steps[index] else { return };
+
         let subnets = owned.users[vpc].iter().filter(|user| owned.found[**user].kind() == Kind::Subnet);
-        for holder in subnets.flat_map(|subnet| &owned.users[*subnet]) {
-            match owned.found[*holder].kind() {
+        for subnet_user in subnets.flat_map(|subnet| &owned.users[*subnet]) {
+            match owned.found[*subnet_user].kind() {
                 Kind::NatGateway => {
-                    self.add_dependency(Some(step), self.deleting_step(*holder));
-                    let addresses = owned.uses[*holder].iter();
+                    self.add_dependency(Some(gateway_deletion), self.deleting_step(*subnet_user));
+                    let addresses = owned.uses[*subnet_user].iter();
                     for address in addresses.filter(|used| owned.found[**used].kind() == Kind::ElasticIp) {
-                        self.add_dependency(Some(step), self.deleting_step(*address));
+                        self.add_dependency(Some(gateway_deletion), self.deleting_step(*address));
                     }
                 }
-                Kind::LoadBalancer | Kind::Instance => self.add_dependency(Some(step), self.deleting_step(*holder)),
+                Kind::LoadBalancer | Kind::Instance => {
+                    self.add_dependency(Some(gateway_deletion), self.deleting_step(*subnet_user));
+                }
                 _ => {}
             }
         }
@@ -225,20 +229,22 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             }
         }
 
-        let claimants = (0..self.decisions.desired.len())
-            .filter(|index| self.will_be_created(*index) || self.will_be_attached(*index));
-        for index in claimants.collect::<Vec<DesiredIndex>>() {
+        let claimants: Vec<DesiredIndex> = (0..self.decisions.desired.len())
+            .filter(|index| self.will_be_created(*index) || self.will_be_attached(*index))
+            .collect();
+        for index in claimants {
             let resource = &self.decisions.desired[index];
-            let mut releases: Vec<StepIndex> = Vec::new();
+            let mut releasing_steps: Vec<StepIndex> = Vec::new();
             if let Some(claim) = self.required_claim(index) {
-                releases.extend(released_by.get(&claim).into_iter().flatten());
+                releasing_steps.extend(released_by.get(&claim).into_iter().flatten());
             }
             if let Spec::Subnet(subnet) = &resource.spec {
                 let overlaps = |other: &ipnet::Ipv4Net| other.contains(&subnet.cidr) || subnet.cidr.contains(other);
-                releases.extend(deleted_subnets.iter().filter(|(cidr, _)| overlaps(cidr)).map(|(_, step)| *step));
+                releasing_steps
+                    .extend(deleted_subnets.iter().filter(|(cidr, _)| overlaps(cidr)).map(|(_, step)| *step));
             }
-            for step in releases {
-                self.add_dependency(self.make_steps[index], Some(step));
+            for step in releasing_steps {
+                self.add_dependency(self.step_of_desired[index], Some(step));
             }
         }
     }
@@ -246,8 +252,9 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     /// Returns the unique name, address or attachment that becomes free when an observed resource is deleted.
     fn released_claim(&self, index: ObservedIndex) -> Option<ExclusiveClaim<'a>> {
         let owned = self.decisions.owned;
+        // A claim names other resources by their desired index, so that it compares equal to a `required_claim`.
         let desired_index =
-            |kind, reference: &Reference| owned.find(kind, reference).and_then(|target| self.successor(target));
+            |kind, reference: &Reference| owned.find(kind, reference).and_then(|target| self.desired_match(target));
         let found = owned.found[index];
         match &found.spec {
             _ if has_unique_name(found.kind()) => Some(ExclusiveClaim::Name(found.kind(), &found.name)),
@@ -309,7 +316,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         for (index, resource) in self.decisions.desired.iter().enumerate() {
             let Some(container_key) = resource.spec.rule_container().and_then(Reference::key) else { continue };
             if self.will_be_created(index)
-                && let Some(step) = self.make_steps[index]
+                && let Some(step) = self.step_of_desired[index]
                 && let Some(container) = self.desired_by_key.get(container_key)
             {
                 additions_by_container.entry(*container).or_default().push(step);
@@ -320,13 +327,13 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             if found.spec.rule_container().is_none() {
                 continue;
             }
-            let container = self.decisions.owned.deleted_with[index].and_then(|parent| self.successor(parent));
+            let container = self.decisions.owned.deleted_with[index].and_then(|parent| self.desired_match(parent));
             let Some(additions) = container.and_then(|container| additions_by_container.get(&container)) else {
                 continue;
             };
 
             // A rule's own replacement must follow its deletion.
-            let replacement = self.successor(index).and_then(|desired| self.make_steps[desired]);
+            let replacement = self.desired_match(index).and_then(|desired| self.step_of_desired[desired]);
             for &addition in additions {
                 if Some(addition) != replacement {
                     self.add_soft_dependency(self.delete_steps[index], Some(addition));

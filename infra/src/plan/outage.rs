@@ -44,16 +44,17 @@ impl Plan {
     /// available.
     #[must_use]
     pub fn outage(&self, replicas: u8) -> Option<Outage> {
-        let instances = || self.steps.iter().filter(|step| step.kind() == Kind::Instance);
+        let instance_steps = || self.steps.iter().filter(|step| step.kind() == Kind::Instance);
         let created: BTreeMap<&ResourceKey, &Instance> =
-            instances().filter_map(|step| Some((&step.key, created_instance(step)?))).collect();
+            instance_steps().filter_map(|step| Some((&step.key, created_instance(step)?))).collect();
+        let kept_keys = self.ids.iter().map(|(key, _)| key);
         let remaining_nodes: BTreeSet<&str> =
-            self.ids.iter().map(|(key, _)| key).chain(created.keys().copied()).filter_map(instance_role).collect();
+            kept_keys.chain(created.keys().copied()).filter_map(instance_role).collect();
 
         let mut replaced = Vec::new();
         let mut removed = Vec::new();
         let mut changes_ports = false;
-        for step in instances() {
+        for step in instance_steps() {
             let StepAction::Delete { found } = &step.action else { continue };
             let Some(old) = serving_instance(step, &found.spec) else { continue };
             // Deleting a duplicate instance does not remove its node.
@@ -69,7 +70,7 @@ impl Plan {
 
         // A replaced instance also has a create step, and must not be counted twice.
         let already_down =
-            instances().filter(|step| is_down_before(step) && !replaced.contains(&step.key.role)).count();
+            instance_steps().filter(|step| is_down_before(step) && !replaced.contains(&step.key.role)).count();
         // A majority of the replicas must stay up.
         let tolerated_down = usize::from(replicas.saturating_sub(1) / 2);
         let keeps_quorum = replaced.is_empty() || replaced.len() + already_down <= tolerated_down;

@@ -59,15 +59,20 @@ impl<'a> OwnedResources<'a> {
 
     fn is_ours(&self, resource: &ObservedResource, cluster: &str) -> bool {
         let is_owned = |kind: Kind, parent: &Reference| self.find(kind, parent).is_some();
-        match (&resource.spec, resource.spec.parent_with_kind()) {
-            (_, Some((kind, parent))) => is_owned(kind, parent),
-            (Spec::SecurityGroup(group), _) if group.default || is_untagged_cluster_group(resource, cluster) => {
+        if let Some((kind, parent)) = resource.spec.parent_with_kind() {
+            return is_owned(kind, parent);
+        }
+        match &resource.spec {
+            // These groups may lack the cluster's tag, so their VPC decides.
+            Spec::SecurityGroup(group) if group.default || is_untagged_cluster_group(resource, cluster) => {
                 is_owned(Kind::Vpc, &group.vpc)
             }
             _ => resource.cluster() == Some(cluster),
         }
     }
 
+    /// Records for each resource the others that it refers to (`uses`), those that refer to it (`users`), and its
+    /// parent.
     fn index_references(&mut self) {
         self.users = vec![Vec::new(); self.found.len()];
         for (index, resource) in self.found.iter().enumerate() {
@@ -76,15 +81,15 @@ impl<'a> OwnedResources<'a> {
                 .typed_references()
                 .iter()
                 .filter_map(|(kind, reference)| self.find(*kind, reference))
+                .filter(|used| *used != index)
                 .collect();
-            for used in &uses {
-                if *used != index {
-                    self.users[*used].push(index);
-                }
+            for &used in &uses {
+                self.users[used].push(index);
             }
-            self.uses.push(uses.into_iter().filter(|used| *used != index).collect());
-            self.deleted_with
-                .push(resource.spec.deleted_with().and_then(|(kind, reference)| self.find(kind, reference)));
+            self.uses.push(uses.into_iter().collect());
+
+            let parent = resource.spec.deleted_with().and_then(|(kind, reference)| self.find(kind, reference));
+            self.deleted_with.push(parent);
         }
     }
 
@@ -101,8 +106,13 @@ impl<'a> OwnedResources<'a> {
         let mut seen = BTreeSet::from([index]);
         let mut pending = vec![index];
         while let Some(current) = pending.pop() {
-            pending.extend(self.users[current].iter().filter(|user| seen.insert(**user)));
+            for &user in &self.users[current] {
+                if seen.insert(user) {
+                    pending.push(user);
+                }
+            }
         }
+        // The resource itself does not count.
         seen.len() - 1
     }
 }

@@ -31,16 +31,16 @@ impl Plan {
     /// Returns the public access that this plan adds. `drift` is the full plan, of which this one may be a subset.
     #[must_use]
     pub fn openings(&self, drift: &Self) -> Vec<NewPublicAccess> {
-        let opening = |rule: &SecurityGroupRule| {
+        let access_added_by = |rule: &SecurityGroupRule| {
             let group = rule.group.key()?;
             // `ids` lists only existing resources, so the rules of a new group are skipped.
-            let (_, id) = self.ids.iter().find(|(key, _)| key == group)?;
+            let (_, group_id) = self.ids.iter().find(|(key, _)| key == group)?;
             let from = public_source(rule)?.to_owned();
             Some(NewPublicAccess {
                 group: group.role.clone(),
                 packets: format_packets(rule),
                 from,
-                now: current_sources(drift, id, rule),
+                now: current_sources(drift, group_id, rule),
             })
         };
         let created_rules = self.steps.iter().filter_map(|step| match &step.action {
@@ -50,7 +50,7 @@ impl Plan {
             },
             _ => None,
         });
-        created_rules.filter_map(opening).collect()
+        created_rules.filter_map(access_added_by).collect()
     }
 }
 
@@ -58,14 +58,15 @@ impl Plan {
 fn public_source(rule: &SecurityGroupRule) -> Option<&str> {
     let Peer::Cidr(cidr) = &rule.peer else { return None };
     // "Fragmentation needed" grants no access, and is missing from groups that earlier versions created.
-    if rule.protocol == "icmp" && rule.ports == Some(PortRange::TOO_LARGE) {
+    let is_fragmentation_needed = rule.protocol == "icmp" && rule.ports == Some(PortRange::TOO_LARGE);
+    if is_fragmentation_needed {
         return None;
     }
-    let private = match cidr.parse::<IpNet>().ok()? {
+    let is_private = match cidr.parse::<IpNet>().ok()? {
         IpNet::V4(block) => block.prefix_len() >= MIN_PRIVATE_PREFIX && block.network().is_private(),
         IpNet::V6(_) => false,
     };
-    (rule.direction == Direction::In && !private).then_some(cidr)
+    (rule.direction == Direction::In && !is_private).then_some(cidr)
 }
 
 /// Returns the sources that `group` now allows in place of `desired`: those of its rules for the same traffic that the
@@ -76,18 +77,20 @@ fn current_sources(full_plan: &Plan, group: &str, desired: &SecurityGroupRule) -
         (&rule.group, rule.direction, &rule.protocol, rule.ports)
             == (&group_id, desired.direction, &desired.protocol, desired.ports)
     };
-    let deleted_peers = full_plan.steps.iter().filter_map(|step| match &step.action {
-        StepAction::Delete { found } => match &found.spec {
-            Spec::SecurityGroupRule(rule) if covers_same_traffic(rule) => Some(&rule.peer),
-            _ => None,
-        },
-        _ => None,
-    });
-    let describe = |peer: &Peer| match peer {
-        Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
-        Peer::Group(group) => group.to_string(),
-    };
-    deleted_peers.map(describe).collect()
+
+    let mut sources = Vec::new();
+    for step in &full_plan.steps {
+        if let StepAction::Delete { found } = &step.action
+            && let Spec::SecurityGroupRule(rule) = &found.spec
+            && covers_same_traffic(rule)
+        {
+            sources.push(match &rule.peer {
+                Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
+                Peer::Group(peer_group) => peer_group.to_string(),
+            });
+        }
+    }
+    sources
 }
 
 fn format_packets(rule: &SecurityGroupRule) -> String {

@@ -14,6 +14,7 @@ pub struct RoleUpgrade<'a> {
 }
 
 impl<'a> RoleUpgrade<'a> {
+    /// Returns the upgrade for the first desired role that still has the metrics policy of release 0.5.0.
     #[must_use]
     pub fn find(desired: &'a [DesiredResource], observed: &ObservedCluster) -> Option<Self> {
         desired.iter().find_map(|resource| {

@@ -59,10 +59,12 @@ impl Plan {
         }
         // Check the format version first, because other versions may have different fields.
         let document: serde_json::Value = serde_json::from_str(text).map_err(PlanLoadError::Unreadable)?;
-        match document.get("format").and_then(serde_json::Value::as_u64) {
-            Some(found) if found != u64::from(FORMAT) => return Err(PlanLoadError::Format { found }),
-            _ => {}
+        if let Some(found) = document.get("format").and_then(serde_json::Value::as_u64)
+            && found != u64::from(FORMAT)
+        {
+            return Err(PlanLoadError::Format { found });
         }
+
         let plan: Self = serde_json::from_value(document).map_err(PlanLoadError::Unreadable)?;
         let waits_for_later =
             |(index, step): (usize, &super::PlanStep)| step.after.iter().any(|dependency| *dependency >= index);

@@ -47,12 +47,15 @@ impl Plan {
     #[doc(hidden)]
     #[must_use]
     pub fn without(&self, is_excluded: impl Fn(&PlanStep) -> bool) -> Self {
+        // Steps depend only on earlier ones, so one pass also drops the indirect dependents.
         let mut kept = BTreeSet::new();
         for (id, step) in self.steps.iter().enumerate() {
             if !is_excluded(step) && step.after.is_subset(&kept) {
                 kept.insert(id);
             }
         }
+        // `only` reorders the steps and drops the notes, so it is skipped if nothing is excluded, and the notes are
+        // restored otherwise.
         if kept.len() == self.steps.len() {
             self.clone()
         } else {

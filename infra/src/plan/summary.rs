@@ -56,7 +56,8 @@ impl Plan {
     /// Counts the affected resources by action.
     #[must_use]
     pub fn summary(&self) -> PlanSummary {
-        let count = |which: fn(&StepAction) -> bool| self.keys(which).count();
+        let count = |is_counted: fn(&StepAction) -> bool| self.keys(is_counted).count();
+        // A replacement has a create step and a delete step, but counts as neither.
         let replace = self.replaced().len();
         PlanSummary {
             create: count(|action| matches!(action, StepAction::Create { .. })) - replace,

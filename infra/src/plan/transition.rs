@@ -48,6 +48,22 @@ impl TransitionState {
             retired: BTreeSet::new(),
         }
     }
+
+    /// Records the live instances that the operator asked to replace, and those that were not launched from `image`.
+    fn record_outdated_instances(&mut self, saved: &Self, image: &str, observed: &ObservedCluster) {
+        for (found, instance) in live_instances(observed) {
+            // An operator's request to replace an instance holds for as long as that instance exists.
+            if saved.replaced.contains(&found.id) {
+                self.replaced.insert(found.id.clone());
+            }
+            // `image` may name an SSM parameter, but AWS reports only an AMI id, so the saved setting is compared too.
+            let launch_image = saved.images.get(&found.id).unwrap_or(&saved.network.image);
+            let has_desired_image = launch_image == image || instance.image == image;
+            if !has_desired_image {
+                self.images.insert(found.id.clone(), launch_image.clone());
+            }
+        }
+    }
 }
 
 /// The nodes that must leave, start or be replaced.
@@ -87,19 +103,7 @@ impl NodeTransition {
         }
         next.retired = leaving.iter().map(ToString::to_string).filter(|node| saved.retired.contains(node)).collect();
 
-        let NetworkSpec { image, instance_type, .. } = desired.draft();
-        for (found, instance) in live_instances(observed) {
-            // An operator's request to replace an instance holds for as long as that instance exists.
-            if saved.replaced.contains(&found.id) {
-                next.replaced.insert(found.id.clone());
-            }
-            // `image` may name an SSM parameter, but AWS reports only an AMI id, so the saved setting is compared too.
-            let launch_image = saved.images.get(&found.id).unwrap_or(&saved.network.image);
-            let has_desired_image = launch_image == image || instance.image == *image;
-            if !has_desired_image {
-                next.images.insert(found.id.clone(), launch_image.clone());
-            }
-        }
+        next.record_outdated_instances(saved, &desired.draft().image, observed);
 
         let mut absent = Vec::new();
         let mut outdated = Vec::new();
@@ -115,7 +119,7 @@ impl NodeTransition {
             }
             let has_old_image = next.images.contains_key(&found.id);
             let is_replacement_requested = next.replaced.contains(&found.id);
-            if instance.instance_type != *instance_type || has_old_image || is_replacement_requested {
+            if instance.instance_type != desired.draft().instance_type || has_old_image || is_replacement_requested {
                 outdated.push(node.name.clone());
             }
         }
@@ -146,6 +150,7 @@ impl NodeTransition {
     #[must_use]
     pub fn abandoned(&self, before: &TransitionState, is_down: impl Fn(&NodeName) -> bool) -> Vec<NodeName> {
         let down: Vec<NodeName> = self.leaving.iter().filter(|node| is_down(node)).cloned().collect();
+        // This network lists every node that may be in the ring, including the leaving ones.
         let network = &self.origin.network;
         let replicas = usize::from(network.replicas);
 
@@ -255,6 +260,7 @@ fn merge_zone(network: &mut NetworkSpec, zone: AwsZoneSpec) {
 fn undesired_nodes(network: &NetworkSpec, desired: &Network) -> Vec<NodeName> {
     let mut nodes = Vec::new();
     for zone in &network.zones {
+        // A zone that shrinks loses its last nodes.
         let staying = usize::from(node_count(desired.draft(), &zone.name));
         let names = zone.node_names(desired.region()).skip(staying);
         nodes.extend(names.filter_map(|name| name.parse::<NodeName>().ok()));

@@ -42,6 +42,7 @@ impl<R: Read> Decoder<R> {
         Ok(Self { source: Cursor::new(start.split_off(bom_length)).chain(source), utf16, converted: Cursor::default() })
     }
 
+    /// Reads the next chunk of UTF-16 and returns it as UTF-8. `decode_unit` turns two bytes into a code unit.
     fn convert_chunk(&mut self, decode_unit: DecodeUnit) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.source.by_ref().take(CHUNK).read_to_end(&mut bytes)?;
@@ -50,8 +51,8 @@ impl<R: Read> Decoder<R> {
             self.source.by_ref().take(2).read_to_end(&mut bytes)?;
         }
 
-        let (pairs, odd_byte) = bytes.as_chunks();
-        match char::decode_utf16(pairs.iter().copied().map(decode_unit)).collect::<Result<String, _>>() {
+        let (units, odd_byte) = bytes.as_chunks();
+        match char::decode_utf16(units.iter().copied().map(decode_unit)).collect::<Result<String, _>>() {
             Ok(text) if odd_byte.is_empty() => Ok(text.into_bytes()),
             _ => Err(encoding_error("it starts as UTF-16 but is truncated or corrupt")),
         }

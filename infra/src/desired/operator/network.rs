@@ -82,15 +82,16 @@ fn own_vpc(scope: &PolicyScope<'_>) -> Vec<Statement> {
     ]
 }
 
-/// Interfaces are created only to find free addresses in a shared VPC.
+/// Returns the statements for creating security groups, the flow log and network interfaces in an existing VPC. kvctl
+/// creates interfaces only to probe for free addresses in a shared VPC.
 fn existing_vpc(scope: &PolicyScope<'_>, vpc: &str) -> Vec<Statement> {
     let flow_log = if scope.network.has_flow_log() { "CreateFlowLogs" } else { "" };
-    let creations = format!("CreateNetworkInterface CreateSecurityGroup {flow_log}");
+    let create_actions = format!("CreateNetworkInterface CreateSecurityGroup {flow_log}");
     let subnets = scope.network.existing().zones.values().filter_map(|zone| zone.private_subnet.as_ref());
     let parents = subnets.map(|id| format!("subnet/{id}")).chain([format!("vpc/{vpc}")]);
     vec![
-        scope.on_new("CreateNetwork").allow("ec2", &creations),
-        Statement::new("UseExistingVpc", parents.map(|parent| scope.ec2_arn(&parent))).allow("ec2", &creations),
+        scope.on_new("CreateNetwork").allow("ec2", &create_actions),
+        Statement::new("UseExistingVpc", parents.map(|parent| scope.ec2_arn(&parent))).allow("ec2", &create_actions),
         scope.on_tagged("ProbeAddresses", "ec2", "CreateNetworkInterface DeleteNetworkInterface"),
     ]
 }

@@ -39,6 +39,7 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .on_new("CreateWithClusterTag")
             .allow("acm", "ImportCertificate")
             .allow("ec2", "CreateSnapshot CreateVolume RunInstances"),
+        // The condition requires `ec2:CreateAction`, which is present only while a resource is being created.
         Statement::new("TagOnlyAtCreation", ["*"]).allow("ec2", "CreateTags").when("Null", "ec2:CreateAction", "false"),
         scope.on_tagged("ChangeInstancesAndVolumes", "ec2", INSTANCE_CHANGES),
         scope.on_tagged("ChangeCertificates", "acm", CERTIFICATE_CHANGES),
@@ -85,11 +86,13 @@ fn alerts(scope: &PolicyScope<'_>) -> Vec<Statement> {
     ]
 }
 
+/// Allows handing the cluster's roles to EC2 and to the flow log service.
 fn pass_roles(scope: &PolicyScope<'_>) -> Statement {
     let existing = scope.network.existing();
     // Assumes that an instance profile's role has the profile's name, as it does when created in the console.
-    let existing_roles = [&existing.instance_profile, &existing.flow_log_role].into_iter().flatten();
-    let existing_roles = existing_roles.flat_map(|name| [format!("role/{name}"), format!("role/*/{name}")]);
+    let existing_names = [&existing.instance_profile, &existing.flow_log_role].into_iter().flatten();
+    // An existing role's ARN may have a path before its name.
+    let existing_roles = existing_names.flat_map(|name| [format!("role/{name}"), format!("role/*/{name}")]);
     let mut services = vec!["ec2.amazonaws.com", "vpc-flow-logs.amazonaws.com"];
     if scope.network.partition() == "aws-cn" {
         services.push("ec2.amazonaws.com.cn");
@@ -150,6 +153,7 @@ fn remote_commands(scope: &PolicyScope<'_>) -> Vec<Statement> {
     ]
 }
 
+/// Returns the statements for the secrets that operators share through Secrets Manager.
 pub(super) fn shared_secrets(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let secrets = scope.regional_arn("secretsmanager", &format!("secret:{}.shared/*", scope.network.cluster()));
     let mut statements = vec![

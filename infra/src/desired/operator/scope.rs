@@ -105,9 +105,10 @@ impl PolicyScope<'_> {
         Statement::new(id, [self.arn(service, self.network.region(), "*", "*")])
             .allow(service, actions)
             .when("StringEquals", &format!("aws:ResourceTag/{CLUSTER_TAG}"), self.network.cluster())
-            // Otherwise a resource could be retagged into another cluster.
+            // This condition prevents retagging a resource into another cluster.
             .when("StringEqualsIfExists", &format!("aws:RequestTag/{CLUSTER_TAG}"), self.network.cluster())
-            // `acm:*` would export private keys.
+            // Only the patterns that match one of `actions` take effect. ACM's are narrow, because `acm:*` would allow
+            // exporting private keys.
             .condensed_to("acm:Add* acm:Delete* acm:Import* acm:Remove* ec2:*")
     }
 

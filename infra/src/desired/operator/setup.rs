@@ -21,12 +21,14 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     [identities(scope), buckets(scope), vpc(scope), vec![topic]].concat()
 }
 
+/// Returns the statements for the roles and the instance profile that kvctl creates. With a permissions boundary, only
+/// roles that have it can be given permissions.
 fn identities(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let owns_profile = scope.network.existing().instance_profile.is_none();
     let profile_changes = if owns_profile { PROFILE_CHANGES } else { "" };
 
     let roles = scope.own_roles();
-    let grants = match &scope.network.draft().permissions_boundary {
+    let write_roles = match &scope.network.draft().permissions_boundary {
         Some(boundary) => Statement::new("WriteRolesWithinBoundary", roles).when(
             "StringEquals",
             "iam:PermissionsBoundary",
@@ -35,7 +37,7 @@ fn identities(scope: &PolicyScope<'_>) -> Vec<Statement> {
         None => Statement::new("WriteRolesWithAnyPermission", roles).allow("iam", "DeleteRolePermissionsBoundary"),
     };
     vec![
-        grants.allow("iam", ROLE_GRANTS).condensed_to("iam:*RolePolicy"),
+        write_roles.allow("iam", ROLE_GRANTS).condensed_to("iam:*RolePolicy"),
         Statement::new("MaintainRoles", scope.own_identities())
             .allow("iam", "DeleteRole DeleteRolePolicy DetachRolePolicy TagRole UntagRole")
             .allow("iam", profile_changes)

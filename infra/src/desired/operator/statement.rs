@@ -96,13 +96,15 @@ pub(super) fn condense(statements: impl Iterator<Item = Statement>) -> Vec<State
         |a, b| a.resources == b.resources,
         |a, b| a.actions == b.actions,
         // An action of one service does not apply to the resources of another.
-        |a, b| a.services().zip(b.services()).is_some_and(|(a, b)| a.is_disjoint(&b)),
+        |a, b| a.services().zip(b.services()).is_some_and(|(of_a, of_b)| of_a.is_disjoint(&of_b)),
     ];
 
     let mut merged: Vec<_> =
         statements.filter(|statement| !statement.resources.is_empty()).map(Statement::with_wildcards).collect();
     for can_merge in merge_rules {
-        for next in std::mem::take(&mut merged) {
+        // Each rule makes one pass over the result of the previous rule.
+        let candidates = std::mem::take(&mut merged);
+        for next in candidates {
             match merged.iter_mut().find(|earlier| earlier.conditions == next.conditions && can_merge(earlier, &next)) {
                 Some(earlier) => {
                     earlier.actions.extend(next.actions);

@@ -43,6 +43,8 @@ impl StepGraph<'_, '_> {
         }
     }
 
+    /// Sorts the steps with Kahn's algorithm, taking ready steps in order of rank. The error holds the steps of any
+    /// cycles.
     fn try_sort(&self) -> Result<Vec<StepIndex>, BTreeSet<StepIndex>> {
         let mut unmet_count: Vec<usize> = vec![0; self.nodes.len()];
         let mut dependents: Vec<Vec<StepIndex>> = vec![Vec::new(); self.nodes.len()];

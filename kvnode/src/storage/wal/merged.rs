@@ -21,7 +21,8 @@ pub(super) struct MergedRows<'a> {
 }
 
 impl<'a> MergedRows<'a> {
-    /// `engine` must have been opened after the tables were taken, or it could miss the rows of a table between them.
+    /// Starts a scan of `start..end`. The caller must take `tables` before it opens the `engine` scan. Otherwise a
+    /// table that is flushed in between would be missing from both.
     pub(super) fn new(tables: impl Iterator<Item = Arc<WalTable>>, engine: Rows<'a>, start: &[u8], end: &[u8]) -> Self {
         let with_first = |table: Arc<WalTable>| {
             let first = table.first(Bound::Included(start));
@@ -33,6 +34,16 @@ impl<'a> MergedRows<'a> {
             next_in_engine: None,
             end: end.to_vec(),
         }
+    }
+
+    /// Returns the tables' change of the lowest row, unless the engine's next row or the scan's end comes first.
+    fn next_logged_change(&self) -> Option<RowChange> {
+        // Among equal rows, `min_by_key` returns the first, which is from the newest table.
+        let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|(row, _)| row)?;
+        let (row, _) = change;
+        let is_in_range = row[..] < self.end[..];
+        let is_engine_first = self.next_in_engine.as_ref().is_some_and(|(stored_row, _)| stored_row < row);
+        (is_in_range && !is_engine_first).then(|| change.clone())
     }
 }
 
@@ -52,12 +63,7 @@ impl Iterator for MergedRows<'_> {
                 }
             }
 
-            // Among equal rows, `min_by_key` returns the first, which is the newest.
-            let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|(row, _)| row);
-            let is_next = |row: &Bytes| {
-                row[..] < self.end[..] && self.next_in_engine.as_ref().is_none_or(|(stored_row, _)| row <= stored_row)
-            };
-            let Some((row, value)) = change.filter(|(row, _)| is_next(row)).cloned() else {
+            let Some((row, value)) = self.next_logged_change() else {
                 return self.next_in_engine.take().map(Ok);
             };
 

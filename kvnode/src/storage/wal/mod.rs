@@ -120,8 +120,9 @@ impl Wal {
         guard: Arc<DiskGuard>,
     ) -> Result<Self, Error> {
         let mark = tally::last_batch(&*engine)?;
-        let (files, [newer, older]) = files::replay(directory, mark, Arc::clone(&guard.files))?;
-        let frozen = (older.bytes() > 0).then(|| Arc::new(older));
+        let (files, [active_table, previous_table]) = files::replay(directory, mark, Arc::clone(&guard.files))?;
+        // Any rows replayed from the previous half still have to be flushed to the engine.
+        let frozen = (previous_table.bytes() > 0).then(|| Arc::new(previous_table));
 
         Ok(Self {
             engine,
@@ -136,7 +137,7 @@ impl Wal {
             flush: Mutex::new(FlushProgress::new(mark)),
             signal: Mutex::default(),
             changed: Condvar::new(),
-            tables: RwLock::new(WalTables { active: Arc::new(newer), frozen }),
+            tables: RwLock::new(WalTables { active: Arc::new(active_table), frozen }),
             filter: RowBloomFilter::new(limits.filter_bytes()),
             ended: OnceLock::new(),
             unreadable: Mutex::default(),
@@ -170,7 +171,7 @@ impl Wal {
     pub(super) fn empty(&self) -> Result<(), Error> {
         // A flush that has stalled on a full disk is retried at once.
         self.signal.lock().stalled_at = None;
-        // Each round frees one half. With no writes in between, the first frees both.
+        // The log has two halves, and a concurrent write can keep a round from freeing more than one of them.
         for _ in 0..2 {
             self.flush_all()?;
             let mut files = self.files.lock();
@@ -266,12 +267,12 @@ impl Wal {
         self.limits.half_bytes.min(most)
     }
 
-    /// Appends an entry, with space from the reserve if the disk has none.
+    /// Appends an entry. If the disk is full, it borrows space from the node's disk reserve and tries once more.
     fn append(&self, files: &mut WalFiles, pages: &[u8]) -> Result<(), Error> {
-        // The file is padded with zeros up to the size of a half. Once it has outgrown that size the padding has no
-        // limit, so that the file still grows in large steps and few entries need a loan.
-        let limit = self.half_bytes(files);
-        let padding_limit = if files.position < limit { limit } else { u64::MAX };
+        // The file grows in large steps of zero padding, which stop at the size of a half. A file that has outgrown
+        // that size is padded without a limit, so that few appends need new disk space.
+        let half_bytes = self.half_bytes(files);
+        let padding_limit = if files.position < half_bytes { half_bytes } else { u64::MAX };
         match files.append(pages, padding_limit) {
             Err(Error::Full) => {
                 let padding_with_margin = 2 * files::MAX_GROWTH_BYTES;
@@ -353,8 +354,8 @@ impl Store for Arc<Wal> {
     fn apply(&self, batch: Batch) -> Result<(), Error> {
         let mut files = self.files.lock();
         match self.ensure_room(&mut files, batch.bytes()) {
-            // The committer reserved room with `make_room` before it added the small tally row. That row alone must not
-            // get the batch refused, so the log may exceed its limit by that much.
+            // The caller has already made room for the batch, but added the small tally row afterwards. On a full disk,
+            // the log exceeds its limit by that row instead of refusing the batch.
             Err(Error::Full) if self.guard.is_full() => {}
             outcome => outcome?,
         }
@@ -366,7 +367,8 @@ impl Store for Arc<Wal> {
             return Err(self.end(Error::Failed { reason: format!("batch {number} lacks its tally").into() }));
         }
 
-        self.record_fatal_error(self.append(&mut files, &entry::encode(number, &changes)))?;
+        let appended = self.append(&mut files, &entry::encode(number, &changes));
+        self.record_fatal_error(appended)?;
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
         self.position.store(files.position, Ordering::Relaxed);
 

@@ -24,10 +24,11 @@ struct Block {
 }
 
 impl Block {
+    /// Sorts the block's rows if necessary, and returns them.
     fn sorted(&mut self, arena: &Arena) -> &[Span] {
         if !self.is_sorted {
             self.is_sorted = true;
-            // The stable sort finds the part that is sorted already.
+            // The stable sort is used because it is fast when most rows are already in order.
             self.rows.sort_by_key(|row| arena.get(*row));
         }
         &self.rows

@@ -86,13 +86,15 @@ impl Values {
     /// Replaces a slot's value. A short value is copied into the arena, and a long one is kept in `self.long`. Neither
     /// frees space, so the slot counts what it abandons toward the table's memory.
     fn set(&mut self, slot: &mut Slot, value: Option<Bytes>) {
-        // A long value's place is reused by another long one, and otherwise abandoned.
-        if let SlotValue::Long(at) = slot.value {
-            let kept = &mut self.long[at as usize];
+        // A new long value takes over the element of `self.long` that holds the old one. Any other value leaves that
+        // element empty for good.
+        if let SlotValue::Long(index) = slot.value {
+            let old_value = &mut self.long[index as usize];
             if let Some(long) = value.as_ref().filter(|value| value.len() > MAX_COPIED_BYTES) {
-                return kept.clone_from(long);
+                old_value.clone_from(long);
+                return;
             }
-            *kept = Bytes::new();
+            *old_value = Bytes::new();
             slot.abandoned_bytes = slot.abandoned_bytes.saturating_add(length_u32(size_of::<Bytes>()));
         }
 
@@ -131,17 +133,18 @@ impl Contents {
         let Self { slots, hasher, values, order, bytes } = self;
         let hash = hasher.hash_one(&row[..]);
         let slot = match slots.entry(hash, |slot| values.arena.get(slot.row) == row, |slot| slot.hash) {
-            Entry::Occupied(known) => {
-                *bytes -= values.weight(known.get());
-                known.into_mut()
+            Entry::Occupied(occupied) => {
+                // The slot's memory (its weight) is counted again below, with the new value.
+                *bytes -= values.weight(occupied.get());
+                occupied.into_mut()
             }
-            Entry::Vacant(place) => {
+            Entry::Vacant(vacant) => {
                 let row = values.arena.push(&row);
                 let value_space = Span::default();
                 order.get_mut().insert(&values.arena, row);
                 let empty =
                     Slot { row, hash, first_entry: number, value: SlotValue::Removed, value_space, abandoned_bytes: 0 };
-                place.insert(empty).into_mut()
+                vacant.insert(empty).into_mut()
             }
         };
         values.set(slot, value);
@@ -184,23 +187,23 @@ impl WalTable {
         self.part(from, 0).0.pop()
     }
 
-    /// Returns changes from `from` onward until their weight (see [`WalTable::bytes`]) reaches `bytes`, and that
-    /// weight.
-    pub(super) fn part(&self, from: Bound<&[u8]>, bytes: usize) -> (Vec<RowChange>, usize) {
+    /// Returns the changes from `from` onward, and the memory that they take in the table. It stops after the change
+    /// with which that memory reaches `target_bytes`.
+    pub(super) fn part(&self, from: Bound<&[u8]>, target_bytes: usize) -> (Vec<RowChange>, usize) {
         let contents = self.0.read();
         let values = &contents.values;
         let mut order = contents.order.lock();
 
         let mut changes = Vec::new();
-        let mut weight = 0;
+        let mut taken_bytes = 0;
         for (row, slot) in order.starting_at(&values.arena, from).filter_map(|row| Some((row, contents.find(row)?))) {
             changes.push((Bytes::copy_from_slice(row), values.owned(slot)));
-            weight += values.weight(slot);
-            if weight >= bytes {
+            taken_bytes += values.weight(slot);
+            if taken_bytes >= target_bytes {
                 break;
             }
         }
-        (changes, weight)
+        (changes, taken_bytes)
     }
 
     /// An upper estimate of the table's memory use; 0 only if it is empty.
