@@ -64,6 +64,7 @@ pub fn assess_with_failures(
 ) -> HealthDocument {
     let (mut availability, next_failure) =
         quorums::assess_availability(&failures::facts_for_availability(facts, failures));
+    // A node keeps only its first condition of each kind, so the more serious sources come first.
     let mut conditions = failures::store_conditions(facts, failures);
     conditions.extend(without_repeats(nodes::conditions(facts), &conditions));
 
@@ -84,7 +85,7 @@ pub fn assess_with_failures(
     conditions
         .sort_by(|left, right| (left.severity, left.kind, &left.node).cmp(&(right.severity, right.kind, &right.node)));
 
-    let verdict = if !facts.has_ring() || availability.unwritable > 0 {
+    let verdict = if !facts.has_ring() || !has_write_quorums {
         Verdict::Unavailable
     } else if credentials.lock_out_clients() {
         "no client that verifies certificates can connect".clone_into(&mut availability.summary);
@@ -196,6 +197,7 @@ fn status_label(member: &Member, conditions: &[Condition], overrides: &LabelOver
     let worst = conditions.iter().find(|condition| condition.node.as_ref() == Some(&member.name));
     let quarantined = member.report().is_some_and(|report| report.quarantine.is_some());
 
+    // Conditions such as a slow disk share their kind with a more serious one, so `overrides` gives their labels.
     for (overridden, label) in overrides {
         if worst.is_some_and(|worst| overridden.contains(worst)) {
             return label;

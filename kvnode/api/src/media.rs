@@ -16,10 +16,13 @@ const OCTET_STREAM: &str = "application/octet-stream";
 /// Validates and joins a content type and encoding. Both must be printable ASCII, since they are served as headers.
 pub fn join(content_type: Option<&[u8]>, coding: Option<&[u8]>) -> Result<Option<Arc<str>>, String> {
     let content_type = content_type.map(parse_type).transpose()?;
+    // In HTTP, `identity` means no encoding, so it is not stored.
     let coding = coding.map(parse_coding).transpose()?.filter(|coding| !coding.eq_ignore_ascii_case("identity"));
     let Some(coding) = coding else {
         return Ok(content_type.map(Arc::from));
     };
+
+    // `ENCODING_PARAMETER` ends with the opening quote.
     let stored = format!("{}{ENCODING_PARAMETER}{coding}\"", content_type.unwrap_or(OCTET_STREAM));
     if stored.len() > Value::MAX_CONTENT_TYPE_BYTES {
         let added_chars = ENCODING_PARAMETER.len() + "\"".len();
@@ -30,9 +33,9 @@ pub fn join(content_type: Option<&[u8]>, coding: Option<&[u8]>) -> Result<Option
 }
 
 fn parse_type(bytes: &[u8]) -> Result<&str, String> {
-    let plain = bytes.iter().all(|byte| matches!(byte, b' '..=b'~'));
+    let is_printable = bytes.iter().all(|byte| matches!(byte, b' '..=b'~'));
     match std::str::from_utf8(bytes) {
-        Ok(text) if plain && (1..=Value::MAX_CONTENT_TYPE_BYTES).contains(&text.len()) => Ok(text),
+        Ok(text) if is_printable && (1..=Value::MAX_CONTENT_TYPE_BYTES).contains(&text.len()) => Ok(text),
         _ => {
             let max = Value::MAX_CONTENT_TYPE_BYTES;
             Err(format!("Content-Type must have 1 to {max} visible ASCII characters"))

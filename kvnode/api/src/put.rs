@@ -42,7 +42,8 @@ pub enum InvalidPut {
     Ttl(String),
 }
 
-/// The size is checked before the TTL, which lets kvctl test a node's size limit without writing.
+/// Decodes a put's base64 value and validates its metadata. The size is checked before the TTL, so kvctl can test a
+/// node's size limit without writing.
 pub fn parse(
     value: &str,
     (content_type, coding): (Option<&str>, Option<&str>),

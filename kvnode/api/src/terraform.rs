@@ -84,6 +84,7 @@ impl RunHistory {
 #[must_use]
 pub fn split_value(value: &[u8]) -> Option<(Header, Option<&[u8]>)> {
     let rest = value.strip_prefix(&FIXED_HEADER)?;
+    // A zero byte ends the gzip comment.
     let comment_end = rest.iter().take(HEADER_BYTES).position(|byte| *byte == 0)?;
     let header = serde_json::from_slice(&rest[..comment_end]).ok()?;
     let compressed = &rest[comment_end + 1..];

@@ -181,7 +181,7 @@ impl Entry {
     /// Replaces the token's terms: its expiry time, rate limit and pacing.
     #[must_use]
     pub fn with_terms(self, terms: Terms) -> Self {
-        Self { name: format!("{}{terms}", self.split_name().0), ..self }
+        Self { name: format!("{}{terms}", self.name_and_terms().0), ..self }
     }
 
     /// Returns the name without the key prefix and terms.
@@ -193,32 +193,32 @@ impl Entry {
     /// Returns the token's expiry, rate and pacing. Unparsable terms count as expired, never as unlimited.
     #[must_use]
     pub fn terms(&self) -> Terms {
-        Terms::parse(self.split_name().1.split_ascii_whitespace()).unwrap_or(Terms::new(Some(0), None))
+        Terms::parse(self.name_and_terms().1.split_ascii_whitespace()).unwrap_or(Terms::new(Some(0), None))
     }
 
     /// Formats the entry's line, without a marker for earlier releases and without a newline.
     #[must_use]
     pub fn line(&self) -> String {
-        let (name, terms) = self.split_name();
+        let (name, terms) = self.name_and_terms();
         format!("{} {name} {}{terms}", self.role, self.hash)
     }
 
     /// Splits `name` into the owner with its key prefix, and the terms with their leading space.
-    fn split_name(&self) -> (&str, &str) {
+    fn name_and_terms(&self) -> (&str, &str) {
         self.name.split_at(self.name.find(' ').unwrap_or(self.name.len()))
     }
 
     /// Returns the key prefix that the token is limited to, or `None` if it covers all keys.
     #[must_use]
     pub fn prefix(&self) -> Option<Cow<'_, [u8]>> {
-        let (_, text) = self.split_name().0.split_once('@')?;
+        let (_, text) = self.name_and_terms().0.split_once('@')?;
         // An entry that was built in code may have an invalid escape. Take it literally, never as unlimited.
         Some(key_text::decode(text.as_bytes()).unwrap_or(Cow::Borrowed(text.as_bytes())))
     }
 
     /// Returns the marker that hides this line from earlier releases, if they could not parse it.
     fn line_marker(&self) -> Option<&'static str> {
-        let (name, terms) = self.split_name();
+        let (name, terms) = self.name_and_terms();
         if !terms.is_empty() {
             Some(TERMS_MARKER)
         } else if name.contains('@') {
@@ -325,22 +325,17 @@ impl Tokens {
     /// Parses a token file. One invalid line rejects the whole file.
     pub fn parse(text: &str) -> Result<Self, ParseError> {
         let mut entries: Vec<Entry> = Vec::new();
-        let mut owners: HashMap<String, usize> = HashMap::new();
+        let mut line_by_owner: HashMap<String, usize> = HashMap::new();
         let mut by_first_hash_byte: BTreeMap<u8, Vec<usize>> = BTreeMap::new();
         for (index, content) in text.lines().enumerate() {
-            let content = content.trim();
-            let content = content.strip_prefix(EXTRA_MARKER).unwrap_or(content);
-            // An ordinary comment can begin like the next two markers, so they count only before a token's fields.
-            let content = content.strip_prefix(TERMS_MARKER).filter(|rest| has_hash(rest)).unwrap_or(content);
-            let content =
-                content.strip_prefix(PREFIX_MARKER).filter(|rest| is_prefix_token_line(rest)).unwrap_or(content);
+            let content = strip_markers(content.trim());
             if content.is_empty() || content.starts_with('#') {
                 continue;
             }
 
             let line = index + 1;
             let entry = parse_line(content).map_err(|reason| ParseError { line, reason })?;
-            if let Some(first) = owners.insert(entry.owner().to_owned(), line) {
+            if let Some(first) = line_by_owner.insert(entry.owner().to_owned(), line) {
                 let reason = LineError::DuplicateName { name: entry.owner().to_owned(), line: first };
                 return Err(ParseError { line, reason });
             }
@@ -415,6 +410,14 @@ fn has_hash(rest: &str) -> bool {
 pub fn is_name(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=MAX_NAME).contains(&text.len()) && text.bytes().all(plain)
+}
+
+/// Removes the markers that make an entry look like a comment to earlier releases.
+fn strip_markers(line: &str) -> &str {
+    let line = line.strip_prefix(EXTRA_MARKER).unwrap_or(line);
+    // An ordinary comment can begin like the next two markers, so they count only before a token's fields.
+    let line = line.strip_prefix(TERMS_MARKER).filter(|rest| has_hash(rest)).unwrap_or(line);
+    line.strip_prefix(PREFIX_MARKER).filter(|rest| is_prefix_token_line(rest)).unwrap_or(line)
 }
 
 fn parse_line(content: &str) -> Result<Entry, LineError> {

@@ -170,6 +170,7 @@ impl Recorder {
     }
 }
 
+/// Raises the time of a completion to `start`, so that no operation ends before it begins.
 fn clamp_to_start(completion: Completion, start: u64) -> Completion {
     match completion {
         Completion::Ok { at } => Completion::Ok { at: at.max(start) },

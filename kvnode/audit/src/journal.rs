@@ -171,11 +171,10 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
         return Err("only a swap can have an expected value, and only a put can expire");
     }
 
-    let is_consistent = match line.outcome {
-        Outcome::NotMet => is_swap,
-        _ => found.is_none(),
-    };
-    if !is_consistent {
+    let is_not_met = matches!(line.outcome, Outcome::NotMet);
+    let has_stray_not_met = is_not_met && !is_swap;
+    let has_stray_found = found.is_some() && !is_not_met;
+    if has_stray_not_met || has_stray_found {
         return Err("only a failed swap can have a found value");
     }
 

@@ -55,14 +55,15 @@ pub fn render_text(violation: &Violation) -> String {
     out
 }
 
+/// Draws an operation's time span. A refusal ends in a cross, and an unknown outcome runs to the edge at `width`.
 fn render_bar(row: &TimelineRow<'_>, width: usize) -> String {
-    let (end, last) = match (row.end, row.operation.completion) {
+    let (end, end_mark) = match (row.end, row.operation.completion) {
         (Some(end), Completion::NotApplied { .. } | Completion::NotMet { .. }) => (end, '╳'),
         (Some(end), _) => (end, '┤'),
         (None, _) => (width, '→'),
     };
-    let body = end.saturating_sub(row.start + 1);
-    format!("{}├{}{last}", " ".repeat(row.start), "─".repeat(body))
+    let line_length = end.saturating_sub(row.start + 1);
+    format!("{}├{}{end_mark}", " ".repeat(row.start), "─".repeat(line_length))
 }
 
 /// Renders the violation as a complete SVG document.
@@ -106,6 +107,7 @@ fn draw_row(out: &mut String, row: &TimelineRow<'_>, y: usize, width: usize) {
 
 /// Positions the operations on an axis of `columns` units. Returns the rows and the length of the axis.
 fn lay_out_rows(violation: &Violation, columns: usize) -> (Vec<TimelineRow<'_>>, usize) {
+    // Each operation is paired with whether it decides the violation or is only context.
     let deciding = violation.operations.iter().map(|operation| (operation, true));
     let mut operations: Vec<_> = deciding.chain(violation.context.iter().map(|operation| (operation, false))).collect();
     operations.sort_by_key(|(operation, _)| (operation.invoked_at, operation.completed_at()));
@@ -122,16 +124,13 @@ fn lay_out_rows(violation: &Violation, columns: usize) -> (Vec<TimelineRow<'_>>,
         rank * columns / moments.len().max(1)
     };
 
-    let row = |(operation, deciding): (_, bool)| {
-        let operation: &Operation = operation;
-        TimelineRow {
-            operation,
-            deciding,
-            start: position(operation.invoked_at),
-            end: operation.completed_at().map(position),
-        }
-    };
-    (operations.into_iter().map(row).collect(), columns)
+    let mut rows = Vec::with_capacity(operations.len());
+    for (operation, deciding) in operations {
+        let start = position(operation.invoked_at);
+        let end = operation.completed_at().map(position);
+        rows.push(TimelineRow { operation, deciding, start, end });
+    }
+    (rows, columns)
 }
 
 fn label(operation: &Operation) -> String {

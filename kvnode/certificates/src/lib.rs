@@ -237,6 +237,8 @@ impl CertificateAuthority {
         hosts.sort();
         hosts.dedup();
         for host in hosts {
+            // These temporary parameters only parse the host as a DNS name or an IP address. Each host is parsed alone,
+            // so that an error can name it.
             let parsed = CertificateParams::new(vec![host.clone()]);
             let names = parsed.map_err(|_| Error::SubjectName { name: host })?.subject_alt_names;
             params.subject_alt_names.extend(names);

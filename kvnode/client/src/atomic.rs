@@ -78,6 +78,7 @@ impl Client {
 
         match self.send_in_session(key, call, options).await.and_then(parse_conditional_result) {
             Ok(Changed::Done(receipt)) => Ok(Renewed::Done { etag: receipt.etag }),
+            // A failed condition reports the current ETag, which only an absent key lacks.
             Ok(Changed::NotMet { etag: None }) => Ok(Renewed::Absent),
             Ok(Changed::NotMet { etag }) => Ok(Renewed::NotMet { etag }),
             Err(error) => match error.problem().map(|problem| problem.status) {

@@ -65,8 +65,8 @@ impl Client {
     /// Reads the list of nodes and probes the failed endpoints, in the background.
     pub(super) fn refresh_if_due(&self) {
         // A caller that names one endpoint may want exactly that node.
-        let accepts_other_nodes = self.endpoints.len() > 1 || matches!(self.order, EndpointOrder::Random(_));
-        let may_discover_nodes = accepts_other_nodes && self.may_be_balanced;
+        let has_choice_of_nodes = self.endpoints.len() > 1 || matches!(self.order, EndpointOrder::Random(_));
+        let may_discover_nodes = has_choice_of_nodes && self.may_use_any_node;
         if may_discover_nodes && self.table().begin_refresh(clock::monotonic_now()) {
             // With the issue time of the caller's write, these requests would count as attempts of that write.
             let client = Self { timeout: REFRESH_TIMEOUT, issue_time: None, ..self.clone() };

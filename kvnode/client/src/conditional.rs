@@ -59,6 +59,7 @@ impl Client {
         self.write_if(delete_call(key, options)?, precondition, operation).await
     }
 
+    /// Sends a write with a precondition, and with the optional idempotency key `operation`.
     async fn write_if(
         &self,
         call: ApiCall,
@@ -69,6 +70,7 @@ impl Client {
     }
 }
 
+/// Adds the headers of a precondition and, if there is one, of the idempotency key `operation`.
 pub(super) fn with_condition(mut call: ApiCall, precondition: &Precondition, operation: Option<&str>) -> ApiCall {
     call.headers.push(match precondition {
         Precondition::Absent => (header::IF_NONE_MATCH, "*".to_owned()),

@@ -78,11 +78,11 @@ impl Credentials {
         method: &Method,
         endpoint: &Endpoint,
         target: &str,
-        complete: impl Fn(reqwest::RequestBuilder) -> reqwest::RequestBuilder,
+        add_headers_and_body: impl Fn(reqwest::RequestBuilder) -> reqwest::RequestBuilder,
     ) -> reqwest::Result<reqwest::Response> {
         let url = format!("{}{target}", endpoint.url);
         let send_with = |connector: &Connector| {
-            let mut request = complete(connector.pools.get(endpoint, pool)?.request(method.clone(), &url));
+            let mut request = add_headers_and_body(connector.pools.get(endpoint, pool)?.request(method.clone(), &url));
             if let Some(authorization) = &connector.authorization {
                 request = request.header(header::AUTHORIZATION, authorization.clone());
             }
@@ -110,7 +110,8 @@ impl Credentials {
     /// Describes a failed request, and names the CA setting if that may be the cause.
     pub(super) fn describe(&self, error: &reqwest::Error) -> String {
         let cause = root_cause(error);
-        if !["UnknownIssuer", "BadSignature"].iter().any(|kind| cause.ends_with(kind)) {
+        let is_signed_by_other_ca = cause.ends_with("UnknownIssuer") || cause.ends_with("BadSignature");
+        if !is_signed_by_other_ca {
             return cause;
         }
         let setting = self.state().files.as_ref().map(|files| format!(" {}", files.trust.to_setting().display()));
@@ -147,8 +148,15 @@ impl CredentialState {
             self.current.generation += 1;
         }
 
+        self.reload_certificates(mode);
+    }
+
+    /// Replaces the connection pools if the trusted certificates have changed and are valid.
+    fn reload_certificates(&mut self, mode: ReloadMode) {
+        let Some(files) = &mut self.files else { return };
         let content = match files.trust.file() {
             Some(ca_file) => read_again(ca_file),
+            // The client trusts only the system's roots.
             None => Some(Vec::new()),
         };
         let Some(content) = content else { return };

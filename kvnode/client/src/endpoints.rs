@@ -121,7 +121,8 @@ impl EndpointTable {
             EndpointOrder::Random(seed) => endpoints.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
         }
 
-        // The configured nodes are favoured while all of them are in the ring. Otherwise the ring's members are.
+        // The client prefers its configured nodes to discovered ones. Once one of them is outside the ring, it prefers
+        // the ring's members instead.
         let are_configured_in_ring = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
         let favoured = if are_configured_in_ring { &self.configured } else { &self.members };
         endpoints.sort_by_cached_key(|endpoint| {
@@ -155,10 +156,10 @@ impl EndpointTable {
 
     /// Decides whether the configured names are due for a DNS lookup. If they are, it records that one begins now.
     pub(super) fn begin_lookup(&mut self, now: Instant) -> LookupNeed {
-        let has_new_failure = || self.health.values().any(|health| health.failed_at() > self.looked_up_at);
+        let has_failure_since_lookup = || self.health.values().any(|health| health.failed_at() > self.looked_up_at);
         let need = match self.looked_up_at.map(|at| now.saturating_duration_since(at)) {
             Some(age) if age < MIN_REFRESH_INTERVAL => return LookupNeed::NotDue,
-            Some(age) if age < MAX_REFRESH_INTERVAL && !has_new_failure() => return LookupNeed::NotDue,
+            Some(age) if age < MAX_REFRESH_INTERVAL && !has_failure_since_lookup() => return LookupNeed::NotDue,
             Some(age) if age < 2 * MAX_REFRESH_INTERVAL => LookupNeed::InBackground,
             // The client is new or has been idle, so its addresses may all be wrong.
             _ => LookupNeed::BeforeCall,
@@ -214,7 +215,8 @@ impl EndpointTable {
         }
     }
 
-    /// Ignores an address that is not a known endpoint, such as a node behind a load balancer.
+    /// Remembers that the node at `address` is a replica of `key`, in a cache that is emptied when full. It ignores an
+    /// address that is not a known endpoint, such as a node behind a load balancer.
     pub(super) fn record_replica(&mut self, key: &str, address: &str) {
         let endpoint = format!("https://{address}");
         if self.configured.contains(&endpoint) || self.members.contains(&endpoint) {
@@ -240,6 +242,7 @@ impl EndpointTable {
         self.access != NodeAccess::Indirect
     }
 
+    /// Returns whether the list of nodes is due to be read again. If it is, this records that a refresh begins now.
     pub(super) fn begin_refresh(&mut self, now: Instant) -> bool {
         let interval = if self.needs_early_refresh { MIN_REFRESH_INTERVAL } else { MAX_REFRESH_INTERVAL };
         let is_due = now >= self.refreshed_at + interval;
@@ -250,7 +253,8 @@ impl EndpointTable {
         is_due
     }
 
-    /// Takes each node's endpoint and whether it is in the ring. A client of a load balancer ignores them.
+    /// Updates the ring's members from a list of each node's URL and whether it is in the ring. The list also shows
+    /// whether this client is behind a load balancer, in which case it stores no members.
     pub(super) fn set_nodes(&mut self, nodes: Vec<(String, bool)>) {
         // A client that was configured with a node's own address reaches the nodes without a load balancer.
         let lists_configured_endpoint = nodes.iter().any(|(url, _)| self.configured.contains(url));

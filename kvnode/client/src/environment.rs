@@ -108,22 +108,23 @@ fn parse_endpoint_list(list: &str) -> Vec<String> {
     list.split([',', ' ']).filter(|text| !text.is_empty()).map(to_url).collect()
 }
 
-/// Reads the context that kvctl would use. `path` returns the value of an environment variable.
-fn selected_context(path: impl Fn(&str) -> Option<PathBuf>) -> Result<Context, EnvironmentError> {
+/// Reads the context that kvctl would use. `variable` returns the value of an environment variable.
+fn selected_context(variable: impl Fn(&str) -> Option<PathBuf>) -> Result<Context, EnvironmentError> {
     let missing = |what: &str| {
         let advice = "select a context with kvctl, or set KVCTL_ENDPOINT, KVCTL_CA_FILE and KVCTL_TOKEN_FILE";
         EnvironmentError::Incomplete(format!("{what}; {advice}"))
     };
 
-    let data_home =
-        path("XDG_DATA_HOME").filter(|path| path.is_absolute()).or_else(|| Some(path("HOME")?.join(".local/share")));
-    let state_dir = path("KVCTL_STATE_DIR").or(data_home.map(|home| home.join("kvctl")));
+    let data_home = variable("XDG_DATA_HOME")
+        .filter(|path| path.is_absolute())
+        .or_else(|| Some(variable("HOME")?.join(".local/share")));
+    let state_dir = variable("KVCTL_STATE_DIR").or(data_home.map(|home| home.join("kvctl")));
     let file = state_dir.map(|dir| dir.join("contexts.json"));
     let file = file.filter(|file| file.exists()).ok_or_else(|| missing("no cluster is selected"))?;
 
     let parsed = serde_json::from_slice::<Contexts>(&read(&file)?);
     let mut saved = parsed.map_err(|error| EnvironmentError::File { path: file, reason: error.to_string() })?;
-    let name = path("KVCTL_CONTEXT").map(|name| name.to_string_lossy().into_owned()).or(saved.current);
+    let name = variable("KVCTL_CONTEXT").map(|name| name.to_string_lossy().into_owned()).or(saved.current);
     let name = name.ok_or_else(|| missing("no cluster is selected"))?;
     saved.contexts.remove(&name).ok_or_else(|| missing(&format!("there is no context {name:?}")))
 }

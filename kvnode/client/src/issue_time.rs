@@ -15,7 +15,7 @@ use super::{Attempt, Client, Error, Options};
 use crate::clock;
 
 /// Cheap requests for the time. The second, an empty listing, is for load balancers that forward only key requests.
-const TIME_TARGETS: [&str; 2] = ["/version", "/v1/kv?prefix=b&end=a"];
+const CHEAP_REQUEST_PATHS: [&str; 2] = ["/version", "/v1/kv?prefix=b&end=a"];
 
 /// A client's knowledge of the cluster's time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -62,7 +62,8 @@ impl IssueTime {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts an attempt before it is sent, since its future may be dropped. Returns its `Kv-Issued`.
+    /// Counts an attempt before it is sent, since its future may be dropped. Returns the write's issue time, which the
+    /// first attempt sets to `now`: the cluster's time in seconds, if it is known.
     pub(super) fn begin_attempt(&self, now: Option<u64>) -> Option<u64> {
         let mut state = self.state();
         if state.attempts == 0 {
@@ -124,7 +125,7 @@ impl Client {
         // The copy has no issue time, so that these requests do not count as attempts of the caller's write.
         let client = Self { issue_time: None, ..self.clone() };
         let mut attempts = Vec::new();
-        for target in TIME_TARGETS {
+        for target in CHEAP_REQUEST_PATHS {
             let call = ApiCall::read(target);
             let mut load_balancer_responded = false;
             let mut round = Round::new(&client, target, &call, deadline);
@@ -145,7 +146,7 @@ impl Client {
                 attempts.push(Attempt { endpoint: endpoint.url, reason });
             }
 
-            // The next target can help only if a load balancer refused to forward this one.
+            // The next path can help only if a load balancer refused to forward this one.
             if !load_balancer_responded {
                 break;
             }

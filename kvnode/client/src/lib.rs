@@ -121,7 +121,7 @@ pub struct Client {
     timeout: Duration,
     repeat_unknown_writes: bool,
     /// False if the caller wants the view of one particular node, which gets one attempt per call.
-    may_be_balanced: bool,
+    may_use_any_node: bool,
     /// The encoded prefix that this client's batches delete.
     deleted_prefix: Option<String>,
     /// Whether pages of keys include the saved versions of Terraform states; `None` for the default.
@@ -151,7 +151,7 @@ impl Client {
             cleanups: tokio::sync::watch::Sender::new(()),
             timeout: config.timeout,
             repeat_unknown_writes: config.repeat_unknown_writes,
-            may_be_balanced: true,
+            may_use_any_node: true,
             deleted_prefix: None,
             lists_history: None,
             relay_target: None,
@@ -189,7 +189,7 @@ impl Client {
         let single_endpoint_client = |endpoint: &String| Self {
             endpoints: Arc::from([endpoint.clone()]),
             table: new_table(std::slice::from_ref(endpoint)),
-            may_be_balanced: false,
+            may_use_any_node: false,
             ..self.clone()
         };
         self.endpoints.iter().map(single_endpoint_client).collect()
@@ -239,15 +239,11 @@ fn new_table(endpoints: &[String]) -> Arc<Mutex<EndpointTable>> {
 
 fn parse_endpoint(text: &str) -> Result<String, BuildError> {
     let bare = text.trim_end_matches('/');
+    let is_https_origin = |uri: &http::Uri| {
+        uri.scheme_str() == Some("https") && uri.host().is_some() && uri.path() == "/" && uri.query().is_none()
+    };
     match bare.parse::<http::Uri>() {
-        Ok(uri)
-            if uri.scheme_str() == Some("https")
-                && uri.host().is_some()
-                && uri.path() == "/"
-                && uri.query().is_none() =>
-        {
-            Ok(bare.to_owned())
-        }
+        Ok(uri) if is_https_origin(&uri) => Ok(bare.to_owned()),
         _ => Err(BuildError::BadEndpoint { text: text.to_owned() }),
     }
 }

@@ -50,6 +50,8 @@ impl Client {
         self.try_lock_until(name, holder, ttl, clock::monotonic_now() + self.timeout).await
     }
 
+    /// Takes the lock by creating its key, and retries failed requests until `deadline`. Returns `None` if the lock is
+    /// already held.
     async fn try_lock_until(
         &self,
         name: &[u8],
@@ -102,7 +104,9 @@ impl Client {
     ) -> Result<Option<Lock>, Error> {
         let started = clock::monotonic_now();
         // Half of the time is left for the attempt on the lock, whose error is the one to report.
-        if clock::until(started + timeout / 2, Ticket::new(self, name).has_waiters()).await == Some(true) {
+        let has_waiters =
+            clock::until(started + timeout / 2, Ticket::new(self, name).has_waiters()).await.unwrap_or(false);
+        if has_waiters {
             return Ok(None);
         }
         self.try_lock_until(name, holder, ttl, started + timeout).await
@@ -278,6 +282,7 @@ impl Lock {
         clock::sleep(renew_at.saturating_duration_since(clock::monotonic_now())).await;
 
         while !self.remaining().is_zero() {
+            // A renewal of unknown outcome is repeated instead of replaced, because it may have changed the ETag.
             if self.pending_write.is_none() {
                 let write = self.renewal_write().map_err(|_| Lost)?;
                 self.pending_write = Some((write, clock::monotonic_now()));

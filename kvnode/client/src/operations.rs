@@ -158,8 +158,8 @@ impl Client {
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
         let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
 
-        // The saved versions of Terraform states are left out by default. Backup tools list whole records, so for that
-        // form the default is left to the node.
+        // The header says whether to list the saved versions of Terraform states, which are left out by default. A
+        // listing of records, as backup tools make, sends no default and lets the node decide.
         let default = if query.form == Some(Form::Records) { None } else { Some(false) };
         if let Some(includes_history) = self.lists_history.or(default) {
             call.headers.push((kvnode_api::headers::KV_HISTORY, includes_history.to_string()));
@@ -339,8 +339,8 @@ pub(super) fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> 
     if !query.prefix.is_empty() {
         pairs.push(("prefix", key_text::encode(&query.prefix)));
     }
-    let bounds = [("start", &query.start), ("end", &query.end)];
-    pairs.extend(bounds.into_iter().filter_map(|(name, key)| Some((name, key_text::encode(key.as_deref()?)))));
+    pairs.extend(query.start.as_deref().map(|start| ("start", key_text::encode(start))));
+    pairs.extend(query.end.as_deref().map(|end| ("end", key_text::encode(end))));
     pairs.extend(query.limit.map(|limit| ("limit", limit.to_string())));
     pairs.extend(query.cursor.clone().map(|cursor| ("cursor", cursor)));
     // Older nodes reject the parameter, so the default is not sent.
@@ -350,11 +350,11 @@ pub(super) fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> 
     if query.values {
         pairs.push(("values", "true".to_owned()));
     }
-    let form = |form| match form {
-        Form::Details => "details",
-        Form::Records => "records",
-    };
-    pairs.extend(query.form.map(|requested| ("form", form(requested).to_owned())));
+    match query.form {
+        Some(Form::Details) => pairs.push(("form", "details".to_owned())),
+        Some(Form::Records) => pairs.push(("form", "records".to_owned())),
+        None => {}
+    }
     pairs
 }
 

@@ -49,7 +49,7 @@ impl Pools {
 
     pub(super) fn get(&self, endpoint: &Endpoint, kind: PoolKind) -> reqwest::Result<reqwest::Client> {
         let key = (endpoint.clone(), kind);
-        let mut open = self.open();
+        let mut open = self.lock_pools();
         if let Some(pool) = open.get(&key) {
             return Ok(pool.http.clone());
         }
@@ -65,7 +65,7 @@ impl Pools {
 
     /// Closes the endpoint's idle connections, unless they are newer than the attempt that found it silent.
     pub(super) fn close_older_than(&self, endpoint: &Endpoint, attempt_start: Instant) {
-        self.open().retain(|(other, _), pool| other != endpoint || pool.created > attempt_start);
+        self.lock_pools().retain(|(other, _), pool| other != endpoint || pool.created > attempt_start);
     }
 
     /// Returns the addresses of a host name, with port 0.
@@ -78,6 +78,8 @@ impl Pools {
         self.names.iter().filter(move |(name, _)| name.eq_ignore_ascii_case(host)).map(|(_, ip)| (*ip, 0).into())
     }
 
+    /// Creates the pool of an endpoint. It bypasses DNS if the endpoint or the client's config has an address for the
+    /// host.
     fn build(&self, endpoint: &Endpoint) -> reqwest::Result<reqwest::Client> {
         let mut builder = reqwest::Client::builder();
         if let Some(host) = host_name(&endpoint.url)
@@ -97,7 +99,7 @@ impl Pools {
             .build()
     }
 
-    fn open(&self) -> MutexGuard<'_, HashMap<(Endpoint, PoolKind), Pool>> {
+    fn lock_pools(&self) -> MutexGuard<'_, HashMap<(Endpoint, PoolKind), Pool>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

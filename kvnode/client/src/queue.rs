@@ -75,10 +75,7 @@ impl Ticket {
         }
 
         if clock::monotonic_now() >= self.renew_at {
-            let put = PutOptions { ttl: Some(TICKET_TTL), ..PutOptions::default() };
-            let call = put_call(&self.key(self.number), self.number.to_string().into(), &put);
-            write_ticket(&self.client, call).await?;
-            self.renew_at = clock::monotonic_now() + TICKET_TTL / TICKET_RENEWALS_PER_TTL;
+            self.put_ticket().await?;
         }
 
         if self.is_first {
@@ -87,16 +84,17 @@ impl Ticket {
         // Unless the watch saw the queue move, it is enough to check that the known ticket is still there.
         if !queue_has_moved
             && let Some(ahead) = self.ahead
-            && self.read(&[self.key(ahead)]).await?.iter().any(|result| has_number(result, ahead))
+            && self.read(&[self.key(ahead)]).await?.iter().any(|result| value_equals(result, ahead))
         {
             return Some(self.key(ahead));
         }
-        self.look_back().await
+        self.find_key_to_wait_for().await
     }
 
     /// Returns the key to wait for: the nearest earlier ticket, or else the lock if it is held. Returns `None` if there
     /// is neither, or the read fails.
-    async fn look_back(&mut self) -> Option<Vec<u8>> {
+    async fn find_key_to_wait_for(&mut self) -> Option<Vec<u8>> {
+        // One batch reads the lock, the counter and the preceding tickets, nearest first.
         let earlier = (1..self.number).rev().take(LOOK_BACK);
         let mut keys = vec![self.name.clone(), self.counter.clone()];
         keys.extend(earlier.clone().map(|number| self.key(number)));
@@ -104,12 +102,13 @@ impl Ticket {
         let [lock, counter, tickets @ ..] = &results[..] else { return None };
 
         // Only the last waiter keeps the counter's ETag, with which it deletes the counter when it leaves.
-        let is_last = has_number(counter, self.number);
+        let is_last = value_equals(counter, self.number);
         if !is_last {
             self.counter_etag = None;
         }
 
-        let nearest_ticket = earlier.zip(tickets).find(|(number, result)| has_number(result, *number));
+        // Ticket keys are reused, so a ticket counts only if its value is the expected number.
+        let nearest_ticket = earlier.zip(tickets).find(|(number, result)| value_equals(result, *number));
         self.ahead = nearest_ticket.map(|(number, _)| number);
         self.is_first = self.ahead.is_none();
 
@@ -136,12 +135,21 @@ impl Ticket {
         let if_nobody_joined = if self.is_first { counter_etag.map(Precondition::Is) } else { None };
 
         self.client.spawn_cleanup(async move {
-            write_ticket(&client, delete_call(&key, Options::default())).await;
+            send_ticket_change(&client, delete_call(&key, Options::default())).await;
             if let Some(if_nobody_joined) = if_nobody_joined {
                 let _expires_anyway =
                     client.compare_and_set(&counter, &if_nobody_joined, None, &PutOptions::default()).await;
             }
         })
+    }
+
+    /// Creates or renews this waiter's ticket. Returns `None` if the write fails.
+    async fn put_ticket(&mut self) -> Option<()> {
+        let put = PutOptions { ttl: Some(TICKET_TTL), ..PutOptions::default() };
+        let call = put_call(&self.key(self.number), self.number.to_string().into(), &put);
+        send_ticket_change(&self.client, call).await?;
+        self.renew_at = clock::monotonic_now() + TICKET_TTL / TICKET_RENEWALS_PER_TTL;
+        Some(())
     }
 
     fn key(&self, number: u64) -> Vec<u8> {
@@ -155,7 +163,7 @@ impl Ticket {
     }
 }
 
-fn has_number(result: &BatchResult, number: u64) -> bool {
+fn value_equals(result: &BatchResult, number: u64) -> bool {
     result.value == Some(STANDARD.encode(number.to_string()))
 }
 
@@ -166,6 +174,6 @@ impl Drop for Ticket {
 }
 
 /// A ticket that is written twice costs at most some waiting, so it is retried and hedged like a read.
-async fn write_ticket(client: &Client, call: Result<ApiCall, Error>) -> Option<()> {
+async fn send_ticket_change(client: &Client, call: Result<ApiCall, Error>) -> Option<()> {
     client.write(ApiCall { is_read: true, ..call.ok()? }).await.ok().map(drop)
 }

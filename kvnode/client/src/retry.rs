@@ -27,7 +27,7 @@ impl Client {
     pub(super) fn is_worth_another_round(&self, cause: FailureSource, reads_keys: bool) -> bool {
         // Multiple endpoints are individual nodes, and each has been tried. A single one may be a load balancer. A
         // refused write is not retried, because an attempt that the deadline cuts short would make its outcome unknown.
-        self.may_be_balanced && (cause == FailureSource::Gateway || (reads_keys && self.endpoints.len() == 1))
+        self.may_use_any_node && (cause == FailureSource::Gateway || (reads_keys && self.endpoints.len() == 1))
     }
 }
 

@@ -54,7 +54,7 @@ impl<'a> Round<'a> {
         let key = client.key_to_locate(call);
         let untried = VecDeque::from(client.table().ordered_for(client.order, key));
         let has_single_url = untried.iter().all(|endpoint| endpoint.url == untried[0].url);
-        let may_reconnect = client.may_be_balanced && has_single_url;
+        let may_reconnect = client.may_use_any_node && has_single_url;
 
         let delay = if call.is_bulk() { BULK_HEDGE_DELAY } else { client.table().hedge_delay() };
         let hedge_delay = if may_reconnect && untried.len() == 1 {
@@ -81,7 +81,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Starts an attempt, and returns the endpoint and result of the next one that ends.
+    /// Starts an attempt on the next untried endpoint, and returns the first attempt to end. It hedges whenever
+    /// `hedge_at` passes meanwhile. Returns `None` once no attempt is left.
     pub(super) async fn next_result(&mut self) -> Option<(Endpoint, ResponseHead)> {
         if let Some(endpoint) = self.untried.pop_front() {
             self.launch(endpoint);
@@ -138,6 +139,8 @@ impl<'a> Round<'a> {
 
     /// Records that the latest attempt is silent, and starts another beside it if the call is safe to repeat.
     fn hedge(&mut self) {
+        const HEDGE_DELAY_GROWTH: u32 = 3;
+
         self.hedge_at = None;
         let Some((silent, started)) = self.pending.values().next_back().cloned() else { return };
         self.record_silence(&silent, started);
@@ -147,7 +150,7 @@ impl<'a> Round<'a> {
 
         if let Some(endpoint) = self.untried.pop_front() {
             // The next hedge waits longer: a second silent node suggests an overload, which more attempts make worse.
-            self.hedge_delay *= 3;
+            self.hedge_delay *= HEDGE_DELAY_GROWTH;
             self.launch(endpoint);
         } else if self.may_reconnect && self.spare_attempts > 0 {
             self.spare_attempts -= 1;
@@ -170,9 +173,11 @@ impl<'a> Round<'a> {
         endpoints.rfind(|endpoint| table.failed_at(endpoint).is_none()).unwrap_or_else(|| silent.clone())
     }
 
+    /// Starts an attempt on `endpoint`, and restarts the hedge timer.
     fn launch(&mut self, endpoint: Endpoint) {
         let Self { client, target, call, deadline, .. } = *self;
         let now = clock::monotonic_now();
+        // The number matches the attempt's result to its entry in `pending`, where the latest attempt sorts last.
         let number = self.pending.keys().next_back().map_or(0, |last| last + 1);
 
         let destination = endpoint.clone();

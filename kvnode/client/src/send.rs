@@ -30,9 +30,16 @@ struct CallFailures {
 
 impl CallFailures {
     /// Whether an attempt may have been applied. A later refusal does not undo that.
-    fn is_in_doubt(&self, call: &ApiCall) -> bool {
+    fn may_have_applied(&self, call: &ApiCall) -> bool {
         !call.is_read && self.error.as_ref().is_some_and(|error| error.outcome() == Outcome::Unknown)
     }
+}
+
+/// Returns who was unavailable according to a response, or `None` if the response is the call's own result.
+fn unavailability_of(call: &ApiCall, response: &BufferedResponse) -> Option<FailureSource> {
+    // A failed probe responds with 503 and plain text, which is its result and not a gateway's error.
+    let is_probe_result = call.is_probe() && response.problem().is_none();
+    if is_probe_result { None } else { response.unavailability_source() }
 }
 
 impl Client {
@@ -73,7 +80,7 @@ impl Client {
     /// Waits until the limit on concurrent calls admits this one. Returns `None` for a call that is exempt.
     async fn wait_for_slot(&self, call: &ApiCall, deadline: Instant) -> Result<Option<SemaphorePermit<'_>>, Error> {
         // A lock's renewal must not wait behind the application's calls, or its lease could expire.
-        let is_limited = self.may_be_balanced && call.is_on_keys() && !call.is_for_lease();
+        let is_limited = self.may_use_any_node && call.is_on_keys() && !call.is_for_lease();
         if !is_limited {
             return Ok(None);
         }
@@ -86,6 +93,8 @@ impl Client {
         Ok(permit.ok())
     }
 
+    /// Sends the call to the path `target`, in rounds over the endpoints, until one gives a final result. It waits out
+    /// rate limits, and backs off between rounds.
     async fn send_to(&self, target: &str, call: &ApiCall, deadline: Instant) -> Result<BufferedResponse, Error> {
         let mut failures = CallFailures::default();
         let mut backoff = Backoff::until(deadline);
@@ -108,7 +117,7 @@ impl Client {
     /// Returns when to repeat a call that was rate limited; `None` if the response is final.
     fn rate_limit_end(&self, response: &BufferedResponse, deadline: Instant) -> Option<Instant> {
         // A client that queries one particular node makes only one attempt per call.
-        if !self.may_be_balanced {
+        if !self.may_use_any_node {
             return None;
         }
 
@@ -134,22 +143,19 @@ impl Client {
             let (error, cause) = match BufferedResponse::read(&endpoint.url, head, call, deadline).await {
                 Ok(response) => {
                     let is_conclusive = self.record_response(&response);
-                    // A failed probe responds with 503 and plain text, which is its result and not a gateway's error.
-                    let is_probe_result = call.is_probe() && response.problem().is_none();
-                    let unavailability = if is_probe_result { None } else { response.unavailability_source() };
-                    match unavailability {
-                        Some(cause) => (response.into_error(), cause),
-                        None if is_conclusive || call.is_read => return Some(Ok(response)),
-                        None => {
-                            // The write was refused. Only a rate-limited renewal or release of a lock tries more nodes.
-                            let tries_other_nodes = call.is_for_lease() && response.retry_after().is_some();
-                            if !tries_other_nodes {
-                                round.stop_launching();
-                            }
-                            // The refusal is held back, because an attempt that is still running may yet be applied.
-                            refusal = Some(response);
-                            continue;
+                    if let Some(cause) = unavailability_of(call, &response) {
+                        (response.into_error(), cause)
+                    } else if is_conclusive || call.is_read {
+                        return Some(Ok(response));
+                    } else {
+                        // The write was refused, but an attempt that is still running may yet be applied, so the round
+                        // waits for it. Only a rate-limited renewal or release of a lock tries more nodes.
+                        let tries_other_nodes = call.is_for_lease() && response.retry_after().is_some();
+                        if !tries_other_nodes {
+                            round.stop_launching();
                         }
+                        refusal = Some(response);
+                        continue;
                     }
                 }
                 Err(AttemptError::NotSent(reason)) => {
@@ -178,14 +184,15 @@ impl Client {
                 return Some(Err(error));
             }
             failures.is_worth_another_round |= self.is_worth_another_round(cause, call.reads_keys());
-            if !failures.is_in_doubt(call) {
+            // An error of unknown outcome is kept, because the caller must learn that the write may have been applied.
+            if !failures.may_have_applied(call) {
                 failures.error = Some(error);
             }
         }
 
         // A refusal is the result only if no other attempt may have been applied.
         let refusal = refusal?;
-        if failures.is_in_doubt(call) { failures.error.take().map(Err) } else { Some(Ok(refusal)) }
+        if failures.may_have_applied(call) { failures.error.take().map(Err) } else { Some(Ok(refusal)) }
     }
 
     fn may_retry(&self, call: &ApiCall, error: &Error) -> bool {

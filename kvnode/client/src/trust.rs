@@ -69,7 +69,7 @@ fn system_roots_pem() -> String {
     let mut usable = rustls::RootCertStore::empty();
     for certificate in rustls_native_certs::load_native_certs().certs {
         let text = STANDARD.encode(&certificate);
-        // System stores often contain old certificates that rustls cannot parse.
+        // System stores often contain old certificates that rustls cannot parse. `usable` serves only to detect those.
         if usable.add(certificate).is_ok() {
             let _infallible = writeln!(pem, "-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----");
         }

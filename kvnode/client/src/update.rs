@@ -131,6 +131,7 @@ impl Client {
             if let Changed::Done(_) = changed {
                 return Ok(value);
             }
+            // Another client changed the key first. A random pause makes a second conflict less likely.
             clock::sleep(pause.mul_f64(rand::random())).await;
             pause = (pause * 2).min(MAX_CONFLICT_BACKOFF);
         }
@@ -153,6 +154,7 @@ impl Client {
         let idempotency_key = format!("{:032x}", rand::random::<u128>());
         let mut call = with_condition(call, precondition, Some(&idempotency_key));
 
+        // The session lets the key store one result for many writes of this client.
         let session = self.sessions.reserve(key);
         call.headers.push((KV_SESSION, format!("{}:{}", session.id(), session.number)));
         Ok(NamedWrite::new(call, session))
@@ -201,6 +203,7 @@ impl Client {
                 } else if write.may_have_arrived() {
                     return Err(first_unknown.unwrap_or(error));
                 } else {
+                    // The node cannot know it, but no earlier attempt arrived, so the write was certainly not applied.
                     problem.outcome = Outcome::NotApplied;
                 }
             }

@@ -99,7 +99,10 @@ impl Watching {
             loop {
                 while let Some(text) = take_event(&mut self.buffer) {
                     let (id, event) = parse(&text);
-                    self.cursor = id.or(self.cursor.take());
+                    // A new stream resumes from the last id that was seen.
+                    if id.is_some() {
+                        self.cursor = id;
+                    }
                     match event {
                         // A node of release 0.2.0 watches the key as a prefix, so it also reports other keys.
                         Some(Ok(Event::Put(item) | Event::Delete(item))) if self.is_unwatched_key(&item.key) => {}
@@ -142,7 +145,8 @@ impl Watching {
         let is_silent_since_failure = table
             .failed_at(endpoint)
             .is_some_and(|failed_at| self.last_data < failed_at && failed_at + CHECK_INTERVAL < now);
-        let should_move = is_silent_since_failure && table.ordered(self.client.order)[0] != *endpoint;
+        let has_better_endpoint = || table.ordered(self.client.order)[0] != *endpoint;
+        let should_move = is_silent_since_failure && has_better_endpoint();
         let keeps_waiting = !should_move && now < self.last_data + READ_TIMEOUT;
 
         match read {
@@ -150,6 +154,7 @@ impl Watching {
                 self.buffer.extend_from_slice(&chunk);
                 self.last_data = now;
             }
+            // No data arrived within the check interval.
             None if keeps_waiting => {}
             // The stream ended, broke, is silent or sent an oversized event, so the watch resumes on another node.
             _ => {
@@ -173,6 +178,7 @@ impl Watching {
         self.open_by("prefix").await
     }
 
+    /// Opens the stream, with backoff between rounds. `parameter` names what is watched: `key` or `prefix`.
     async fn open_by(&self, parameter: &'static str) -> Result<(Endpoint, reqwest::Response), Error> {
         let deadline = clock::monotonic_now() + self.client.timeout;
         let mut backoff = Backoff::until(deadline);
@@ -196,7 +202,8 @@ impl Watching {
         ApiCall::read(with_query("/v1/kv".to_owned(), &pairs))
     }
 
-    /// Tries each endpoint once. On failure, `is_worth_another_round` shows whether a retry may succeed.
+    /// Tries to open the stream on each endpoint once. `parameter` is `key` or `prefix`. On failure, it sets
+    /// `is_worth_another_round` to whether a retry may succeed.
     async fn try_endpoints(
         &self,
         parameter: &'static str,

@@ -58,6 +58,7 @@ impl SettingVariables {
         for name in self.0.keys() {
             let known = known_variables().map(|(variable, _)| variable).chain(OTHER_VARIABLES.map(str::to_owned));
             let nearest = known.map(|variable| (strsim::levenshtein(name, &variable), variable)).min();
+            // A variable at distance 0 is itself a known one.
             if let Some((distance, nearest)) = nearest
                 && (1..=MAX_TYPO_DISTANCE).contains(&distance)
             {

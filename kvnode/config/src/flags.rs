@@ -315,6 +315,8 @@ impl RunFlags {
     }
 }
 
+/// Fills in the unset settings for `--container`. The node listens on all interfaces, in the IP version that it
+/// advertises.
 fn add_container_defaults(settings: &mut RawSettings) {
     let is_ipv6 = settings.get("advertise-address").is_some_and(|value| value.texts.concat().contains(':'));
     let wildcard = |port: u16| format!("{}:{port}", if is_ipv6 { "[::]" } else { "0.0.0.0" });

@@ -70,7 +70,7 @@ impl SettingsParser<'_> {
 
         let addresses = self.addresses();
         let credentials = self.credentials();
-        let authentication = self.authentication(addresses.as_ref());
+        let authentication = self.authentication(&addresses);
         let join = self.join();
         let lacks_credentials_to_join = !join.is_empty() && credentials.is_none();
         // With a ca-file, `credentials` has already reported the files that are missing.
@@ -85,7 +85,7 @@ impl SettingsParser<'_> {
             name: self.label("name", "n1")?,
             zone: self.label("zone", "a")?,
             data_dir: PathBuf::from(data_dir.unwrap_or_default()),
-            addresses: addresses?,
+            addresses,
             join,
             credentials,
             certificate_hosts: self.certificate_hosts(),
@@ -174,7 +174,8 @@ impl SettingsParser<'_> {
 
     /// Parses a setting that names one of `choices`. The first is the default.
     fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> T {
-        self.value(name, choices[0].1, |text| match choices.iter().find(|(choice, _)| *choice == text) {
+        let (_, default) = choices[0];
+        self.value(name, default, |text| match choices.iter().find(|(choice, _)| *choice == text) {
             Some((_, value)) => Ok(*value),
             None => {
                 let names: Vec<_> = choices.iter().map(|(choice, _)| *choice).collect();
@@ -207,7 +208,7 @@ impl SettingsParser<'_> {
         address
     }
 
-    fn addresses(&mut self) -> Option<Addresses> {
+    fn addresses(&mut self) -> Addresses {
         let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let listen_api = self.listen_api();
         let listen_peer = self.address("listen-peer", loopback(7946));
@@ -230,7 +231,7 @@ impl SettingsParser<'_> {
         if listen_api == listen_peer {
             self.error("listen-peer", format!("{listen_peer} is already listen-api"));
         }
-        Some(addresses)
+        addresses
     }
 
     fn credentials(&mut self) -> Option<Credentials> {
@@ -294,11 +295,10 @@ impl SettingsParser<'_> {
         None
     }
 
-    fn authentication(&mut self, addresses: Option<&Addresses>) -> Authentication {
+    fn authentication(&mut self, addresses: &Addresses) -> Authentication {
         let choices = [("tokens", Authentication::Tokens), ("off", Authentication::Off)];
         let mode = self.choice("authentication", &choices);
-        let loopback = addresses.is_none_or(|addresses| addresses.listen_api.ip().is_loopback());
-        if mode == Authentication::Off && !loopback {
+        if mode == Authentication::Off && !addresses.listen_api.ip().is_loopback() {
             self.error("authentication", "off is accepted only while listen-api is a loopback address".to_owned());
         }
         mode

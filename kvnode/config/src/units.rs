@@ -85,8 +85,10 @@ pub(crate) fn parse_seed(text: &str) -> Result<String, String> {
         return Ok(address.to_string());
     }
 
-    text.rsplit_once(':')
-        .and_then(|(host, port)| join_host_and_port(host, port.parse().ok()?))
+    let with_explicit_port =
+        text.rsplit_once(':').and_then(|(host, port)| join_host_and_port(host, port.parse().ok()?));
+    // Without a port, the whole text is the host, which may be an IPv6 address with colons of its own.
+    with_explicit_port
         .or_else(|| join_host_and_port(text, DEFAULT_PEER_PORT))
         .ok_or_else(|| format!("expected a host, or host:port such as 127.0.2.1:7946, found {text:?}"))
 }
@@ -97,9 +99,9 @@ fn join_host_and_port(host: &str, port: u16) -> Option<String> {
         return Some(SocketAddr::new(ip, port).to_string());
     }
 
-    let is_name = host.len() <= MAX_HOST_BYTES
-        && host.contains(|letter: char| !letter.is_ascii_digit())
-        && host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+    let is_number_or_empty = host.chars().all(|letter| letter.is_ascii_digit());
+    let has_valid_characters = host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+    let is_name = host.len() <= MAX_HOST_BYTES && has_valid_characters && !is_number_or_empty;
     is_name.then(|| format!("{host}:{port}"))
 }
 

@@ -29,6 +29,7 @@ impl PartitionDigest {
         let mut key_hasher = SipHasher13::new();
         key_hasher.write(key);
         let segment = usize::from(key_hasher.finish().to_le_bytes()[0]) % SEGMENTS;
+        // XOR is its own inverse, so the same step removes the old pair and adds the new one.
         for stamp in [before, after].into_iter().flatten() {
             let mut hasher = key_hasher;
             hasher.write(&stamp.time.to_be_bytes());

@@ -84,12 +84,11 @@ impl Partitioner {
 
     /// `count` must be a power of two from 1 to [`Partitioner::MAX_COUNT`]; `hash_key` is drawn at random once per cluster.
     pub fn new(hash_key: [u8; 16], count: u32) -> Result<Self, PartitionCountError> {
-        match u8::try_from(count.trailing_zeros()) {
-            Ok(partition_bits) if count.is_power_of_two() && count <= Self::MAX_COUNT => {
-                Ok(Self { hash_key, partition_bits })
-            }
-            _ => Err(PartitionCountError { count }),
+        if !count.is_power_of_two() || count > Self::MAX_COUNT {
+            return Err(PartitionCountError { count });
         }
+        let partition_bits = u8::try_from(count.ilog2()).map_err(|_| PartitionCountError { count })?;
+        Ok(Self { hash_key, partition_bits })
     }
 
     #[must_use]

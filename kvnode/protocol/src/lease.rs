@@ -88,7 +88,8 @@ impl LeaseClaim {
     /// Grants the request unless another operation's lease, `kept`, is still in force.
     #[must_use]
     pub fn decide(&self, kept: Option<Lease>, now_micros: u64) -> LeaseDecision {
-        match kept.filter(|lease| lease.id != self.id && lease.is_active_at(now_micros)) {
+        let competing_lease = kept.filter(|lease| lease.id != self.id && lease.is_active_at(now_micros));
+        match competing_lease {
             Some(lease) => LeaseDecision { granted: false, lease },
             None => {
                 let until_micros = now_micros.saturating_add(u64::from(self.seconds) * MICROS_PER_SECOND);

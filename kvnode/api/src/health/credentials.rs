@@ -170,7 +170,8 @@ impl<'a> RingCredentials<'a> {
             served.is_some_and(|validity| validity.not_after < self.now)
         };
         let responding = self.facts.members.iter().filter(|member| member.in_ring() && member.is_reachable()).count();
-        responding > 0 && self.reports.iter().filter(|(_, report)| is_expired(report)).count() == responding
+        let expired = self.reports.iter().filter(|(_, report)| is_expired(report)).count();
+        responding > 0 && expired == responding
     }
 
     pub(super) fn conditions(&self) -> Vec<Condition> {
@@ -199,7 +200,8 @@ impl<'a> RingCredentials<'a> {
             if let Some(not_after) = member.report().and_then(|report| report.certificate_end_seconds)
                 && nodes.iter().all(|(name, _)| *name != member.name)
             {
-                nodes.push((&member.name, Validity { not_before: 0, not_after }));
+                let unknown_start = 0;
+                nodes.push((&member.name, Validity { not_before: unknown_start, not_after }));
             }
         }
         let ca = self.validities(CA).into_iter().map(|(_, ca)| ca).min_by_key(|ca| ca.not_after);
@@ -255,6 +257,7 @@ impl<'a> RingCredentials<'a> {
 
     /// Reports tokens that have expired or soon will. This is only a notice, because a token may be meant to expire.
     fn token_expiry(&self) -> Option<Condition> {
+        // One node's token list stands for all, because lists that differ have a condition of their own.
         let tokens = self.reports.iter().map(|(_, report)| &report.token_expiries).find(|it| !it.is_empty())?;
         let notice_end = self.now.unsigned_abs() + EXPIRY_NOTICE;
         let mut expiring: Vec<(u64, &String)> = Vec::new();

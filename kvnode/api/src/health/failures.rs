@@ -59,37 +59,40 @@ pub(super) fn facts_for_availability<'a>(facts: &'a Facts, failures: &FailuresBy
 pub(super) fn store_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Condition> {
     let condition = |(member, failures): (&Member, &WorkFailures)| {
         let name = &member.name;
-        let (texts, action) = if failures.files_lost {
+        let (summary, cause, action) = if failures.files_lost {
             let summary = format!("the data files of {name} are gone");
             let cause = "they were deleted, moved or replaced; it refuses writes, and can be read until it stops";
             let action = format!(
                 "move the files back, or take a backup before any node stops and then restart {name} alone, so that \
                  it is rebuilt"
             );
-            ((summary, cause.to_owned()), action)
+            (summary, cause.to_owned(), action)
         } else {
             let last_commit_error = failures.commits.clone()?;
-            let texts = (format!("the store of {name} cannot write"), last_commit_error);
-            (texts, format!("check the disk and the file system of {name}; it recovers by itself"))
+            let summary = format!("the store of {name} cannot write");
+            let action = format!("check the disk and the file system of {name}; it recovers by itself");
+            (summary, last_commit_error, action)
         };
-        Some(facts.warning(ConditionKind::StoreFailing, Some(member), texts, advice(action, &[])))
+        Some(facts.warning(ConditionKind::StoreFailing, Some(member), (summary, cause), advice(action, &[])))
     };
     reporting(facts, failures).filter_map(condition).collect()
 }
 
+/// Returns a warning for each node that reports that its requests keep failing.
 pub(super) fn request_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Condition> {
     let condition = |(member, failures): (&Member, &WorkFailures)| {
         let name = &member.name;
         let last_error = failures.requests.clone()?;
-        let texts = (format!("requests through {name} fail"), last_error);
+        let summary = format!("requests through {name} fail");
         let action =
             format!("check the log, the load and the limits of {name}, and that large packets reach its peers");
-        Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), texts, advice(action, &[])))
+        Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), (summary, last_error), advice(action, &[])))
     };
     reporting(facts, failures).filter_map(condition).collect()
 }
 
-/// The condition belongs to no node and is not `stalled`, so that it blocks no restart or ring change that may end it.
+/// Returns one warning for all nodes whose GC falls behind. It belongs to no node and is not `stalled`, because it
+/// would then block the restart or ring change that may cure it.
 pub(super) fn gc_condition(facts: &Facts, failures: &FailuresById) -> Option<Condition> {
     let names = format_names(reporting(facts, failures).filter(|(_, it)| it.gc_behind).map(|(member, _)| member));
     if names.is_empty() {

@@ -100,7 +100,9 @@ fn is_event(kind: ConditionKind) -> bool {
 fn cleared_event_text(kind: ConditionKind, name: &str, health: &HealthDocument) -> Option<String> {
     let is_away = |kind| matches!(kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);
     let mut node_conditions = health.conditions.iter().filter(|condition| condition.node.as_deref() == Some(name));
-    if node_conditions.any(|condition| is_away(condition.kind)) || !health.nodes.iter().any(|node| node.name == name) {
+    let is_node_away = node_conditions.any(|condition| is_away(condition.kind));
+    let is_node_listed = health.nodes.iter().any(|node| node.name == name);
+    if is_node_away || !is_node_listed {
         return None;
     }
     match kind {

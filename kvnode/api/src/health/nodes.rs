@@ -43,15 +43,16 @@ pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
 
 fn no_ring_condition(facts: &Facts) -> Condition {
     let observer = &facts.observer;
-    let in_a_ring = facts.members.iter().filter(|member| member.report().is_some_and(|report| report.epoch > 0));
-    let in_a_ring = format_names(in_a_ring);
-    let (texts, advice) = if in_a_ring.is_empty() {
+    let members_with_ring =
+        facts.members.iter().filter(|member| member.report().is_some_and(|report| report.epoch > 0));
+    let names_with_ring = format_names(members_with_ring);
+    let (texts, advice) = if names_with_ring.is_empty() {
         let texts = ("no ring was formed yet".to_owned(), "the nodes were not bootstrapped".to_owned());
         (texts, advice("form the ring", &["kvctl cluster up"]))
     } else {
         let texts =
             (format!("{observer} is not in the ring"), "it can neither serve nor assess the cluster".to_owned());
-        (texts, advice(format!("ask {in_a_ring} instead"), &[]))
+        (texts, advice(format!("ask {names_with_ring} instead"), &[]))
     };
     facts.warning(ConditionKind::NoRing, None, texts, advice)
 }

@@ -76,7 +76,7 @@ pub struct Remainder {
 #[must_use]
 pub fn without(facts: &Facts, stopped: &[usize]) -> Vec<Remainder> {
     let serves = |member: &usize| facts.members.get(*member).is_some_and(Member::serves);
-    let holders = |replicas: Vec<Placement>| replicas.into_iter().map(|[holder, _]| holder).collect();
+    let holders = |replicas: Vec<Placement>| replicas.into_iter().map(|[holder, _receiver]| holder).collect();
 
     let mut remainders = Vec::new();
     for (partition, replicas) in placements(facts).into_iter().enumerate() {
@@ -106,12 +106,17 @@ pub fn without(facts: &Facts, stopped: &[usize]) -> Vec<Remainder> {
 fn placements(facts: &Facts) -> Vec<Vec<Placement>> {
     let receivers: BTreeMap<(usize, usize), usize> =
         facts.moves.iter().map(|moving| ((moving.partition, moving.from), moving.to)).collect();
-    let pair =
-        |partition: usize, holder: usize| [holder, receivers.get(&(partition, holder)).copied().unwrap_or(holder)];
-    let rows = facts.assignment.iter().enumerate();
-    rows.map(|(partition, row)| row.iter().map(|holder| pair(partition, *holder)).collect()).collect()
+
+    let mut by_partition = Vec::with_capacity(facts.assignment.len());
+    for (partition, holders) in facts.assignment.iter().enumerate() {
+        let receiver_of = |holder: usize| receivers.get(&(partition, holder)).copied().unwrap_or(holder);
+        by_partition.push(holders.iter().map(|&holder| [holder, receiver_of(holder)]).collect());
+    }
+    by_partition
 }
 
+/// Returns a replica's two members if both pass `works` and the holder has all of the partition. They are the same
+/// member unless the replica is moving.
 fn usable_replica(
     facts: &Facts,
     partition: usize,
@@ -131,6 +136,7 @@ fn usable_by_partition(facts: &Facts, works: fn(&Member) -> bool) -> Vec<Vec<Rep
     placements(facts).into_iter().enumerate().map(replicas).collect()
 }
 
+/// Counts the partitions of each status. `usable` has the number of usable replicas of each partition.
 fn count_by_status(usable: &[usize], replicas: usize, quorum: usize) -> PartitionCounts {
     let mut counts = PartitionCounts::default();
     for &count in usable {
@@ -144,6 +150,8 @@ fn count_by_status(usable: &[usize], replicas: usize, quorum: usize) -> Partitio
     counts
 }
 
+/// Counts the partitions that the worst loss of one more node or zone would stop. `readable` and `writable` list each
+/// partition's usable replicas.
 fn assess_next_failure(
     readable: &[Vec<ReplicaMembers<'_>>],
     writable: &[Vec<ReplicaMembers<'_>>],
@@ -153,17 +161,18 @@ fn assess_next_failure(
     let (_, node_stops_writes) = worst_failure_domain(writable, quorum, |member| &member.name);
     let (zone, zone_stops_reads) = worst_failure_domain(readable, quorum, |member| &member.zone);
     let total = readable.len();
-    let summary = match (node_stops_reads, node_stops_writes, zone_stops_reads) {
-        (1.., _, _) => format!("one more failure would stop {node_stops_reads} of {total} partitions"),
-        (0, 1.., _) => format!("one more failure would stop writes to {node_stops_writes} of {total} partitions"),
+
+    let summary = if node_stops_reads > 0 {
+        format!("one more failure would stop {node_stops_reads} of {total} partitions")
+    } else if node_stops_writes > 0 {
+        format!("one more failure would stop writes to {node_stops_writes} of {total} partitions")
+    } else if writable.iter().any(|replicas| replicas.len() < quorum) {
         // Some writes fail already, so it would be wrong to say that a node may fail.
-        _ if writable.iter().any(|replicas| replicas.len() < quorum) => String::new(),
-        (0, 0, 1..) => {
-            format!(
-                "any one node may fail; the loss of zone {zone} would stop {zone_stops_reads} of {total} partitions"
-            )
-        }
-        (0, 0, 0) => "any one node or zone may fail".to_owned(),
+        String::new()
+    } else if zone_stops_reads > 0 {
+        format!("any one node may fail; the loss of zone {zone} would stop {zone_stops_reads} of {total} partitions")
+    } else {
+        "any one node or zone may fail".to_owned()
     };
     NextFailure { summary, node_stops_reads, node_stops_writes, zone_stops_reads }
 }

@@ -27,11 +27,11 @@ pub struct Slowness {
 /// Returns the conditions of slow ring members. `measured` is keyed by the id of the measuring node.
 pub(super) fn conditions(facts: &Facts, measured: &BTreeMap<String, Slowness>) -> Vec<Condition> {
     let running = || facts.members.iter().filter(|member| member.in_ring() && !member.is_down());
-    let reporting = |is_slow: &dyn Fn(&Slowness) -> bool| -> Vec<&Member> {
+    let members_reporting = |is_slow: &dyn Fn(&Slowness) -> bool| -> Vec<&Member> {
         running().filter(|member| measured.get(&member.id).is_some_and(is_slow)).collect()
     };
     let mut conditions = Vec::new();
-    let slow_disks = reporting(&|slowness| slowness.disk);
+    let slow_disks = members_reporting(&|slowness| slowness.disk);
     let are_most_disks_slow = slow_disks.len() > 1 && slow_disks.len() * 2 > running().count();
     if are_most_disks_slow {
         conditions.push(shared_slowness_condition(facts, &format_names(slow_disks)));
@@ -40,7 +40,8 @@ pub(super) fn conditions(facts: &Facts, measured: &BTreeMap<String, Slowness>) -
     }
 
     for member in running() {
-        let observers = reporting(&|slowness| slowness.peers.contains(&member.id));
+        // Stalls are measured from outside: each node reports the peers that it finds slow.
+        let observers = members_reporting(&|slowness| slowness.peers.contains(&member.id));
         if observers.len() >= MIN_OBSERVERS {
             conditions.push(repeated_stalls_condition(facts, member, &format_names(observers)));
         }

@@ -21,6 +21,8 @@ struct IncomingTransfer<'a> {
     partitions: Vec<usize>,
 }
 
+/// Returns a transfer for each ring member that receives data: all of its partitions in a rebuild, or else those that
+/// move to it.
 fn incoming_transfers(facts: &Facts) -> impl Iterator<Item = IncomingTransfer<'_>> {
     facts.members.iter().enumerate().filter(|(_, member)| member.in_ring()).filter_map(|(index, member)| {
         let rebuild = member.is_rebuilding();
@@ -62,7 +64,7 @@ impl IncomingTransfer<'_> {
         }
     }
 
-    /// Returns what blocks the transfer, and advice on how to unblock it.
+    /// Returns what the transfer waits for, as text that follows "waits for", and advice on how to unblock it.
     fn blocker(&self, facts: &Facts) -> (String, Advice) {
         let member = self.member;
         let name = &self.member.name;
@@ -80,6 +82,7 @@ impl IncomingTransfer<'_> {
             return (format!("disk space on {name}"), free_space_advice(member));
         }
 
+        // The receiver is fine, so the cause lies with the nodes that it copies from.
         let holders = self.partitions.iter().filter_map(|partition| facts.assignment.get(*partition)).flatten();
         let missing: Vec<&Member> =
             holders.filter_map(|holder| facts.members.get(*holder)).filter(|holder| !holder.serves()).collect();
@@ -210,12 +213,14 @@ fn undo_addition_advice(facts: &Facts, receiver: usize, first: &[&str]) -> Optio
 }
 
 fn rebalance_condition(facts: &Facts) -> Option<Condition> {
+    if !facts.aborted && facts.moves.is_empty() {
+        return None;
+    }
+
     let (kind, texts, advice) = if facts.aborted {
         let texts = ("the rebalance was aborted".to_owned(), "replicas stay where they are now".to_owned());
         let undo_advice = (0..facts.members.len()).find_map(|member| undo_addition_advice(facts, member, &[]));
         (ConditionKind::MoveAborted, texts, undo_advice.unwrap_or_else(|| advice("finish it", &["kvctl ring resume"])))
-    } else if facts.moves.is_empty() {
-        return None;
     } else {
         let receivers = format_names(facts.moves.iter().filter_map(|moving| facts.members.get(moving.to)));
         let texts = (format!("replicas are moving to {receivers}"), "nodes were added or removed".to_owned());

@@ -8,21 +8,25 @@ use std::collections::BTreeSet;
 use super::facts::{Facts, Member, advice};
 use crate::types::{Condition, ConditionKind, Severity};
 
+/// Returns a condition if any partition has several replicas in one zone.
 pub(super) fn shared_zone_condition(facts: &Facts) -> Option<Condition> {
     let zones_of = |holders: &[usize]| -> BTreeSet<&String> {
         holders.iter().filter_map(|member| facts.members.get(*member)?.ring_zone.as_ref()).collect()
     };
     // The number of zones of each partition that has fewer zones than replicas.
-    let mut zone_counts = Vec::new();
+    let mut deficient_zone_counts = Vec::new();
     for holders in &facts.assignment {
         let zone_count = zones_of(holders).len();
         if zone_count < holders.len() {
-            zone_counts.push(zone_count);
+            deficient_zone_counts.push(zone_count);
         }
     }
-    let fewest_zones = *zone_counts.iter().min()?;
-    let summary =
-        format!("{} of {} partitions have several replicas in one zone", zone_counts.len(), facts.assignment.len());
+    let fewest_zones = *deficient_zone_counts.iter().min()?;
+    let summary = format!(
+        "{} of {} partitions have several replicas in one zone",
+        deficient_zone_counts.len(),
+        facts.assignment.len()
+    );
 
     let can_hold_replicas = |member: &&Member| if member.in_ring() { !member.leaving } else { facts.is_spare(member) };
     let candidates: Vec<&Member> = facts.members.iter().filter(can_hold_replicas).collect();

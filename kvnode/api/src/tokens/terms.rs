@@ -56,21 +56,24 @@ impl Terms {
         self.expires_at.map(|at| format_unix_seconds(at).unwrap_or_else(|| "9999-12-31T23:59:59Z".to_owned()))
     }
 
+    /// Parses `name=value` words. Returns `None` if a term is unknown, invalid or repeated.
     pub(super) fn parse<'a>(words: impl Iterator<Item = &'a str>) -> Option<Self> {
         let mut terms = Self::default();
         let mut pacing = None;
         for word in words {
-            let is_repeated = match word.split_once('=')? {
-                ("expires", text) => terms.expires_at.replace(times::parse_moment(text)? / 1_000_000).is_some(),
-                ("rate", text) => terms.rate.replace(parse_rate(text).ok()?).is_some(),
-                ("pacing", text) => pacing.replace(parse_pacing(text).ok()?).is_some(),
+            match word.split_once('=')? {
+                ("expires", text) if terms.expires_at.is_none() => {
+                    let micros = times::parse_moment(text)?;
+                    terms.expires_at = Some(micros / 1_000_000);
+                }
+                ("rate", text) if terms.rate.is_none() => terms.rate = Some(parse_rate(text).ok()?),
+                ("pacing", text) if pacing.is_none() => pacing = Some(parse_pacing(text).ok()?),
                 _ => return None,
-            };
-            if is_repeated {
-                return None;
             }
         }
-        Some(terms.with_pacing(pacing.unwrap_or(true)))
+
+        let is_paced = pacing.unwrap_or(true);
+        Some(terms.with_pacing(is_paced))
     }
 }
 

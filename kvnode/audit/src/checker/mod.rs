@@ -142,8 +142,8 @@ fn check_key(key: &str, operations: &[&Operation]) -> Result<(), CheckFailure> {
             Err(CheckFailure::Undecided { key: key.to_owned(), limit: search::MAX_CONFIGURATIONS })
         }
         KeyVerdict::Violated => {
-            let core = shrink::minimize_history(steps);
-            Err(CheckFailure::Violation(Box::new(explain_violation(key, operations, &core))))
+            let minimal_steps = shrink::minimize_history(steps);
+            Err(CheckFailure::Violation(Box::new(explain_violation(key, operations, &minimal_steps))))
         }
     }
 }
@@ -172,8 +172,8 @@ fn check_timed_key(key: &str, operations: &[&Operation], steps: Vec<RegisterStep
             Err(CheckFailure::Undecided { key: key.to_owned(), limit: timed::search_budget(steps.len()) })
         }
         KeyVerdict::Violated => {
-            let core = suffix::minimize_history(steps, &expiry_windows);
-            Err(CheckFailure::Violation(Box::new(explain_violation(key, operations, &core))))
+            let minimal_steps = suffix::minimize_history(steps, &expiry_windows);
+            Err(CheckFailure::Violation(Box::new(explain_violation(key, operations, &minimal_steps))))
         }
     }
 }
@@ -274,6 +274,7 @@ fn to_register_steps(operations: &[&Operation]) -> Vec<RegisterStep> {
                 certain: true,
                 index,
             }),
+            // A write without a response may take effect at any later time, or never.
             (Completion::Unknown, RegisterEffect::Write(_) | RegisterEffect::Swap { .. }) => {
                 Some(RegisterStep { effect, from: operation.invoked_at, to: u64::MAX, certain: false, index })
             }
@@ -291,15 +292,12 @@ fn without_unobserved_writes(steps: &[RegisterStep]) -> Vec<RegisterStep> {
     let reads = || steps.iter().filter(|step| matches!(step.effect, RegisterEffect::Read(_)));
     let observed_values: HashSet<ValueId> = reads().filter_map(|step| step.effect.value()).collect();
     let last_absence_end = reads().filter(|step| step.effect.value().is_none()).map(|step| step.to).max();
-    let is_kept = |step: &&RegisterStep| {
-        step.certain
-            || match step.effect {
-                RegisterEffect::Write(Some(value)) => observed_values.contains(&value),
-                RegisterEffect::Write(None) => last_absence_end.is_some_and(|last| last >= step.from),
-                RegisterEffect::Read(_) | RegisterEffect::Swap { .. } => true,
-            }
+    let may_be_observed = |step: &RegisterStep| match step.effect {
+        RegisterEffect::Write(Some(value)) => observed_values.contains(&value),
+        RegisterEffect::Write(None) => last_absence_end.is_some_and(|last| last >= step.from),
+        RegisterEffect::Read(_) | RegisterEffect::Swap { .. } => true,
     };
-    steps.iter().filter(is_kept).copied().collect()
+    steps.iter().filter(|step| step.certain || may_be_observed(step)).copied().collect()
 }
 
 fn decide(steps: &[RegisterStep]) -> KeyVerdict {
@@ -307,13 +305,14 @@ fn decide(steps: &[RegisterStep]) -> KeyVerdict {
     sweep::decide(&steps).unwrap_or_else(|| search::decide(&steps))
 }
 
-fn explain_violation(key: &str, operations: &[&Operation], core: &[RegisterStep]) -> Violation {
-    let mut chosen: Vec<usize> = core.iter().map(|step| step.index).collect();
+/// Builds the report of a violation from `minimal_steps`, the part of the history that still fails after shrinking.
+fn explain_violation(key: &str, operations: &[&Operation], minimal_steps: &[RegisterStep]) -> Violation {
+    let mut chosen: Vec<usize> = minimal_steps.iter().map(|step| step.index).collect();
     // Shrinking may have cut off the start of the history, so add the writes of the values that were read.
-    for value in core.iter().filter_map(|step| step.effect.observed_value()) {
+    for value in minimal_steps.iter().filter_map(|step| step.effect.observed_value()) {
         chosen.extend(operations.iter().position(|operation| operation.kind.written() == Some(value)));
     }
-    let reason = classify_violation(core, operations, &mut chosen);
+    let reason = classify_violation(minimal_steps, operations);
     build_violation(key, operations, &chosen, reason)
 }
 
@@ -334,30 +333,29 @@ fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reaso
     let is_failed_read = |operation: &Operation| {
         matches!(operation.kind, RecordedKind::Get { .. }) && !matches!(operation.completion, Completion::Ok { .. })
     };
-    let overlaps = |operation: &Operation| {
-        !is_failed_read(operation)
-            && operation.invoked_at <= end
-            && operation.completed_at().is_none_or(|at| at >= start)
-    };
-    let mut context = select_sorted(&|index, operation| !chosen.contains(&index) && overlaps(operation));
+    let overlaps_window =
+        |operation: &Operation| operation.invoked_at <= end && operation.completed_at().is_none_or(|at| at >= start);
+    let mut context = select_sorted(&|index, operation| {
+        !chosen.contains(&index) && !is_failed_read(operation) && overlaps_window(operation)
+    });
     // Keep the latest, because operations near the end of the window are most likely to be relevant.
     context.drain(..context.len().saturating_sub(MAX_CONTEXT));
     Violation { key: key.to_owned(), reason, operations: deciding, context, window: (start, end) }
 }
 
-/// Classifies a violation by its `core`, the steps that remain after shrinking. If that is a single read, the put of
-/// its value is added to `chosen`, the indexes of the operations to report.
-fn classify_violation(core: &[RegisterStep], operations: &[&Operation], chosen: &mut Vec<usize>) -> ViolationKind {
-    let read = core.iter().find(|step| step.effect.observed_value().is_some());
-    match (core, read) {
+/// Classifies a violation by the steps that remain after shrinking the key's `operations`.
+fn classify_violation(minimal_steps: &[RegisterStep], operations: &[&Operation]) -> ViolationKind {
+    let read = minimal_steps.iter().find(|step| step.effect.observed_value().is_some());
+    match (minimal_steps, read) {
         ([_], Some(read)) => {
             let value = read.effect.observed_value();
             let Some(put_index) = operations.iter().position(|operation| operation.kind.written() == value) else {
                 return ViolationKind::NeverWritten;
             };
-            chosen.push(put_index);
+            if read.observes_expired_value() {
+                return ViolationKind::ReadAfterItsEnd;
+            }
             match operations[put_index].completion {
-                _ if read.observes_expired_value() => ViolationKind::ReadAfterItsEnd,
                 Completion::NotApplied { .. } | Completion::NotMet { .. } => ViolationKind::RefusedButObserved,
                 // Shrinking dropped the put, because it began only after the read had ended.
                 _ => ViolationKind::ReadBeforeWritten,
@@ -366,7 +364,7 @@ fn classify_violation(core: &[RegisterStep], operations: &[&Operation], chosen: 
         // Two steps on one value remain, such as a read and its put.
         ([first, second], Some(read)) if first.effect.value() == second.effect.value() => {
             let is_written_later =
-                core.iter().any(|step| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to);
+                minimal_steps.iter().any(|step| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to);
             if is_written_later { ViolationKind::ReadBeforeWritten } else { ViolationKind::NoOrder }
         }
         _ => ViolationKind::NoOrder,

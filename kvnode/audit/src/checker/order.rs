@@ -61,6 +61,7 @@ pub fn find<V: Copy + Ord>(
         let mut search =
             OrderSearch { calls, apply: &apply, slots: Vec::new(), budget: limit, width, is_exhaustive: true };
         match search.sweep(&events, initial) {
+            // This sweep dropped states to stay within `width`, so a wider one may still find an order.
             OrderVerdict::Violated(_) if !search.is_exhaustive => {}
             verdict => return verdict,
         }
@@ -90,11 +91,19 @@ impl SlotSet {
         if slot < INLINE_SLOTS { self.bits & (1 << slot) != 0 } else { self.overflow.contains(&slot) }
     }
 
-    fn toggle(&mut self, slot: usize) {
+    fn insert(&mut self, slot: usize) {
         if slot < INLINE_SLOTS {
-            self.bits ^= 1 << slot;
-        } else if !self.overflow.remove(&slot) {
+            self.bits |= 1 << slot;
+        } else {
             self.overflow.insert(slot);
+        }
+    }
+
+    fn remove(&mut self, slot: usize) {
+        if slot < INLINE_SLOTS {
+            self.bits &= !(1 << slot);
+        } else {
+            self.overflow.remove(&slot);
         }
     }
 
@@ -111,8 +120,8 @@ impl SlotSet {
 #[derive(Clone)]
 struct SearchState<V> {
     value: V,
-    with_response: SlotSet,
-    unknown: SlotSet,
+    applied_with_response: SlotSet,
+    applied_unknown: SlotSet,
 }
 
 /// States of which none dominates another. A state that has used a subset of the unknown writes of an otherwise equal
@@ -123,13 +132,14 @@ impl<V: Copy + Ord> Frontier<V> {
     /// Adds a state unless it is redundant, and returns whether it did. Of two otherwise equal states, the one that has
     /// used only a subset of the other's writes of unknown outcome can do all that the other can, and is kept.
     fn insert(&mut self, state: &SearchState<V>, budget: &mut usize) -> bool {
-        let used_write_sets = self.0.entry((state.value, state.with_response.clone())).or_default();
+        let used_write_sets = self.0.entry((state.value, state.applied_with_response.clone())).or_default();
+        // The comparisons below take time too, so they are charged to the search's budget of visited states.
         *budget = budget.saturating_sub(used_write_sets.len() / COMPARISONS_PER_VISIT);
-        if used_write_sets.iter().any(|used_writes| used_writes.is_subset(&state.unknown)) {
+        if used_write_sets.iter().any(|used_writes| used_writes.is_subset(&state.applied_unknown)) {
             return false;
         }
-        used_write_sets.retain(|used_writes| !state.unknown.is_subset(used_writes));
-        used_write_sets.push(state.unknown.clone());
+        used_write_sets.retain(|used_writes| !state.applied_unknown.is_subset(used_writes));
+        used_write_sets.push(state.applied_unknown.clone());
         true
     }
 
@@ -137,17 +147,21 @@ impl<V: Copy + Ord> Frontier<V> {
     /// any.
     fn narrow(&mut self, width: usize) -> bool {
         let mut has_dropped = false;
-        for alike in self.0.values_mut().filter(|alike| alike.len() > width) {
-            alike.sort_by_key(SlotSet::len);
-            alike.truncate(width);
+        for used_write_sets in self.0.values_mut().filter(|used_write_sets| used_write_sets.len() > width) {
+            used_write_sets.sort_by_key(SlotSet::len);
+            used_write_sets.truncate(width);
             has_dropped = true;
         }
         has_dropped
     }
 
     fn into_states(self) -> Vec<SearchState<V>> {
-        let states = self.0.into_iter().flat_map(|((value, answered), alike)| {
-            alike.into_iter().map(move |unknown| SearchState { value, with_response: answered.clone(), unknown })
+        let states = self.0.into_iter().flat_map(|((value, answered), used_write_sets)| {
+            used_write_sets.into_iter().map(move |applied_unknown| SearchState {
+                value,
+                applied_with_response: answered.clone(),
+                applied_unknown,
+            })
         });
         states.collect()
     }
@@ -170,8 +184,11 @@ impl<F> OrderSearch<'_, F> {
     where
         F: Fn(usize, V) -> Option<V>,
     {
-        let mut states =
-            vec![SearchState { value: initial, with_response: SlotSet::default(), unknown: SlotSet::default() }];
+        let mut states = vec![SearchState {
+            value: initial,
+            applied_with_response: SlotSet::default(),
+            applied_unknown: SlotSet::default(),
+        }];
         for &(_, event, index) in events {
             if event == CallEvent::Invocation {
                 self.open_call(index);
@@ -204,23 +221,24 @@ impl<F> OrderSearch<'_, F> {
             return Some(Vec::new());
         };
 
+        // A breadth-first search applies one open write at a time, until the forced call has taken effect.
         let mut seen = Frontier(BTreeMap::new());
         let mut reached = Frontier(BTreeMap::new());
         let mut queue = VecDeque::from(states);
         while let Some(mut state) = queue.pop_front() {
             self.budget = self.budget.checked_sub(1)?;
             let writes = self.apply_reads(&mut state);
-            if state.with_response.contains(forced_slot) {
+            if state.applied_with_response.contains(forced_slot) {
                 // The slot is freed below, and the next call in it must not appear to have taken effect.
-                state.with_response.toggle(forced_slot);
+                state.applied_with_response.remove(forced_slot);
                 reached.insert(&state, &mut self.budget);
                 continue;
             }
 
             for (slot, has_response, value) in writes {
                 let mut next = SearchState { value, ..state.clone() };
-                let applied = if has_response { &mut next.with_response } else { &mut next.unknown };
-                applied.toggle(slot);
+                let applied = if has_response { &mut next.applied_with_response } else { &mut next.applied_unknown };
+                applied.insert(slot);
                 if seen.insert(&next, &mut self.budget) {
                     queue.push_back(next);
                 }
@@ -244,13 +262,13 @@ impl<F> OrderSearch<'_, F> {
         let mut writes = Vec::new();
         for (slot, open_call) in self.slots.iter().enumerate() {
             let Some(index) = *open_call else { continue };
-            let has_taken_effect = state.with_response.contains(slot) || state.unknown.contains(slot);
+            let has_taken_effect = state.applied_with_response.contains(slot) || state.applied_unknown.contains(slot);
             if has_taken_effect {
                 continue;
             }
             let Some(value) = (self.apply)(index, state.value) else { continue };
             match self.calls[index] {
-                CallSpan { is_read: true, to: Some(_), .. } => state.with_response.toggle(slot),
+                CallSpan { is_read: true, to: Some(_), .. } => state.applied_with_response.insert(slot),
                 // A read without a response constrains nothing.
                 CallSpan { is_read: true, to: None, .. } => {}
                 CallSpan { to, .. } => writes.push((slot, to.is_some(), value)),

@@ -15,6 +15,7 @@ pub(super) fn decide(steps: &[RegisterStep]) -> KeyVerdict {
         is_read: !step.effect.writes(),
     };
     let calls: Vec<CallSpan> = steps.iter().map(to_span).collect();
+    // A step that is possible leaves the register with the value that it wrote or read.
     let apply = |index: usize, register| {
         let effect = steps[index].effect;
         effect.is_possible_on(register).then_some(effect.value())

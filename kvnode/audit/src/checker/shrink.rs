@@ -48,15 +48,15 @@ pub(super) fn shortest_prefix(steps: Vec<RegisterStep>, fails: &dyn Fn(&[Registe
 
 /// Returns the history up to `end`. Reads in flight are dropped, and writes in flight get an unknown outcome.
 fn prefix(steps: &[RegisterStep], end: u64) -> Vec<RegisterStep> {
-    let cut = |step: &RegisterStep| match step.effect {
-        _ if step.from > end => None,
-        _ if step.to <= end => Some(*step),
-        RegisterEffect::Read(_) => None,
-        RegisterEffect::Write(_) | RegisterEffect::Swap { .. } => {
-            Some(RegisterStep { to: u64::MAX, certain: false, ..*step })
+    let mut kept = Vec::new();
+    for step in steps.iter().filter(|step| step.from <= end) {
+        if step.to <= end {
+            kept.push(*step);
+        } else if step.effect.writes() {
+            kept.push(RegisterStep { to: u64::MAX, certain: false, ..*step });
         }
-    };
-    steps.iter().filter_map(cut).collect()
+    }
+    kept
 }
 
 /// Drops all steps of each value that the violation does not need.
@@ -64,11 +64,13 @@ fn minimize_values(steps: &[RegisterStep]) -> Vec<RegisterStep> {
     let mut values: Vec<Option<ValueId>> = steps.iter().map(|step| step.effect.value()).collect();
     values.sort_unstable();
     values.dedup();
-    let steps_of = |values: &[Option<ValueId>]| -> Vec<RegisterStep> {
-        let values: HashSet<_> = values.iter().collect();
-        steps.iter().filter(|step| values.contains(&step.effect.value())).copied().collect()
+
+    let steps_of = |kept_values: &[Option<ValueId>]| -> Vec<RegisterStep> {
+        let kept: HashSet<_> = kept_values.iter().collect();
+        steps.iter().filter(|step| kept.contains(&step.effect.value())).copied().collect()
     };
-    steps_of(&minimize(values, |values| is_violation(&steps_of(values))))
+    let needed_values = minimize(values, |candidates| is_violation(&steps_of(candidates)));
+    steps_of(&needed_values)
 }
 
 fn minimize_reads(steps: Vec<RegisterStep>) -> Vec<RegisterStep> {
@@ -94,7 +96,8 @@ fn without_unseen_deletes(steps: &[RegisterStep]) -> Vec<RegisterStep> {
     // The violation may depend on some of these deletes, so they are dropped only while the history still fails.
     let (deletes, rest): (Vec<RegisterStep>, Vec<RegisterStep>) = steps.iter().partition(|step| is_unseen_delete(step));
     let with_rest = |deletes: &[RegisterStep]| [deletes, &rest].concat();
-    with_rest(&minimize(deletes, |deletes| is_violation(&with_rest(deletes))))
+    let needed_deletes = minimize(deletes, |candidates| is_violation(&with_rest(candidates)));
+    with_rest(&needed_deletes)
 }
 
 /// Drops ever smaller chunks of `units` as long as the rest still fails.

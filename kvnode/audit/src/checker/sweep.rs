@@ -49,7 +49,7 @@ struct SweepItem {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SweepEvent {
     ZoneEnds,
-    Released(usize),
+    Begins(usize),
     Due(usize),
     ZoneStarts { ends_at: u64 },
 }
@@ -84,7 +84,11 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
     }
 
     zones.sort_unstable();
-    let are_disjoint = zones.windows(2).all(|pair| pair[0].1 <= pair[1].0);
+    let are_disjoint = zones.windows(2).all(|pair| {
+        let (_, earlier_end) = pair[0];
+        let (later_start, _) = pair[1];
+        earlier_end <= later_start
+    });
     let fits = are_disjoint && Sweep::new(items).run(&zones);
     Some(if fits { KeyVerdict::Linearizable } else { KeyVerdict::Violated })
 }
@@ -147,7 +151,7 @@ impl Sweep {
     fn run(mut self, zones: &[(u64, u64)]) -> bool {
         let mut events = Vec::with_capacity(2 * (self.items.len() + zones.len()));
         for (index, item) in self.items.iter().enumerate() {
-            events.push((item.from, SweepEvent::Released(index)));
+            events.push((item.from, SweepEvent::Begins(index)));
             let has_response = item.to != u64::MAX;
             if has_response {
                 events.push((item.to, SweepEvent::Due(index)));
@@ -159,13 +163,13 @@ impl Sweep {
         }
 
         events.sort_unstable();
-        events.into_iter().all(|(_, event)| self.step(event))
+        events.into_iter().all(|(_, event)| self.handle_event(event))
     }
 
     /// Handles one event. Returns false on a violation.
-    fn step(&mut self, event: SweepEvent) -> bool {
+    fn handle_event(&mut self, event: SweepEvent) -> bool {
         match event {
-            SweepEvent::Released(index) => self.release(index),
+            SweepEvent::Begins(index) => self.apply_or_defer(index),
             SweepEvent::Due(index) => return self.handle_due(index),
             SweepEvent::ZoneStarts { ends_at } => return self.start_zone(ends_at),
             SweepEvent::ZoneEnds => {
@@ -177,7 +181,7 @@ impl Sweep {
     }
 
     /// Applies an item whose time span begins if that is harmless, or else lets it wait.
-    fn release(&mut self, index: usize) {
+    fn apply_or_defer(&mut self, index: usize) {
         let is_outside_zone = !self.in_zone;
         match self.items[index].kind {
             SweepItemKind::Point if is_outside_zone && !self.absent => self.happened[index] = true,
@@ -200,7 +204,8 @@ impl Sweep {
         }
         match self.items[index].kind {
             SweepItemKind::Point => self.apply_waiting_points(),
-            SweepItemKind::ReadAbsent => return self.delete_first_due(),
+            // The read is still waiting because the key is present, so only a delete can explain it.
+            SweepItemKind::ReadAbsent => return self.try_apply_earliest_delete(),
             SweepItemKind::Delete => self.delete((self.items[index].to, index)),
         }
         true
@@ -211,8 +216,9 @@ impl Sweep {
         while let Some(&first) = self.deletes.first().filter(|(due, _)| *due < ends_at) {
             self.delete(first);
         }
+        // A read of absence that cannot wait for the zone's end needs a delete before the zone.
         let has_due_read = self.reads.iter().any(|&index| self.items[index].to < ends_at);
-        if has_due_read && !self.delete_first_due() {
+        if has_due_read && !self.try_apply_earliest_delete() {
             return false;
         }
         self.apply_waiting_points();
@@ -221,7 +227,7 @@ impl Sweep {
         true
     }
 
-    fn delete_first_due(&mut self) -> bool {
+    fn try_apply_earliest_delete(&mut self) -> bool {
         let Some(&first) = self.deletes.first() else { return false };
         self.delete(first);
         true

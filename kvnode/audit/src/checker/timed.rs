@@ -49,7 +49,8 @@ pub(super) fn clamp_to_expiry(steps: Vec<RegisterStep>, expiry_windows: &ExpiryW
 
         let is_read = matches!(step.effect, RegisterEffect::Read(_));
         let began_after_expiry = step.from > latest_expiry;
-        if step.certain && (is_read || began_after_expiry) {
+        let has_response = step.certain;
+        if has_response && (is_read || began_after_expiry) {
             step.to = step.to.min(latest_expiry);
         }
         step
@@ -64,12 +65,12 @@ pub(super) fn relevant_steps(steps: &[RegisterStep], expiry_windows: &ExpiryWind
     let mut kept: Vec<RegisterStep> = steps.iter().filter(|step| step.certain).copied().collect();
     // A kept swap observes a value too, which can make another step relevant, so this repeats until nothing changes.
     loop {
-        let seen: HashSet<ValueId> = kept.iter().filter_map(|step| step.effect.observed_value()).collect();
+        let observed_values: HashSet<ValueId> = kept.iter().filter_map(|step| step.effect.observed_value()).collect();
         let last_absence_end = kept.iter().filter(|step| step.effect.observes_absence()).map(|step| step.to).max();
 
         let mut relevant = Vec::new();
         for &step in steps {
-            if step.certain || step.effect.value().is_some_and(|value| seen.contains(&value)) {
+            if step.certain || step.effect.value().is_some_and(|value| observed_values.contains(&value)) {
                 relevant.push(step);
             } else if let Some(delete) = reduce_to_delete(step, expiry_windows)
                 && last_absence_end.is_some_and(|last| last >= delete.from)
@@ -96,6 +97,7 @@ fn reduce_to_delete(step: RegisterStep, expiry_windows: &ExpiryWindows) -> Optio
     }
 
     let effect = match step.effect {
+        // A swap that expects an absent key has no earlier value to remove.
         RegisterEffect::Swap { expected: None, .. } | RegisterEffect::Read(_) => return None,
         RegisterEffect::Swap { expected, .. } => RegisterEffect::Swap { expected, new: None },
         RegisterEffect::Write(_) => RegisterEffect::Write(None),
@@ -192,6 +194,7 @@ struct TimedSearch<'a> {
 }
 
 impl<'a> TimedSearch<'a> {
+    /// Prepares a search from the `initial` values. For each value, it first sums up the steps that observe it.
     fn new(steps: &'a [RegisterStep], expiry_windows: &'a ExpiryWindows, initial: &[Option<ValueId>]) -> Self {
         let mut observers: HashMap<ValueId, Observers> = HashMap::new();
         for step in steps {
@@ -299,11 +302,13 @@ impl<'a> TimedSearch<'a> {
             let is_held = || self.states.keys().any(|state| state.register == Some(expected));
             let is_being_written = || self.in_flight.iter().any(|&other| writes_expected(&self.steps[other]));
             let is_written_later = || self.steps.iter().any(|other| other.from > self.now && writes_expected(other));
-            let is_needed = step.certain || is_held() || is_being_written() || is_written_later();
-            !is_needed
+            let may_still_apply = || is_held() || is_being_written() || is_written_later();
+            !step.certain && !may_still_apply()
         };
         let obsolete: Vec<usize> = self.in_flight.iter().copied().filter(is_obsolete).collect();
-        obsolete.into_iter().for_each(|index| self.drop_step(index));
+        for index in obsolete {
+            self.drop_step(index);
+        }
     }
 
     /// Replaces the states by those in which step `index` has been applied, possibly after other steps in flight.

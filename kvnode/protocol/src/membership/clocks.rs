@@ -69,7 +69,7 @@ pub fn ahead_of_expiry(clock: ClockReading, others: &[ClockReading]) -> Option<i
     let mut rest = others.to_vec();
     rest.sort_unstable_by_key(|other| other.ahead);
     let earliest = rest.first()?.ahead.min(clock.ahead);
-    // After this swap, `rest` holds every clock but the median.
+    // The median is compared with every clock but itself, so `clock` takes its place in `rest`.
     let median = std::mem::replace(&mut rest[others.len() / 2], clock);
     let expiry_clock_ahead = if is_confirmed(median, &rest) { median.ahead } else { earliest };
     Some(clock.ahead.saturating_sub(expiry_clock_ahead))

@@ -70,6 +70,7 @@ impl Contacts {
         self.in_flight.values().map(|(_, until)| *until).min().map_or(first, |until| first.min(until))
     }
 
+    /// Adds new seeds up to the limit, and makes the next attempt to contact one due at once.
     pub(super) fn add_seeds(&mut self, seeds: Vec<ContactAddress>, now: MonotonicTime) {
         for seed in seeds {
             if self.seeds.len() < MAX_SEEDS && !self.seeds.contains(&seed) {
@@ -164,10 +165,13 @@ impl Membership {
 
         let dead = self.roster.values().filter(|entry| entry.known.state == State::Dead);
         let saved = self.contacts.peers.iter().map(|peer| peer.peer);
-        let addresses = saved.chain(dead.map(|entry| entry.known.member.addresses.peer)).map(ContactAddress::from);
-        let all = self.contacts.seeds.iter().cloned().chain(addresses);
-        // Each returned contact joins the excluded ones, which removes duplicates.
-        all.filter(|contact| excluded.insert(contact.clone())).collect()
+        let mut candidates = self.contacts.seeds.clone();
+        candidates.extend(saved.map(ContactAddress::from));
+        candidates.extend(dead.map(|entry| ContactAddress::from(entry.known.member.addresses.peer)));
+
+        // Each kept contact joins the excluded ones, which also removes duplicates.
+        candidates.retain(|contact| excluded.insert(contact.clone()));
+        candidates
     }
 
     /// Exchanges the full state with a random live member, unless this node is leaving.
@@ -234,9 +238,10 @@ impl Membership {
             let addresses = entry.known.member.addresses;
             KnownPeer { peer: addresses.peer, gossip: addresses.gossip }
         });
-        let mut seen = BTreeSet::new();
-        let mut peers: Vec<KnownPeer> =
-            current.chain(self.contacts.peers.iter().copied()).filter(|peer| seen.insert(peer.peer)).collect();
+        // Current members come before the previously saved peers, so that the limit drops them last.
+        let mut peers: Vec<KnownPeer> = current.chain(self.contacts.peers.iter().copied()).collect();
+        let mut seen_addresses = BTreeSet::new();
+        peers.retain(|known| seen_addresses.insert(known.peer));
         peers.truncate(SavedGossipState::MAX_PEERS);
 
         let remembered = SavedGossipState { incarnation: self.local.incarnation, peers };
@@ -244,6 +249,7 @@ impl Membership {
     }
 }
 
+/// Returns the status that a full-state exchange reports for a member. Of a suspicion's accusers, it names the first.
 fn member_status(entry: &RosterEntry) -> MemberStatus {
     let incarnation = entry.known.incarnation;
     match (entry.known.state, &entry.suspicion) {

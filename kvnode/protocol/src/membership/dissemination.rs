@@ -43,6 +43,7 @@ impl UpdateQueue {
                 taken.push(waiting.update.clone());
             }
         }
+        // The loop above relies on the queue staying sorted, with the least-sent updates first.
         self.waiting.retain(|waiting| waiting.times_sent < limit);
         self.waiting.sort_by_key(|waiting| waiting.times_sent);
         taken

@@ -253,6 +253,7 @@ impl Membership {
             return;
         }
         Arc::make_mut(&mut self.local).facts = facts;
+        // The facts include this node's cluster id, which may show that some members belong to another cluster.
         self.remove_foreign_members(step);
         self.gossip_changed_record(step);
     }
@@ -271,6 +272,8 @@ impl Membership {
         }
     }
 
+    /// Raises this node's incarnation, so that its changed record replaces the old one, and gossips it. A leaving node
+    /// does not gossip it, because that would declare it alive again.
     fn gossip_changed_record(&mut self, step: &mut MembershipStep<'_>) {
         let local = Arc::make_mut(&mut self.local);
         local.incarnation = local.incarnation.next();

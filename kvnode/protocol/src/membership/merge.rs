@@ -41,7 +41,8 @@ fn passes_rate_limit(last: &mut Option<MonotonicTime>, now: MonotonicTime) -> bo
 }
 
 impl Membership {
-    /// Returns false if the sender has this node's id or belongs to another cluster.
+    /// Returns whether a sender's message may be merged. It may not if the sender has this node's id or belongs to
+    /// another cluster; such a conflict is handled or reported here.
     pub(super) fn accept_sender(&mut self, sender: &Arc<Member>, step: &mut MembershipStep<'_>) -> bool {
         if sender.id == self.local.id {
             self.on_own_record(sender, step);
@@ -228,6 +229,8 @@ impl Membership {
         }
     }
 
+    /// Starts a suspicion if the accusation outranks the member's known state, or confirms the current one if they rank
+    /// equally.
     fn apply_suspect(&mut self, accusation: Accusation, step: &mut MembershipStep<'_>) {
         let Accusation { subject, incarnation, accuser } = accusation;
         if subject == self.local.id {
@@ -245,6 +248,7 @@ impl Membership {
             let longest = self.config.suspicion_max;
             let suspicion = Suspicion::new(step.now, accuser, self.witness(accuser), longest);
             self.counters.suspected += 1;
+            // A dead or departed member is no longer probed, so as a suspect it rejoins the rotation.
             if !entry.known.state.is_present() {
                 self.prober.add(subject, step.rng);
             }
@@ -263,7 +267,8 @@ impl Membership {
         let Some(witness) = self.witness(accusation.accuser) else { return };
         let entry = self.roster.get_mut(&accusation.subject);
         let Some(suspicion) = entry.and_then(|entry| entry.suspicion.as_mut()) else { return };
-        if suspicion.confirm(witness) {
+        let is_new_accuser = suspicion.confirm(witness);
+        if is_new_accuser {
             self.recompute_deadline(accusation.subject);
             self.queue_update(MemberUpdate::Suspect(accusation), step.now);
         }
@@ -275,6 +280,7 @@ impl Membership {
         let Some(suspicion) = &mut entry.suspicion else { return };
         let min = self.config.suspicion_min;
         let max = self.config.suspicion_max;
+        // Confirmations from other nodes shorten the timeout. Only tests turn them off.
         let timeout = if self.config.mechanisms.confirmations {
             suspicion.timeout(&witnesses, self.config.confirmations, min, max)
         } else {
@@ -294,6 +300,7 @@ impl Membership {
         }
 
         if self.replied_recently(entry, step.now) {
+            // The suspect still replies, so it gets more time from now on, and is sent the accusation to refute.
             let extension = self.config.suspicion_min;
             if let Some(suspicion) = self.roster.get_mut(&subject).and_then(|entry| entry.suspicion.as_mut()) {
                 suspicion.postpone(step.now.since(deadline) + extension);
@@ -342,11 +349,13 @@ impl Membership {
         let Some(entry) = self.roster.get(&subject) else { return };
         if (incarnation, State::Left) > (entry.known.incarnation, entry.known.state) {
             self.needs_save = true;
+            // A member announces its own departure, so it is recorded as its own accuser.
             self.set_member_state(Accusation { subject, incarnation, accuser: subject }, State::Left, None, step);
             self.queue_update(MemberUpdate::Left { subject, incarnation }, step.now);
         }
     }
 
+    /// Moves the subject of an accusation to `state`, at the accusation's incarnation, and emits the change.
     fn set_member_state(
         &mut self,
         accusation: Accusation,
@@ -369,8 +378,9 @@ impl Membership {
     fn notify_accused(&mut self, id: NodeId, from: Option<SocketAddr>, step: &mut MembershipStep<'_>) {
         let interval = self.config.gossip_interval;
         let Some(entry) = self.roster.get_mut(&id) else { return };
-        let early = entry.accusation_sent.is_some_and(|reported| step.now.since(reported) < interval);
-        if early || !self.config.mechanisms.accuse_the_accused {
+        let was_notified_recently = entry.accusation_sent.is_some_and(|sent| step.now.since(sent) < interval);
+        let is_disabled_by_test = !self.config.mechanisms.accuse_the_accused;
+        if was_notified_recently || is_disabled_by_test {
             return;
         }
 
@@ -456,6 +466,7 @@ impl Membership {
         }
     }
 
+    /// Emits an event if this node or another alive or suspect member already has the name of `member`.
     fn report_name_conflict(&self, member: &Member, step: &mut MembershipStep<'_>) {
         let others = self.roster.values().filter(|entry| entry.known.state.is_present()).map(|e| &e.known.member);
         let holder = others.chain([&self.local]).find(|other| other.name == member.name && other.id != member.id);
@@ -491,10 +502,11 @@ impl Membership {
 
     /// Removes members that have been dead or departed for `forget_after`.
     pub(super) fn remove_expired_members(&mut self, step: &mut MembershipStep<'_>) {
-        let after = self.config.forget_after;
-        let old = |entry: &&RosterEntry| !entry.known.state.is_present() && step.now.since(entry.known.since) >= after;
-        let gone: Vec<NodeId> = self.roster.values().filter(old).map(|entry| entry.known.member.id).collect();
-        for id in gone {
+        let is_expired = |entry: &&RosterEntry| {
+            !entry.known.state.is_present() && step.now.since(entry.known.since) >= self.config.forget_after
+        };
+        let expired: Vec<NodeId> = self.roster.values().filter(is_expired).map(|entry| entry.known.member.id).collect();
+        for id in expired {
             self.remove_member(id, step);
         }
     }

@@ -36,14 +36,14 @@ struct PendingProbe {
     nacks: BTreeSet<NodeId>,
     indirect: bool,
     /// The target was alive when the probe began. Only then does a failure affect the local health score.
-    unsuspected: bool,
+    target_was_alive: bool,
 }
 
 /// A ping on behalf of another node.
 #[derive(Debug, Clone)]
 struct RelayedProbe {
     origin: SocketAddr,
-    sequence: u64,
+    origin_sequence: u64,
     target: NodeId,
     until: MonotonicTime,
 }
@@ -96,9 +96,9 @@ impl Prober {
         self.sequence
     }
 
-    fn take_due(&mut self, due: impl Fn(&PendingProbe) -> bool) -> Vec<PendingProbe> {
+    fn remove_probes_where(&mut self, is_selected: impl Fn(&PendingProbe) -> bool) -> Vec<PendingProbe> {
         let sequences: Vec<u64> =
-            self.pending.iter().filter(|(_, probe)| due(probe)).map(|(sequence, _)| *sequence).collect();
+            self.pending.iter().filter(|(_, probe)| is_selected(probe)).map(|(sequence, _)| *sequence).collect();
         sequences.iter().filter_map(|sequence| self.pending.remove(sequence)).collect()
     }
 }
@@ -117,7 +117,7 @@ impl Membership {
             self.start_indirect_probe(sequence, step);
         }
 
-        for probe in self.prober.take_due(|probe| probe.indirect && probe.until <= now) {
+        for probe in self.prober.remove_probes_where(|probe| probe.indirect && probe.until <= now) {
             self.probe_failed(&probe, step);
         }
         self.send_nacks(step);
@@ -161,7 +161,7 @@ impl Membership {
         let after_last = dead().find(|id| self.prober.last_dead_pinged.is_none_or(|last| *id > last));
         let next = after_last.or_else(|| dead().next());
         self.prober.last_dead_pinged = next;
-        if let Some(target) = self.prober.last_dead_pinged {
+        if let Some(target) = next {
             let sequence = self.prober.next_sequence();
             self.ping(target, sequence, step);
         }
@@ -182,7 +182,7 @@ impl Membership {
             helpers: Vec::new(),
             nacks: BTreeSet::new(),
             indirect: false,
-            unsuspected: entry.known.state == State::Alive,
+            target_was_alive: entry.known.state == State::Alive,
         };
         let sequence = self.prober.next_sequence();
         self.prober.pending.insert(sequence, probe);
@@ -212,7 +212,7 @@ impl Membership {
         };
 
         // Any reply since the probe began, such as one on the data plane, is as good as the missing ack.
-        if self.config.mechanisms.evidence && entry.last_reply.is_some_and(|heard| heard >= started) {
+        if self.has_replied_since(target, started) {
             self.probe_answered(sequence, step.now);
             return;
         }
@@ -235,10 +235,16 @@ impl Membership {
         self.exchange_with(addresses.peer.into(), step);
     }
 
+    /// Whether `node` has replied to anything since `start`. Only tests turn this evidence off.
+    fn has_replied_since(&self, node: NodeId, start: MonotonicTime) -> bool {
+        let last_reply = self.roster.get(&node).and_then(|entry| entry.last_reply);
+        self.config.mechanisms.evidence && last_reply.is_some_and(|at| at >= start)
+    }
+
     /// Suspects the target of a probe that got no ack, unless it has replied to something else in the meantime.
     fn probe_failed(&mut self, probe: &PendingProbe, step: &mut MembershipStep<'_>) {
         let Some(entry) = self.roster.get(&probe.target) else { return };
-        if self.config.mechanisms.evidence && entry.last_reply.is_some_and(|heard| heard >= probe.started) {
+        if self.has_replied_since(probe.target, probe.started) {
             self.health.improve();
             return;
         }
@@ -247,7 +253,7 @@ impl Membership {
         let incarnation = entry.known.incarnation;
         let present = entry.known.state.is_present();
         // Only the silence of a member that was thought alive counts against this node's own health.
-        if probe.unsuspected {
+        if probe.target_was_alive {
             // Each helper that did not even send a nack suggests a local fault. Without helpers, the probe counts once.
             let missed_nacks = probe.helpers.len().saturating_sub(probe.nacks.len());
             let penalty = if probe.helpers.is_empty() { 1 } else { u32::try_from(missed_nacks).unwrap_or(u32::MAX) };
@@ -277,7 +283,7 @@ impl Membership {
             .collect();
         for sequence in due {
             let Some(relay) = self.prober.relays.remove(&sequence) else { continue };
-            self.send(relay.origin, PacketBody::Nack { sequence: relay.sequence }, None, step);
+            self.send(relay.origin, PacketBody::Nack { sequence: relay.origin_sequence }, None, step);
         }
     }
 
@@ -296,7 +302,8 @@ impl Membership {
     /// Treats a reply over a stream as an ack. If a direct ping just failed, reports that datagrams are blocked.
     pub(super) fn on_stream_reply(&mut self, node: NodeId, step: &mut MembershipStep<'_>) {
         self.on_heard(node, step.now);
-        let probes = self.prober.take_due(|probe| probe.target == node && probe.indirect);
+        // A probe becomes indirect only after its direct ping, a datagram, got no ack.
+        let probes = self.prober.remove_probes_where(|probe| probe.target == node && probe.indirect);
         if !probes.is_empty() {
             self.health.improve();
             self.counters.datagrams_blocked += 1;
@@ -351,7 +358,7 @@ impl Membership {
             self.prober.relays.get(&sequence).is_some_and(|relay| relay.target == sender && about == sender);
         if is_from_relay_target && let Some(relay) = self.prober.relays.remove(&sequence) {
             self.on_heard(sender, step.now);
-            self.send(relay.origin, PacketBody::Ack { sequence: relay.sequence, about }, None, step);
+            self.send(relay.origin, PacketBody::Ack { sequence: relay.origin_sequence, about }, None, step);
         }
     }
 
@@ -363,6 +370,7 @@ impl Membership {
         }
     }
 
+    /// Pings `target` at `address` on behalf of the node at `from`, and remembers where to relay the ack.
     fn on_ping_request(
         &mut self,
         from: SocketAddr,
@@ -378,7 +386,9 @@ impl Membership {
         let relay_sequence = self.prober.next_sequence();
         // The shorter timeout leaves time for a nack to reach the origin before its probe ends.
         let until = step.now + self.config.probe_timeout.mul_f64(RELAY_TIMEOUT_FRACTION);
-        self.prober.relays.insert(relay_sequence, RelayedProbe { origin: from, sequence, target, until });
+        self.prober
+            .relays
+            .insert(relay_sequence, RelayedProbe { origin: from, origin_sequence: sequence, target, until });
         self.send_ping(address, target, relay_sequence, step);
     }
 }

@@ -35,7 +35,7 @@ struct TrackedProcess {
     last_pings: [Option<MonotonicTime>; 2],
     connections: u32,
     /// Sequence number assigned when the process began to serve; `None` if it never did.
-    served: Option<u64>,
+    serving_order: Option<u64>,
     /// The last batch number that was marked for persisting.
     persisted_batch: u64,
 }
@@ -44,7 +44,7 @@ struct TrackedProcess {
 #[derive(Debug, Default)]
 pub struct ProcessRegistry {
     nodes: BTreeMap<NodeId, Vec<TrackedProcess>>,
-    serials: u64,
+    last_serving_order: u64,
     changed: bool,
 }
 
@@ -57,12 +57,12 @@ impl ProcessRegistry {
             first_handshake: None,
             last_pings: [None; 2],
             connections: 0,
-            // Serials start at 1, so any process that serves from now on counts as more recent.
-            served: Some(0),
+            // The order counts from 1, so any process that serves from now on is more recent.
+            serving_order: Some(0),
             persisted_batch: process.batch,
         };
         let nodes = served.into_iter().take(MAX_NODES).map(|(id, process)| (id, vec![tracked(process)])).collect();
-        Self { nodes, serials: 0, changed: false }
+        Self { nodes, last_serving_order: 0, changed: false }
     }
 
     /// Returns the last process that served under each id, or `None` if nothing changed since the previous call.
@@ -72,10 +72,10 @@ impl ProcessRegistry {
         }
 
         let last_serving = |processes: &Vec<TrackedProcess>| {
-            let served = processes.iter().filter(|tracked| tracked.served.is_some());
-            served.max_by_key(|tracked| tracked.served).map(|tracked| tracked.process)
+            let served = processes.iter().filter(|tracked| tracked.serving_order.is_some());
+            served.max_by_key(|tracked| tracked.serving_order).map(|tracked| tracked.process)
         };
-        Some(self.nodes.iter().filter_map(|(id, tracked)| Some((*id, last_serving(tracked)?))).collect())
+        Some(self.nodes.iter().filter_map(|(id, processes)| Some((*id, last_serving(processes)?))).collect())
     }
 
     /// Records a handshake and returns the other processes with that id. The connection counts until
@@ -83,7 +83,8 @@ impl ProcessRegistry {
     pub fn greeted(&mut self, now: MonotonicTime, id: NodeId, process: ProcessIdentity) -> Vec<OtherProcess> {
         // A full registry evicts an id without connections. If there is none, the new id stays untracked.
         if !self.nodes.contains_key(&id) && self.nodes.len() >= MAX_NODES {
-            let idle = self.nodes.iter().find(|(_, tracked)| tracked.iter().all(|tracked| tracked.connections == 0));
+            let idle =
+                self.nodes.iter().find(|(_, processes)| processes.iter().all(|tracked| tracked.connections == 0));
             let Some(idle) = idle.map(|(id, _)| *id) else { return Vec::new() };
             self.nodes.remove(&idle);
         }
@@ -96,7 +97,7 @@ impl ProcessRegistry {
                 first_handshake: None,
                 last_pings: [None; 2],
                 connections: 0,
-                served: None,
+                serving_order: None,
                 persisted_batch: 0,
             });
         }
@@ -114,7 +115,8 @@ impl ProcessRegistry {
         let Some(processes) = self.nodes.get_mut(&id) else { return };
         let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == writer) else { return };
 
-        // A ping proves liveness only after a delay. The two stored pings are that far apart, so the older one counts.
+        // A ping proves liveness only once it is `PING_CONFIRMATION_DELAY` old. Pings are stored at most that often, so
+        // that frequent ones cannot displace the one that is old enough.
         let [newest_ping, _] = tracked.last_pings;
         if newest_ping.is_none_or(|at| now >= at + PING_CONFIRMATION_DELAY) {
             tracked.last_pings = [Some(now), newest_ping];
@@ -122,15 +124,15 @@ impl ProcessRegistry {
 
         let Some(batch) = batch else { return };
         tracked.process.batch = tracked.process.batch.max(batch);
-        let starts_serving = tracked.served.is_none();
+        let starts_serving = tracked.serving_order.is_none();
         let is_persist_due = tracked.process.batch >= tracked.persisted_batch.saturating_add(PERSIST_INTERVAL_BATCHES);
         if starts_serving || is_persist_due {
             tracked.persisted_batch = tracked.process.batch;
             self.changed = true;
         }
         if starts_serving {
-            self.serials += 1;
-            tracked.served = Some(self.serials);
+            self.last_serving_order += 1;
+            tracked.serving_order = Some(self.last_serving_order);
         }
         prune_disconnected(processes);
     }
@@ -156,7 +158,7 @@ impl ProcessRegistry {
     }
 }
 
-/// Describes the other processes to process `writer`, whose first handshake was at `since`.
+/// Describes the other processes of a node id to the one identified by `writer`, whose first handshake was at `since`.
 fn other_processes(
     processes: &[TrackedProcess],
     writer: u64,
@@ -171,20 +173,22 @@ fn other_processes(
     let others = processes.iter().filter(|tracked| tracked.process.writer != writer);
     let reported = others.map(|tracked| {
         let has_pinged = tracked.last_pings.into_iter().flatten().any(proves_liveness);
-        let sign = match tracked.connections {
+        let liveness = match tracked.connections {
             0 => ProcessLiveness::Gone,
             _ if has_pinged => ProcessLiveness::Alive,
             _ => ProcessLiveness::Connected,
         };
-        OtherProcess { process: tracked.process, sign, served: tracked.served.is_some() }
+        OtherProcess { process: tracked.process, sign: liveness, served: tracked.serving_order.is_some() }
     });
     reported.collect()
 }
 
 /// Drops disconnected processes, except the last one that served.
 fn prune_disconnected(processes: &mut Vec<TrackedProcess>) {
-    let last = processes.iter().filter_map(|tracked| tracked.served).max();
-    processes.retain(|tracked| tracked.connections > 0 || (tracked.served.is_some() && tracked.served == last));
+    let last = processes.iter().filter_map(|tracked| tracked.serving_order).max();
+    processes.retain(|tracked| {
+        tracked.connections > 0 || (tracked.serving_order.is_some() && tracked.serving_order == last)
+    });
 }
 
 // Names of release 0.3.0.

@@ -51,20 +51,21 @@ impl Suspicion {
     pub(super) fn timeout(
         &self,
         witnesses: &BTreeSet<Witness>,
-        desired: usize,
+        max_confirmations: usize,
         min: Duration,
         max: Duration,
     ) -> Duration {
-        let all: BTreeSet<&Witness> = witnesses.union(&self.accusers).collect();
-        let zones = all.iter().map(|witness| &witness.zone).collect::<BTreeSet<_>>().len();
-        let count_independent = |set: &mut dyn Iterator<Item = &Witness>| match zones {
-            0 | 1 => set.count(),
-            _ => set.map(|witness| &witness.zone).collect::<BTreeSet<_>>().len(),
-        };
+        let possible_accusers = || witnesses.union(&self.accusers);
+        let possible_zones: BTreeSet<_> = possible_accusers().map(|witness| &witness.zone).collect();
+        let accusing_zones: BTreeSet<_> = self.accusers.iter().map(|witness| &witness.zone).collect();
+
+        let counts_zones = possible_zones.len() > 1;
+        let possible_votes = if counts_zones { possible_zones.len() } else { possible_accusers().count() };
+        let votes = if counts_zones { accusing_zones.len() } else { self.accusers.len() };
 
         // The first accuser raises the suspicion, so only the others confirm it.
-        let possible = count_independent(&mut all.iter().copied()).saturating_sub(1).min(desired);
-        let confirmed = count_independent(&mut self.accusers.iter()).saturating_sub(1);
+        let possible = possible_votes.saturating_sub(1).min(max_confirmations);
+        let confirmed = votes.saturating_sub(1);
         interpolate_timeout(min, max, confirmed, possible)
     }
 
@@ -101,7 +102,7 @@ mod tests {
     }
 
     /// Asserts the suspicion timeout. Members are named by zone and number, such as `a1`.
-    fn check(witnesses: &str, accusers: &str, desired: usize, expected_ms: u128) {
+    fn check(witnesses: &str, accusers: &str, max_confirmations: usize, expected_ms: u128) {
         let witnesses: BTreeSet<Witness> = witnesses.split_whitespace().map(witness).collect();
         let mut accusers = accusers.split_whitespace().map(witness);
         let first = accusers.next().unwrap();
@@ -109,7 +110,7 @@ mod tests {
         for accuser in accusers {
             suspicion.confirm(accuser);
         }
-        let timeout_ms = suspicion.timeout(&witnesses, desired, MIN, MAX).as_millis();
+        let timeout_ms = suspicion.timeout(&witnesses, max_confirmations, MIN, MAX).as_millis();
         assert_eq!(timeout_ms, expected_ms, "{witnesses:?} {suspicion:?}");
     }
 

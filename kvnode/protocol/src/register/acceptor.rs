@@ -102,7 +102,10 @@ impl Proposal {
     pub fn without_writes_after(mut self, newest: Stamp) -> Self {
         let mut history = UpdateHistory::existing_in(&self);
         self.decided.retain(|decided| !decided.took_place || decided.stamp <= newest);
-        if history::history_item_count(&self.decided) > 0 {
+
+        // The first items of `decided` may encode a history of results, which must forget the lost writes too.
+        let has_history = history::history_item_count(&self.decided) > 0;
+        if has_history {
             let proposed_at = history::proposal_time_micros(&self);
             history.remove_after(newest);
             history.store(&mut self, proposed_at);
@@ -110,7 +113,8 @@ impl Proposal {
         Self { stamp: newest, record: None, ..self }
     }
 
-    /// Returns the outcomes with `last` appended, evicting the one that drops out of the latest `remembered`.
+    /// Returns the outcomes with `last` appended. The one that thereby drops out of the latest `remembered` is evicted,
+    /// unless it is pinned. If too many are pinned, the oldest of those is evicted instead.
     fn with_outcome(&self, last: RecordedOutcome, remembered: usize) -> Vec<RecordedOutcome> {
         let mut decided = self.decided.clone();
         decided.push(last);
@@ -134,8 +138,9 @@ impl Proposal {
     /// Whether every write with this stamp or a later one is still remembered.
     #[must_use]
     pub fn remembers_from(&self, stamp: Stamp) -> bool {
-        let writes = || outcome_indexes(&self.decided, true);
-        let refusals = outcome_indexes(&self.decided, false);
+        let took_place = true;
+        let writes = || outcome_indexes(&self.decided, took_place);
+        let refusals = outcome_indexes(&self.decided, !took_place);
 
         let outcome_count = writes().count() + refusals.count();
         let has_every_outcome = self.count == outcome_count as u64;

@@ -194,8 +194,8 @@ impl Cas {
         remembered: usize,
     ) -> (Self, CasStep) {
         // An earlier attempt may itself have made the condition false, so a read alone cannot refuse a retry.
-        let step = if change.earlier == PriorAttempt::None { CasStep::Read } else { CasStep::Prepare(ballot) };
-        let is_unsettled = change.earlier != PriorAttempt::None;
+        let may_be_retry = change.earlier != PriorAttempt::None;
+        let step = if may_be_retry { CasStep::Prepare(ballot) } else { CasStep::Read };
 
         let cas = Self {
             fingerprint: Fingerprint::of_write(&change),
@@ -207,7 +207,7 @@ impl Cas {
             latest: None,
             proposed: None,
             proposed_before: None,
-            is_unsettled,
+            is_unsettled: may_be_retry,
             purpose: ProposalPurpose::Own,
             retained_outcomes: remembered,
             origin: Stamp::ZERO,
@@ -287,21 +287,10 @@ impl Cas {
             return self.fall_back_to_prepare();
         }
 
-        // The read can be older than the latest proposal if GC has removed a tombstone, or if it missed a replica.
-        let is_read_behind = version.stamp < latest.stamp;
-        // A proposer cannot know whether the replicas agreed to collect a tombstone, so it assumes that they did.
-        let is_agreed = true;
-        let may_be_collected = version.stamp == Stamp::ZERO && self.gc_horizon.may_collect(self.newest, is_agreed);
-        let prepare_saw_record = latest.stamp <= self.newest.stamp;
-        if is_read_behind && may_be_collected && prepare_saw_record {
-            // The prepare saw a tombstone that the read did not. It is written again, because its stamp does not show
-            // whether the other replicas collected it or never got it.
-            self.latest = None;
-            return CasStep::Write(Record { stamp: self.newest.stamp, content: Content::Tombstone });
-        }
-        if is_read_behind && !may_be_collected {
-            // The read missed the one replica with the newest record. The next ballot will find it, or its proposal.
-            return CasStep::Pause;
+        if version.stamp < latest.stamp
+            && let Some(step) = self.recover_from_old_read(version, &latest)
+        {
+            return step;
         }
 
         if self.batch.is_some() {
@@ -313,11 +302,33 @@ impl Cas {
             EarlierAttempts::Listed => self.confirm_result(&latest, None, now_micros),
             EarlierAttempts::Recorded(verdict) => self.confirm_result(&latest, Some(verdict), now_micros),
             EarlierAttempts::Undecided if is_met => self.propose(version, now_micros),
+            // No replica can have accepted an attempt of this write, so the refusal needs no vote.
             EarlierAttempts::Undecided if !self.is_unsettled && !has_expired => {
                 CasStep::Done(CasOutcome::NotMet(version))
             }
             EarlierAttempts::Undecided => self.propose_refusal(&latest, version, now_micros),
         }
+    }
+
+    /// Handles a read that is older than the `latest` proposal, because it missed a replica or GC removed a tombstone.
+    /// Returns `None` if the write can continue from that read.
+    fn recover_from_old_read(&mut self, version: Version, latest: &Proposal) -> Option<CasStep> {
+        // A proposer cannot know whether the replicas agreed to collect a tombstone, so it assumes that they did.
+        let is_agreed = true;
+        let may_be_collected = version.stamp == Stamp::ZERO && self.gc_horizon.may_collect(self.newest, is_agreed);
+        if !may_be_collected {
+            // The read missed the one replica with the newest record. The next ballot will find it, or its proposal.
+            return Some(CasStep::Pause);
+        }
+
+        let prepare_saw_tombstone = latest.stamp <= self.newest.stamp;
+        if prepare_saw_tombstone {
+            // The tombstone is written again, because its stamp does not show whether the other replicas collected it
+            // or never got it.
+            self.latest = None;
+            return Some(CasStep::Write(Record { stamp: self.newest.stamp, content: Content::Tombstone }));
+        }
+        None
     }
 
     /// Votes again on a proposal that has an earlier attempt's result, because only a minority may have accepted it.
@@ -365,7 +376,8 @@ impl Cas {
         let earlier = self.earlier_attempts(&latest);
         self.latest = Some(latest);
         // The read step also fetches the value for a batch, and any results that only the replicas' caches have.
-        if self.batch.is_some() || self.sought(now_micros).is_some() {
+        let needs_cached_results = || self.sought(now_micros).is_some();
+        if self.batch.is_some() || needs_cached_results() {
             return CasStep::Read;
         }
 
@@ -385,16 +397,21 @@ impl Cas {
             base.stamp
         } else {
             // Some replicas may hold a tombstone that others have collected. A base at or above the GC horizon orders
-            // the write after any such tombstone.
+            // the write after any such tombstone. A key without a record starts from `origin`, the cluster's initial
+            // stamp.
             let has_no_record = base.stamp == Stamp::ZERO;
             self.gc_horizon.base_of(if has_no_record { self.origin } else { base.stamp })
         };
+
+        // Tagging a stamp with the epoch keeps it distinct from those of writes that were lost in an earlier epoch.
         let next =
             if self.tags_stamps { next_stamp_in_epoch(extended, self.ballot.epoch) } else { next_stamp(extended) };
         (extended, next)
     }
 
+    /// Proposes this operation's write on top of `base`, which meets its condition.
     fn propose(&mut self, base: Version, now_micros: u64) -> CasStep {
+        // A write that outlives an expiring value may not skip the prepare, or it could bring an expired key back.
         if self.needs_promise(base, &self.change.content, now_micros) {
             return self.fall_back_to_prepare();
         }
@@ -404,15 +421,12 @@ impl Cas {
         let record = Record { stamp, content: self.change.content.clone() };
         let expires_at = record.version().expires_at;
         let proposal = latest.followed_by(record, self.change.id, base.is_live(now_micros), self.retained_outcomes);
+        // A pinned outcome is retained for longer, so that a late retry is not applied again.
         let mut proposal = if self.pins_name { proposal.pinning_last() } else { proposal };
 
         let ending = if base.is_live(now_micros) { UpdateStatus::Replaced } else { UpdateStatus::Created };
-        self.record_change(
-            &latest,
-            &mut proposal,
-            Some(UpdateResult { expires_at, ..UpdateResult::of(ending, stamp) }),
-            now_micros,
-        );
+        let result = UpdateResult { expires_at, ..UpdateResult::of(ending, stamp) };
+        self.record_change(&latest, &mut proposal, Some(result), now_micros);
         self.accept_own(proposal)
     }
 
@@ -448,8 +462,10 @@ impl Cas {
         // Without an outcome, the step only completed other work, and this operation is still to be decided.
         let Some(outcome) = self.outcome() else { return self.retry() };
 
-        // The ballot is kept so that this node's next write of the key can skip the prepare.
+        // The ballot is kept so that this node's next write of the key can skip the prepare. If this write skipped it
+        // too, `shortcut` is the ballot that it used.
         let ballot = self.shortcut.unwrap_or(self.ballot);
+        // GC may have dropped the results of requests that were issued up to this time.
         let collected_until = retries::max_collected_issue_time(self.gc_horizon, self.confirmed_seconds);
         self.kept_ballot = self.latest.clone().map(|latest| KeptBallot {
             ballot,
@@ -484,7 +500,8 @@ impl Cas {
         })
     }
 
-    /// Handles a rejection because another proposer prepared a higher ballot.
+    /// Handles a rejection because another proposer prepared a higher ballot. Normally the write backs off; after a
+    /// `shortcut` it starts its next attempt at once.
     pub fn on_outbid(&mut self, promised: Ballot) -> CasStep {
         self.ballot.round = self.ballot.round.max(promised.round);
         if self.shortcut.is_none() {
@@ -545,15 +562,19 @@ fn next_stamp(base: Stamp) -> Stamp {
 /// No put can get a stamp in between, because those have `rmw` 0 and a random writer.
 fn next_stamp_in_epoch(base: Stamp, epoch: EpochNumber) -> Stamp {
     const COUNTER_BITS: u32 = 20;
+    const MAX_COUNTER: u32 = (1 << COUNTER_BITS) - 1;
+    const TAG_COUNT: u64 = 1 << (u32::BITS - COUNTER_BITS);
+
     // The first epoch has the tag 0, which gives the stamps of `next_stamp`.
-    let tag = u32::try_from(epoch.0.saturating_sub(1) % (1 << (u32::BITS - COUNTER_BITS))).unwrap_or(0);
+    let tag = u32::try_from(epoch.0.saturating_sub(1) % TAG_COUNT).unwrap_or(0);
     let first_rmw = tag << COUNTER_BITS | 1;
-    let last_rmw = tag << COUNTER_BITS | ((1 << COUNTER_BITS) - 1);
+    let last_rmw = tag << COUNTER_BITS | MAX_COUNTER;
     if base.rmw < last_rmw {
         return Stamp { rmw: first_rmw.max(base.rmw + 1), ..base };
     }
     // No `rmw` with this tag is left above the base, so carry into the writer.
-    Stamp { rmw: first_rmw, ..next_stamp(Stamp { rmw: u32::MAX, ..base }) }
+    let with_next_writer = next_stamp(Stamp { rmw: u32::MAX, ..base });
+    Stamp { rmw: first_rmw, ..with_next_writer }
 }
 
 // Names of release 0.3.0.
