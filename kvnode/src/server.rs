@@ -183,7 +183,8 @@ async fn open_store(
                 SignalAction::Reload => {}
             },
             outcome = &mut opened => {
-                return Ok(Some(outcome.map_err(|_| Error::Panicked { task: "open the store" })??));
+                let open_result = outcome.map_err(|_sender_dropped| Error::Panicked { task: "open the store" })?;
+                return Ok(Some(open_result?));
             }
         }
     }
@@ -275,7 +276,11 @@ fn announce_if_standalone(
     announce: Announce,
 ) {
     if is_standalone(config) {
-        announce(&quarantined.map_or_else(|| usage_message(config, files), |aside| quarantine_message(config, aside)));
+        let message = match quarantined {
+            Some(store) => quarantine_message(config, store),
+            None => usage_message(config, files),
+        };
+        announce(&message);
     }
 }
 
@@ -381,15 +386,15 @@ async fn form_ring(node: Node, config: Config) {
 }
 
 /// Returns the startup message for a standalone node whose store was quarantined.
-fn quarantine_message(config: &Config, aside: &QuarantinedStore) -> String {
+fn quarantine_message(config: &Config, store: &QuarantinedStore) -> String {
     format!(
         "the store of {name} was quarantined at {at}, because it may lack acknowledged writes: {reason}\n  \
          It is in {folder}, untouched. {name} runs with a new id and an empty store: it does not count \
          towards quorums, so its partitions have one replica fewer until it is rebuilt.\n",
         name = config.name,
-        at = aside.at,
-        reason = aside.reason,
-        folder = aside.folder.display(),
+        at = store.at,
+        reason = store.reason,
+        folder = store.folder.display(),
     )
 }
 

@@ -101,13 +101,13 @@ impl CredentialReloader {
             let is_sighup = clock::until(clock::monotonic_now() + POLL_INTERVAL, requested.notified()).await.is_some();
             // A certificate that the node generated itself is regularly checked for renewal. The interval uses the wall
             // clock, which also advances while the machine is suspended.
-            let checks_renewal =
+            let is_renewal_check_due =
                 is_sighup || clock::wall_micros().abs_diff(renewal_checked_at) >= RENEWAL_INTERVAL_MICROS;
-            if checks_renewal {
+            if is_renewal_check_due {
                 renewal_checked_at = clock::wall_micros();
             }
 
-            let Some(snapshot) = self.read_files(checks_renewal).await else { continue };
+            let Some(snapshot) = self.read_files(is_renewal_check_due).await else { continue };
 
             let is_stable = previous.as_ref() == Some(&snapshot);
             if !is_stable {
@@ -127,12 +127,14 @@ impl CredentialReloader {
     }
 
     /// Reads on a thread of its own, so that a hanging file system delays neither requests nor the shutdown.
-    async fn read_files(&self, checks_renewal: bool) -> Option<CredentialSnapshot> {
+    /// The renewal check runs there too, and may replace a certificate that the node generated itself. Returns `None`
+    /// if the thread fails.
+    async fn read_files(&self, is_renewal_check_due: bool) -> Option<CredentialSnapshot> {
         let config = self.config.clone();
         let paths = self.paths.clone();
         let (done, snapshot) = oneshot::channel();
         let read = move || {
-            if checks_renewal {
+            if is_renewal_check_due {
                 renewal::renew_generated(&config);
             }
             drop(done.send(CredentialSnapshot::read(&config, &paths)));
@@ -171,6 +173,7 @@ impl CredentialReloader {
             self.refused.insert(name.to_owned(), reason);
         }
 
+        // The identities of the accepted files let the next call tell an edit in place from a rename.
         for (group, file_identity) in snapshot.lists {
             if !self.refused.contains_key(group) {
                 self.loaded_files.insert(group, file_identity);
@@ -186,14 +189,15 @@ impl CredentialReloader {
     /// are spared if they share an entry with those in force, so that a revocation still takes effect.
     fn refuse_unrelated(&self, snapshot: &mut CredentialSnapshot) {
         let Ok([ca, certificate, _]) = &snapshot.node else { return };
-        let [in_force, ..] = &self.node;
+        let [ca_in_force, ..] = &self.node;
         let now = (clock::wall_micros() / 1_000_000).cast_signed();
         // A file without any certificate is refused later, with a more precise error.
-        let has_unrelated_ca = CertificateFacts::first(ca).is_some() && ca_change::is_unrelated(in_force, ca, now);
+        let has_unrelated_ca = CertificateFacts::first(ca).is_some() && ca_change::is_unrelated(ca_in_force, ca, now);
         if !has_unrelated_ca {
             return;
         }
-        let is_signed_by_ca_in_force = certificates::check_client(in_force.as_bytes(), certificate.as_bytes()).is_ok();
+        let is_signed_by_ca_in_force =
+            certificates::check_client(ca_in_force.as_bytes(), certificate.as_bytes()).is_ok();
         if is_signed_by_ca_in_force {
             return;
         }

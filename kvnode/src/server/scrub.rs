@@ -39,6 +39,7 @@ pub(super) async fn run(node: Node, storage: Storage, tasks: Tasks) {
     let mut previous_finding = ScrubFinding::Intact;
     let mut backoff = CORRUPTION_CHECK_INTERVAL;
     while storage.failure().is_none() {
+        // The scrub runs faster once any read has met corruption.
         let corrupt_reads = storage.statistics().damaged_reads;
         let pause = if corrupt_reads > 0 { URGENT_STEP_PAUSE } else { STEP_PAUSE };
         let finding = match scrub_once(&storage, &tasks, pause).await {

@@ -131,13 +131,15 @@ impl SeedWarnings {
 
     /// Records the result of an attempt. Addresses other than seeds are ignored.
     pub(super) fn record(&self, seed: &str, failure: Option<String>) {
-        let is_due = self.is_warning_due(seed, failure.is_some(), clock::monotonic_now());
+        let is_due = self.track_outage(seed, failure.is_some(), clock::monotonic_now());
         if is_due && let Some(reason) = failure {
             tracing::warn!(seed, reason, "cannot reach a seed; retrying");
         }
     }
 
-    fn is_warning_due(&self, seed: &str, has_failed: bool, now: Instant) -> bool {
+    /// Records an attempt to reach a seed. Returns whether to warn of its outage now, and if so schedules the next
+    /// warning. Addresses that are not configured seeds are ignored.
+    fn track_outage(&self, seed: &str, has_failed: bool, now: Instant) -> bool {
         let mut seeds = self.0.lock();
         let Some(outage) = seeds.get_mut(seed) else { return false };
         if !has_failed {
@@ -173,7 +175,7 @@ mod tests {
         let (warnings, start) = (SeedWarnings::new(&["a:1".to_owned()]), clock::monotonic_now());
         let warned_at = |seed| -> Vec<u64> {
             (0..110)
-                .filter(|second| warnings.is_warning_due(seed, *second != 100, start + Duration::from_secs(*second)))
+                .filter(|second| warnings.track_outage(seed, *second != 100, start + Duration::from_secs(*second)))
                 .collect()
         };
         assert_eq!(warned_at("a:1"), [5, 20, 80, 106]);

@@ -191,7 +191,8 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
         PeerEvent::Connected(node) => gossip.evidence(node),
         PeerEvent::Lost(node) => gossip.connection_lost(node),
         PeerEvent::Replaced { expected, found } => {
-            if replaced.lock().insert(expected, found.id) != Some(found.id) {
+            let last_logged_id = replaced.lock().insert(expected, found.id);
+            if last_logged_id != Some(found.id) {
                 tracing::warn!(
                     name = %found.name, %expected, found = %found.id,
                     "a known node has a new id: its data directory was lost or replaced"
@@ -203,6 +204,7 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
 
 fn start_gossip(inputs: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
     let config = inputs.config;
+    // Gossip contacts the seeds that are IP addresses. Each DNS name gets a task that keeps resolving it.
     let (addresses, names): (Vec<_>, Vec<_>) =
         config.join.iter().cloned().partition(|seed| seed.parse::<SocketAddr>().is_ok());
     let seed_warnings = Arc::new(SeedWarnings::new(&config.join));

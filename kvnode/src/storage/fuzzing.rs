@@ -35,6 +35,7 @@ pub(crate) fn fuzz_row_parsers(data: &[u8]) -> bool {
         | counter::decode::<2>(ROW, &stored).is_some()
 }
 
+/// Returns whether the bytes parse as a record, and if so asserts that it survives encoding and decoding.
 fn fuzz_record_head(stored: &Bytes) -> bool {
     let read = |stored: &Bytes| {
         let head = record::decode(ROW, stored).ok()?;

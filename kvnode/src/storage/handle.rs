@@ -144,7 +144,8 @@ impl Storage {
     /// Like [`Storage::write_many`], but can restore values that this node expired too early.
     ///
     /// Expiry erases a value by turning it into a tombstone with the same stamp, which an ordinary write does not
-    /// replace. A value that is still live at the wall time `restore_live_at` does. With `None`, nothing is restored.
+    /// replace. Here a value replaces that tombstone if it is still live at the wall time `restore_live_at`. With
+    /// `None`, nothing is restored.
     pub(crate) fn repair_many(
         &self,
         records: Vec<(PartitionId, Key, Record)>,
@@ -179,6 +180,7 @@ impl Storage {
         done: impl FnOnce(Result<Option<Record>, ReadError>) + Send + 'static,
     ) {
         let row = keyspace::record_row(partition, key);
+        // The engine also shows unsynced writes. If it discards them, the generation changes and this read fails.
         let generation = self.shared().generation();
         self.shared().read_row_after_votes(row, SharedStore::visible_record, move |shared, row, found| match found {
             Ok(found) => shared.when_durable(row, version_of(found.as_ref()).stamp, generation, found, done),
@@ -194,6 +196,7 @@ impl Storage {
         done: impl FnOnce(Result<Version, ReadError>) + Send + 'static,
     ) {
         let row = keyspace::record_row(partition, key);
+        // The engine also shows unsynced writes. If it discards them, the generation changes and this read fails.
         let generation = self.shared().generation();
         self.shared().read_row_after_votes(row, SharedStore::visible_version, move |shared, row, found| match found {
             Ok(found) => shared.when_durable(row, found.stamp, generation, found, done),
@@ -427,6 +430,7 @@ impl Drop for Inner {
     }
 }
 
+/// Groups writes, in order, into operations of at most `MAX_OPERATION_BYTES`. A larger write forms one of its own.
 fn split_into_operations(writes: Vec<EncodedRecord>) -> Vec<Vec<EncodedRecord>> {
     let mut operations = vec![Vec::new()];
     let mut bytes = 0;
@@ -483,10 +487,9 @@ fn load_in_memory_state(shared: &SharedStore) -> Result<(), engine::Error> {
         let (row, _) = row?;
         let damaged = || engine::Error::Damaged { reason: "a stored document has a checksum mismatch".into() };
         let name = keyspace::parse_document(&row).ok_or_else(damaged)?;
-        match shared.visible_record(&row).map_err(|_| damaged())?.map(|record| record.content) {
-            Some(Content::Value(value)) => documents.insert(name.to_owned(), value.bytes),
-            _ => return Err(damaged()),
-        };
+        let record = shared.visible_record(&row).map_err(|_| damaged())?.ok_or_else(damaged)?;
+        let Content::Value(value) = record.content else { return Err(damaged()) };
+        documents.insert(name.to_owned(), value.bytes);
     }
     *shared.documents.write() = documents;
     Ok(())

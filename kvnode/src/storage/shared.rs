@@ -213,7 +213,8 @@ impl SharedStore {
         }
     }
 
-    /// Records a corrupt hint, and returns whether it was previously unknown.
+    /// Records a corrupt hint, and returns whether it was previously unknown. Hints beyond `MAX_CORRUPT_HINTS` are not
+    /// remembered, so they count as unknown every time.
     pub(super) fn record_corrupt_hint(&self, target: NodeId, row: &Bytes) -> bool {
         let mut all = self.corrupt_hints.lock();
         let known = all.entry(target).or_default();

@@ -54,27 +54,29 @@ fn decode_position(reader: &mut Reader) -> Result<FeedPosition, Malformed> {
 }
 
 pub(super) fn put_page(out: &mut BytesMut, page: &FeedPage) -> Result<(), TooLarge> {
-    out.put_u64(page.after);
+    let FeedPage { after: previous_process, hints: entries, .. } = page;
+    out.put_u64(*previous_process);
     put_position(out, page.first);
     out.put_u8(u8::from(page.continues));
-    put_bounded_count(out, page.hints.len(), MAX_PAGE_ENTRIES, "feed page")?;
-    page.hints.iter().try_for_each(|hint| {
-        put_stamp(out, hint.stamp);
-        put_key(out, &hint.key)
-    })
+    put_bounded_count(out, entries.len(), MAX_PAGE_ENTRIES, "feed page")?;
+    for entry in entries {
+        put_stamp(out, entry.stamp);
+        put_key(out, &entry.key)?;
+    }
+    Ok(())
 }
 
 pub(super) fn decode_page(reader: &mut Reader) -> Result<FeedPage, Malformed> {
     let what = "feed page";
-    let after = reader.u64(what)?;
+    let previous_process = reader.u64(what)?;
     let first = decode_position(reader)?;
     let continues = reader.bool(what)?;
     let count = usize::from(reader.u16(what)?);
-    let hints = reader.items(count, STAMP_BYTES + MIN_KEY_BYTES, what, |reader| {
+    let entries = reader.items(count, STAMP_BYTES + MIN_KEY_BYTES, what, |reader| {
         Ok(FeedEntry { stamp: decode_stamp(reader)?, key: decode_key(reader)? })
     })?;
     // Only a filtered page skips entries, and `decode_confirmed_page` reads their number.
-    Ok(FeedPage { after, first, hints, continues, skipped: 0 })
+    Ok(FeedPage { after: previous_process, first, hints: entries, continues, skipped: 0 })
 }
 
 pub(super) fn put_filter(out: &mut BytesMut, filter: &KeyFilter) -> Result<(), TooLarge> {

@@ -48,10 +48,10 @@ pub(super) fn put_proposal(out: &mut BytesMut, proposal: &Proposal) -> Result<()
 pub(super) fn decode_proposal(reader: &mut Reader) -> Result<Proposal, Malformed> {
     let what = "proposal";
     let stamp = decode_stamp(reader)?;
-    let count = reader.u64(what)?;
-    let decided_length = usize::from(reader.u8(what)?);
-    let decided = reader.items(decided_length, OUTCOME_BYTES, what, decode_outcome)?;
-    Ok(Proposal { stamp, count, decided, record: decode_optional_record(reader)? })
+    let writes_of_key = reader.u64(what)?;
+    let outcome_count = usize::from(reader.u8(what)?);
+    let decided = reader.items(outcome_count, OUTCOME_BYTES, what, decode_outcome)?;
+    Ok(Proposal { stamp, count: writes_of_key, decided, record: decode_optional_record(reader)? })
 }
 
 fn decode_outcome(reader: &mut Reader) -> Result<RecordedOutcome, Malformed> {
@@ -137,6 +137,7 @@ pub(super) fn decode_change(reader: &mut Reader) -> Result<CasWrite, Malformed> 
     };
     let condition = decode_condition(reader)?;
     let content = decode_content(reader)?;
+    // Only an update message carries the issue time and the session. Its decoder fills them in afterwards.
     Ok(CasWrite { id, earlier, condition, content, issued: None, session: None })
 }
 

@@ -16,6 +16,8 @@ use super::{Malformed, Reader, TooLarge, put_u8_length, put_u16_length, put_u32_
 const HAS_VALUE: u8 = 1;
 const HAS_EXPIRY: u8 = 2;
 const HAS_CONTENT_TYPE: u8 = 4;
+/// The flags of a tombstone or a delete.
+const NO_VALUE: u8 = 0;
 
 /// The minimum size of a record: stamp and flags.
 pub(super) const MIN_RECORD_BYTES: usize = 21;
@@ -88,7 +90,7 @@ pub(super) fn put_value(out: &mut BytesMut, value: &Value) -> Result<(), TooLarg
 pub(super) fn decode_optional_value(reader: &mut Reader) -> Result<Option<Value>, Malformed> {
     let what = "value";
     let flags = reader.u8(what)?;
-    if flags == 0 {
+    if flags == NO_VALUE {
         return Ok(None);
     }
     let has_value = flags & HAS_VALUE != 0;
@@ -111,7 +113,7 @@ pub(super) fn put_optional_value(out: &mut BytesMut, value: Option<&Value>) -> R
     match value {
         Some(value) => put_value(out, value),
         None => {
-            out.put_u8(0);
+            out.put_u8(NO_VALUE);
             Ok(())
         }
     }

@@ -83,7 +83,7 @@ fn failure_kind(number: u8) -> Option<FailureKind> {
 /// Appends a reply. On error `out` holds a partial message, which the caller must truncate.
 pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarge> {
     match reply {
-        PeerReply::Register(reply) => return put_register(out, reply),
+        PeerReply::Register(reply) => return put_replica_reply(out, reply),
         PeerReply::Many(replies) => return put_reply_batch(out, replies),
         PeerReply::Forward(reply) => return put_forward(out, reply),
         PeerReply::Scanned { items, more } => return put_scan_reply(out, items, *more),
@@ -99,7 +99,7 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
             out.put_u8(DIGESTS);
             return put_digests(out, digests);
         }
-        PeerReply::Pace(rest) => out.put_slice(&[PACE, *rest]),
+        PeerReply::Pace(pause_factor) => out.put_slice(&[PACE, *pause_factor]),
         PeerReply::WrittenMany => out.put_u8(WRITTEN_MANY),
         PeerReply::GossipExchange(body) => put_opaque(out, GOSSIP_EXCHANGE, body),
         PeerReply::Report(body) => put_opaque(out, REPORT, body),
@@ -136,11 +136,11 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         EPOCH => Ok(PeerReply::Epoch(reader.rest())),
         RING_COMMIT => Ok(PeerReply::RingCommit(reader.rest())),
         REFUSED => decode_refusal(reader).map(PeerReply::Refused),
-        tag => decode_register(reader, tag).map(PeerReply::Register),
+        tag => decode_replica_reply(reader, tag).map(PeerReply::Register),
     })
 }
 
-fn decode_register(reader: &mut Reader, tag: u8) -> Result<ReplicaReply, Malformed> {
+fn decode_replica_reply(reader: &mut Reader, tag: u8) -> Result<ReplicaReply, Malformed> {
     match tag {
         RECORD => decode_optional_record(reader).map(ReplicaReply::Record),
         VERSION => decode_version(reader).map(ReplicaReply::Version),
@@ -161,7 +161,7 @@ fn put_reply_batch(out: &mut BytesMut, replies: &[Option<ReplicaReply>]) -> Resu
     put_bounded_count(out, replies.len(), MAX_SHARED_REQUESTS, "list of replies")?;
     for reply in replies {
         match reply {
-            Some(reply) => put_register(out, reply)?,
+            Some(reply) => put_replica_reply(out, reply)?,
             None => out.put_u8(LEFT_OUT),
         }
     }
@@ -176,7 +176,7 @@ fn decode_reply_batch(reader: &mut Reader) -> Result<PeerReply, Malformed> {
     }
     let reply = |reader: &mut Reader| match reader.u8("reply tag")? {
         LEFT_OUT => Ok(None),
-        tag => decode_register(reader, tag).map(Some),
+        tag => decode_replica_reply(reader, tag).map(Some),
     };
     reader.items(count, MIN_REPLY_BYTES, what, reply).map(PeerReply::Many)
 }
@@ -186,7 +186,7 @@ fn put_opaque(out: &mut BytesMut, tag: u8, body: &[u8]) {
     out.put_slice(body);
 }
 
-fn put_register(out: &mut BytesMut, reply: &ReplicaReply) -> Result<(), TooLarge> {
+fn put_replica_reply(out: &mut BytesMut, reply: &ReplicaReply) -> Result<(), TooLarge> {
     match reply {
         ReplicaReply::Record(record) => {
             out.put_u8(RECORD);

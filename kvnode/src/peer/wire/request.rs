@@ -51,7 +51,7 @@ const PARTITION_BYTES: usize = 2;
 /// Appends a request. On error `out` holds a partial message, which the caller must truncate.
 pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
     match request {
-        PeerRequest::Register { epoch, request } => put_register(out, *epoch, request),
+        PeerRequest::Register { epoch, request } => put_replica_request(out, *epoch, request),
         PeerRequest::Many(requests) => put_request_batch(out, requests),
         PeerRequest::Forward { epoch, operation } => put_forward(out, *epoch, operation),
         PeerRequest::ForwardUntil { until, epoch, operation } => {
@@ -113,8 +113,8 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
 /// Decodes a request, and rejects trailing bytes.
 pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
     decode_all(body, |reader| match reader.u8("request tag")? {
-        tag @ (READ..=WRITE | PREPARE | ACCEPT | DECIDE) => {
-            decode_register(reader, tag).map(|(epoch, request)| PeerRequest::Register { epoch, request })
+        tag @ (READ | READ_VERSION | LATEST_VERSION | WRITE | PREPARE | ACCEPT | DECIDE) => {
+            decode_replica_request(reader, tag).map(|(epoch, request)| PeerRequest::Register { epoch, request })
         }
         MANY => decode_request_batch(reader),
         tag @ (FORWARD_GET | FORWARD_WRITE | FORWARD_CHANGE) => {
@@ -153,7 +153,7 @@ fn put_opaque(out: &mut BytesMut, tag: u8, body: &[u8]) {
     out.put_slice(body);
 }
 
-fn put_register(out: &mut BytesMut, epoch: EpochNumber, request: &ReplicaRequest) -> Result<(), TooLarge> {
+fn put_replica_request(out: &mut BytesMut, epoch: EpochNumber, request: &ReplicaRequest) -> Result<(), TooLarge> {
     let (tag, key) = match request {
         ReplicaRequest::Read { key, .. } => (READ, key),
         ReplicaRequest::ReadVersion { key, .. } => (READ_VERSION, key),
@@ -181,7 +181,7 @@ fn put_register(out: &mut BytesMut, epoch: EpochNumber, request: &ReplicaRequest
     Ok(())
 }
 
-fn decode_register(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, ReplicaRequest), Malformed> {
+fn decode_replica_request(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, ReplicaRequest), Malformed> {
     let epoch = decode_epoch(reader)?;
     let partition = decode_partition(reader)?;
     let key = decode_key(reader)?;
@@ -212,7 +212,7 @@ fn decode_register(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, Replica
 fn put_request_batch(out: &mut BytesMut, requests: &[(EpochNumber, ReplicaRequest)]) -> Result<(), TooLarge> {
     out.put_u8(MANY);
     put_bounded_count(out, requests.len(), MAX_SHARED_REQUESTS, "list of requests")?;
-    requests.iter().try_for_each(|(epoch, request)| put_register(out, *epoch, request))
+    requests.iter().try_for_each(|(epoch, request)| put_replica_request(out, *epoch, request))
 }
 
 fn decode_request_batch(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
@@ -223,7 +223,7 @@ fn decode_request_batch(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
     }
     let request = |reader: &mut Reader| {
         let tag = reader.u8("request tag")?;
-        decode_register(reader, tag)
+        decode_replica_request(reader, tag)
     };
     // Each request has at least a tag, an epoch, a partition and a key.
     reader.items(count, 1 + 8 + 2 + MIN_KEY_BYTES, what, request).map(PeerRequest::Many)

@@ -127,35 +127,9 @@ impl UpdateMessage {
                 put_count(out, acked.len())?;
                 acked.iter().try_for_each(|name| put_name(out, name))?;
             }
-            Self::Learn(evicted) => {
-                out.put_u8(if evicted.mark.is_some() { MARKED_LEARN } else { LEARN });
-                out.put_u64(evicted.lineage);
-                put_pair(out, evicted.covers);
-                put_entries(out, &evicted.entries)?;
-                if let Some(mark) = evicted.mark {
-                    out.put_u32(mark);
-                }
-            }
-            Self::Recall(query) => {
-                out.put_u8(RECALL);
-                out.put_u64(query.lineage);
-                put_pair(out, query.range);
-                put_count(out, query.slots.len())?;
-                query.slots.iter().for_each(|slot| out.put_u128(*slot));
-            }
-            Self::Recalled(recalled) => {
-                out.put_u8(if recalled.marks.is_empty() { RECALLED } else { MARKED_RECALLED });
-                put_count(out, recalled.covered.len())?;
-                recalled.covered.iter().for_each(|range| put_pair(out, *range));
-                put_entries(out, &recalled.entries)?;
-                if !recalled.marks.is_empty() {
-                    put_count(out, recalled.marks.len())?;
-                }
-                for (serial, mark) in &recalled.marks {
-                    out.put_u64(*serial);
-                    out.put_u32(*mark);
-                }
-            }
+            Self::Learn(evicted) => put_evicted_results(out, evicted)?,
+            Self::Recall(query) => put_result_query(out, query)?,
+            Self::Recalled(cached) => put_cached_results(out, cached)?,
         }
 
         Ok(bytes.freeze())
@@ -182,32 +156,81 @@ impl UpdateMessage {
                 let acked = decode_list(reader, MIN_NAME_BYTES, decode_name)?;
                 Ok(if tag == DONE { Self::Done(verdict, acked) } else { Self::ContendedDone(verdict, acked) })
             }
-            tag @ (LEARN | MARKED_LEARN) => {
-                let lineage = reader.u64(what)?;
-                let covers = decode_pair(reader)?;
-                let entries = decode_entries(reader)?;
-                let mark = if tag == MARKED_LEARN { Some(reader.u32(what)?) } else { None };
-                Ok(Self::Learn(EvictedResults { lineage, covers, entries, mark }))
-            }
-            RECALL => {
-                let lineage = reader.u64(what)?;
-                let range = decode_pair(reader)?;
-                Ok(Self::Recall(ResultQuery {
-                    lineage,
-                    range,
-                    slots: decode_list(reader, SLOT_BYTES, |reader| reader.u128(what))?,
-                }))
-            }
-            tag @ (RECALLED | MARKED_RECALLED) => {
-                let covered = decode_list(reader, PAIR_BYTES, decode_pair)?;
-                let entries = decode_entries(reader)?;
-                let mark = |reader: &mut Reader| Ok((reader.u64(what)?, reader.u32(what)?));
-                let marks = if tag == MARKED_RECALLED { decode_list(reader, MARK_BYTES, mark)? } else { Vec::new() };
-                Ok(Self::Recalled(CachedResults { covered, entries, marks }))
-            }
+            tag @ (LEARN | MARKED_LEARN) => decode_evicted_results(reader, tag).map(Self::Learn),
+            RECALL => decode_result_query(reader).map(Self::Recall),
+            tag @ (RECALLED | MARKED_RECALLED) => decode_cached_results(reader, tag).map(Self::Recalled),
             _ => Err(Malformed { what }),
         })
     }
+}
+
+fn put_evicted_results(out: &mut BytesMut, evicted: &EvictedResults) -> Result<(), TooLarge> {
+    let EvictedResults { lineage: history_id, covers: serial_range, entries, mark: highest_issue_time } = evicted;
+    out.put_u8(if highest_issue_time.is_some() { MARKED_LEARN } else { LEARN });
+    out.put_u64(*history_id);
+    put_pair(out, *serial_range);
+    put_entries(out, entries)?;
+    if let Some(time) = highest_issue_time {
+        out.put_u32(*time);
+    }
+    Ok(())
+}
+
+fn decode_evicted_results(reader: &mut Reader, tag: u8) -> Result<EvictedResults, Malformed> {
+    let what = "update message";
+    let history_id = reader.u64(what)?;
+    let serial_range = decode_pair(reader)?;
+    let entries = decode_entries(reader)?;
+    let highest_issue_time = if tag == MARKED_LEARN { Some(reader.u32(what)?) } else { None };
+    Ok(EvictedResults { lineage: history_id, covers: serial_range, entries, mark: highest_issue_time })
+}
+
+fn put_result_query(out: &mut BytesMut, query: &ResultQuery) -> Result<(), TooLarge> {
+    out.put_u8(RECALL);
+    out.put_u64(query.lineage);
+    put_pair(out, query.range);
+    put_count(out, query.slots.len())?;
+    query.slots.iter().for_each(|slot| out.put_u128(*slot));
+    Ok(())
+}
+
+fn decode_result_query(reader: &mut Reader) -> Result<ResultQuery, Malformed> {
+    let what = "update message";
+    let history_id = reader.u64(what)?;
+    let range = decode_pair(reader)?;
+    let slots = decode_list(reader, SLOT_BYTES, |reader| reader.u128(what))?;
+    Ok(ResultQuery { lineage: history_id, range, slots })
+}
+
+fn put_cached_results(out: &mut BytesMut, cached: &CachedResults) -> Result<(), TooLarge> {
+    let CachedResults { covered: serial_ranges, entries, marks: issue_times } = cached;
+    out.put_u8(if issue_times.is_empty() { RECALLED } else { MARKED_RECALLED });
+    put_count(out, serial_ranges.len())?;
+    for range in serial_ranges {
+        put_pair(out, *range);
+    }
+    put_entries(out, entries)?;
+
+    // The older `RECALLED` layout ends here, without even a count.
+    if issue_times.is_empty() {
+        return Ok(());
+    }
+    put_count(out, issue_times.len())?;
+    for (serial, time) in issue_times {
+        out.put_u64(*serial);
+        out.put_u32(*time);
+    }
+    Ok(())
+}
+
+fn decode_cached_results(reader: &mut Reader, tag: u8) -> Result<CachedResults, Malformed> {
+    let what = "update message";
+    let serial_ranges = decode_list(reader, PAIR_BYTES, decode_pair)?;
+    let entries = decode_entries(reader)?;
+    let decode_serial_and_time = |reader: &mut Reader| Ok((reader.u64(what)?, reader.u32(what)?));
+    let issue_times =
+        if tag == MARKED_RECALLED { decode_list(reader, MARK_BYTES, decode_serial_and_time)? } else { Vec::new() };
+    Ok(CachedResults { covered: serial_ranges, entries, marks: issue_times })
 }
 
 fn put_queued_write(out: &mut BytesMut, work: &QueuedWrite) -> Result<(), TooLarge> {
@@ -237,7 +260,7 @@ fn put_queued_write(out: &mut BytesMut, work: &QueuedWrite) -> Result<(), TooLar
 
     // Zero stands for no expiry.
     out.put_u64(update.expires_at.unwrap_or(0));
-    put_request_name(out, update.name);
+    put_update_id(out, update.name);
     out.put_u8(u8::from(update.condition.is_some()));
     update.condition.as_ref().map_or(Ok(()), |condition| put_condition(out, condition))
 }
@@ -258,18 +281,22 @@ fn decode_queued_write(reader: &mut Reader) -> Result<QueuedWrite, Malformed> {
     };
     let name = decode_update_id(reader)?;
     let condition = if reader.bool(what)? { Some(decode_condition(reader)?) } else { None };
+    // The issue time comes later in the message, and `read_retry_fields` fills it in.
     Ok(QueuedWrite::Update(AtomicUpdate { name, issued: None, condition, effect, expires_at }))
 }
 
+/// Appends the fields by which a retry is recognized: the issue time and, for a conditional write, its session.
+/// A write without an issue time keeps the older layout, which has neither.
 fn put_retry_fields(out: &mut BytesMut, work: &QueuedWrite) {
     let Some(issued) = work.issued() else { return };
     out.put_u32(issued.seconds);
     out.put_u8(issued.issuer as u8);
     if let QueuedWrite::Change(change) = work {
-        put_request_name(out, change.session);
+        put_update_id(out, change.session);
     }
 }
 
+/// Completes a decoded write with the fields that follow it: its issue time and, if it is conditional, its session.
 fn read_retry_fields(reader: &mut Reader, work: &mut QueuedWrite) -> Result<(), Malformed> {
     let what = "issue time";
     let seconds = reader.u32(what)?;
@@ -282,7 +309,7 @@ fn read_retry_fields(reader: &mut Reader, work: &mut QueuedWrite) -> Result<(), 
     Ok(())
 }
 
-fn put_request_name(out: &mut BytesMut, name: Option<UpdateId>) {
+fn put_update_id(out: &mut BytesMut, name: Option<UpdateId>) {
     out.put_u8(u8::from(name.is_some()));
     if let Some(name) = name {
         out.put_u128(name.slot);

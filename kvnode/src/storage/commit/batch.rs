@@ -22,7 +22,7 @@ use crate::storage::disk::disk_guard::BatchSpaceBudget;
 use crate::storage::engine::{self, Batch, Store};
 use crate::storage::format::chunk::{self, ChunkReadError};
 use crate::storage::format::keyspace;
-use crate::storage::integrity::tally::HeadChange;
+use crate::storage::integrity::tally::{HeadChange, NO_HEAD};
 use crate::storage::integrity::totals::RecordTotals;
 use crate::storage::read::digests::StampChange;
 use crate::storage::read::summary::{self, HeadSummary};
@@ -182,21 +182,22 @@ impl<'a> BatchBuilder<'a> {
 
     /// The batch, and what to publish once it is durable.
     pub(in crate::storage) fn finish(mut self) -> (Batch, BatchEffects) {
-        for (target, count) in &self.effects.targets {
+        for (target, hints) in &self.effects.targets {
             // Counters must be written atomically with the hints that they count.
             self.batch.join();
             let row = keyspace::hint_counter_row(*target);
-            if *count == TargetHints::default() {
+            if *hints == TargetHints::default() {
                 self.batch.remove(row);
             } else {
-                let stored = count.encode(&row);
+                let stored = hints.encode(&row);
                 self.batch.put(row, stored);
             }
         }
 
+        // A row can change several times in a batch, so its final fingerprint is known only now.
         for change in &mut self.effects.changes {
             let final_head = self.changed_rows.get(&change.row).copied().flatten();
-            change.after = final_head.map_or(0, |stored| stored.fingerprint);
+            change.after = final_head.map_or(NO_HEAD, |stored| stored.fingerprint);
         }
         (self.batch, self.effects)
     }
@@ -249,6 +250,8 @@ impl<'a> BatchBuilder<'a> {
     ) -> Result<MutationOutcome, WriteError> {
         let before = self.stored(&hint.row)?;
         if before.is_some_and(|stored| stored.version.stamp >= hint.version.stamp) {
+            // The stored hint may still be unsynced, but no caller waits for a hint. If its batch fails, the committer
+            // marks the partition for repair, which covers this write too.
             return Ok(MutationOutcome::Durable);
         }
 
@@ -346,6 +349,7 @@ impl<'a> BatchBuilder<'a> {
     fn remove_rows(&mut self, rows: &[Bytes]) -> Result<MutationOutcome, WriteError> {
         for row in rows {
             let Some(stored) = self.stored(row)? else { continue };
+            // If the row holds Paxos votes, this batch may have cached them.
             self.acceptors.remove(row);
             self.remove(row, stored);
         }
@@ -357,14 +361,14 @@ impl<'a> BatchBuilder<'a> {
         for row in rows {
             let Some(stored) = self.stored(row)?.filter(|stored| stored.version.ended_by(expired_by)) else { continue };
             // A conditional write on this value may be half finished. A read completes it if it finds the expired
-            // value, but not if it finds a tombstone.
+            // value, but not if it finds a tombstone. Both safeguards below are off only in tests.
             if self.has_unsettled_votes(row, stored.version.stamp) && Safeguard::UnsettledValuesStay.is_on() {
                 continue;
             }
             if Safeguard::ExpiryKeepsStamp.is_on() {
                 self.replace_with_tombstone(row, stored);
             } else {
-                // Only tests get here. Without a tombstone, an older value from another replica could come back.
+                // Without a tombstone, an older value from another replica could come back.
                 self.remove(row, stored);
             }
         }
@@ -427,9 +431,9 @@ impl<'a> BatchBuilder<'a> {
 
         let is_first_change = self.changed_rows.insert(row.clone(), after).is_none();
         if is_first_change {
-            // An absent row has the fingerprint 0. `finish` fills in `after`, because the row may change again.
-            let old_fingerprint = before.map_or(0, |stored| stored.fingerprint);
-            self.effects.changes.push(HeadChange { row: row.clone(), before: old_fingerprint, after: 0 });
+            // `finish` fills in `after`, because the row may change again.
+            let old_fingerprint = before.map_or(NO_HEAD, |stored| stored.fingerprint);
+            self.effects.changes.push(HeadChange { row: row.clone(), before: old_fingerprint, after: NO_HEAD });
         }
     }
 

@@ -131,10 +131,11 @@ impl Committer {
         })
     }
 
-    /// Commits the last batch, which saves pending dirty marks, empties the log and closes the engine.
+    /// Commits a last batch, empties the log and closes the engine.
     fn close(&mut self) {
         self.shared.reclaim.stop();
         if self.shared.failure.get().is_none() {
+            // Even without operations, a batch saves the pending marks of partitions that need a repair.
             self.apply(Vec::new());
             if let Some(batch) = self.unsynced.take() {
                 self.sync(batch);
@@ -241,22 +242,17 @@ impl Committer {
     /// Completes operations that change no row. A self-test among them still writes to the log, and waits for a sync.
     fn finish_without_changes(&mut self, completions: PendingCompletions) {
         let has_self_test = completions.iter().any(|(operation, _)| matches!(operation.mutation, Mutation::SelfTest));
-        match &self.shared.disk {
-            Some(disk) if has_self_test => match disk.wal.write_test_page() {
-                Ok(()) => {
-                    let effects = BatchEffects::default();
-                    self.unsynced = Some(UnsyncedBatch {
-                        written_at: clock::monotonic_now(),
-                        number: None,
-                        bytes: 0,
-                        effects,
-                        completions,
-                    });
-                }
-                Err(error) => self.abort_batch(&error, completions),
-            },
-            _ => self.complete(completions),
+        if !has_self_test {
+            return self.complete(completions);
         }
+        let Some(disk) = &self.shared.disk else { return self.complete(completions) };
+
+        if let Err(error) = disk.wal.write_test_page() {
+            return self.abort_batch(&error, completions);
+        }
+        let effects = BatchEffects::default();
+        let written_at = clock::monotonic_now();
+        self.unsynced = Some(UnsyncedBatch { written_at, number: None, bytes: 0, effects, completions });
     }
 
     fn sync(&mut self, UnsyncedBatch { written_at, number, bytes, effects, completions }: UnsyncedBatch) {
@@ -425,7 +421,8 @@ impl Committer {
         self.complete(operations.into_iter().map(|operation| (operation, Err(error.clone()))).collect());
     }
 
-    /// Removes the operations from the in-flight table and the queue's accounting, then runs their callbacks.
+    /// Removes the operations from the in-flight table and the queue's accounting, then runs their callbacks and
+    /// wakes the readers that waited for their writes.
     fn complete(&self, completions: PendingCompletions) {
         let mut woken: Vec<(Waiter, Result<(), Arc<str>>)> = Vec::new();
         let mut writes = 0;
@@ -445,8 +442,13 @@ impl Committer {
             for write in operation.mutation.writes() {
                 self.shared.in_flight.finish(&write.row, write.version.stamp, &mut waiters);
             }
-            let to_reason = |error: &WriteError| Arc::from(error.to_string());
-            woken.extend(waiters.into_iter().map(|waiter| (waiter, outcome.as_ref().map(|_| ()).map_err(to_reason))));
+            for waiter in waiters {
+                let read_outcome = match outcome {
+                    Ok(()) => Ok(()),
+                    Err(error) => Err(Arc::from(error.to_string())),
+                };
+                woken.push((waiter, read_outcome));
+            }
         }
 
         self.shared.queue.release(writes, bytes);

@@ -75,14 +75,16 @@ impl CommitQueue {
         kind: QueueClass,
     ) -> Result<(), Box<RejectedOperation>> {
         let (writes, bytes) = operation.mutation.weight();
-        let factor = if kind == QueueClass::Internal { INTERNAL_FACTOR } else { 1 };
+        let limit_multiplier = if kind == QueueClass::Internal { INTERNAL_FACTOR } else { 1 };
 
         let mut state = self.state.lock();
         if let Some(reason) = &state.ended {
             let error = reason.clone();
             return Err(Box::new(RejectedOperation { operation, error }));
         }
-        if state.writes + writes > self.max_writes * factor || state.bytes + bytes > self.max_bytes * factor {
+        if state.writes + writes > self.max_writes * limit_multiplier
+            || state.bytes + bytes > self.max_bytes * limit_multiplier
+        {
             return Err(Box::new(RejectedOperation { operation, error: WriteError::Overloaded }));
         }
 

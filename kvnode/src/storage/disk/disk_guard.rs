@@ -126,16 +126,21 @@ impl DiskGuard {
 
     /// Measures the free space and updates the cached result.
     pub(in crate::storage) fn measure(&self) -> Option<DiskSpace> {
-        // Read before and after, so that space on its way into or out of the reserve never counts as free.
-        let deficit = self.reserve.deficit();
+        // What the reserve file lacks is not free. That deficit is read before and after the measurement, because the
+        // file may be resized meanwhile.
+        let deficit_before = self.reserve.deficit();
         let file_system = statvfs(self.dir.as_deref()?).ok()?;
-        let set_aside = deficit.max(self.reserve.deficit()) + self.unflushed_bytes.load(Ordering::Relaxed);
-        let bytes = |blocks: u64| blocks.saturating_mul(file_system.fragment_size());
-        let free_bytes = bytes(file_system.blocks_available()).saturating_sub(set_aside);
-        let floor_bytes = self.floor.of(bytes(file_system.blocks()));
+        let deficit = deficit_before.max(self.reserve.deficit());
+        let set_aside = deficit + self.unflushed_bytes.load(Ordering::Relaxed);
+
+        let to_bytes = |blocks: u64| blocks.saturating_mul(file_system.fragment_size());
+        let size_bytes = to_bytes(file_system.blocks());
+        let free_bytes = to_bytes(file_system.blocks_available()).saturating_sub(set_aside);
+        let floor_bytes = self.floor.of(size_bytes);
+
         let mut space = self.space.lock();
         self.full.store(free_bytes < floor_bytes, Ordering::Relaxed);
-        *space = Some(DiskSpace { free_bytes, floor_bytes, size_bytes: bytes(file_system.blocks()) });
+        *space = Some(DiskSpace { free_bytes, floor_bytes, size_bytes });
         *space
     }
 

@@ -93,7 +93,7 @@ impl Storage {
                 Err(error) => progress.outcome = Some(Err(format!("cannot start a thread: {error}"))),
             }
         } else {
-            // A store in memory has no disk space to return.
+            // A store in memory has no disk space to return, so its final size is its size now.
             progress.outcome = Some(Ok(bytes_before));
         }
 
@@ -137,6 +137,19 @@ struct ReclaimJob {
 }
 
 impl ReclaimJob {
+    /// Empties the log, and then decides from the free space at which point the copy must be aborted.
+    fn prepare(&mut self, shared: &SharedStore) -> Result<(), Error> {
+        self.wal.revive_engine()?;
+        self.empty_log(shared)?;
+        let never_abort = AbortThreshold::Free(0);
+        self.abort_threshold = Some(match shared.guard.measure() {
+            Some(space) => AbortThreshold::new(space, shared.guard.reserve.target()),
+            None => never_abort,
+        });
+        Ok(())
+    }
+
+    /// Runs one step of the reclaim; the first one only prepares. `More` holds the number of bytes copied.
     fn advance(&mut self, shared: &SharedStore) -> Result<RewriteStep, Error> {
         if shared.reclaim.0.lock().is_stopped || shared.failure.get().is_some() {
             return Err(Error::Failed { reason: "the node is stopping".into() });
@@ -146,14 +159,8 @@ impl ReclaimJob {
             return Err(Error::Failed { reason: WriteError::FilesLost.to_string().into() });
         }
 
-        // The first step only prepares: it empties the log, and then derives the threshold from the free space.
         let Some(abort_threshold) = self.abort_threshold else {
-            self.wal.revive_engine()?;
-            self.empty_log(shared)?;
-            self.abort_threshold = Some(match guard.measure() {
-                Some(space) => AbortThreshold::new(space, guard.reserve.target()),
-                None => AbortThreshold::Free(0),
-            });
+            self.prepare(shared)?;
             return Ok(RewriteStep::More(0));
         };
 
@@ -219,6 +226,7 @@ impl Worker for ReclaimJob {
         // An aborted reclaim leaves a partial copy to delete. After a success there is nothing to abandon.
         self.engine.abandon_rewrite();
         self.loan = None;
+        // Measuring refreshes the cached free space, by which writes are accepted or refused.
         shared.guard.measure();
 
         match &outcome {

@@ -200,10 +200,10 @@ impl DiskReserve {
     /// Shrinks the reserve file, and returns the bytes released.
     fn shrink(&self, bytes: u64) -> u64 {
         let held = self.held();
-        let bytes = bytes.min(self.held());
+        let bytes = bytes.min(held);
         if bytes > 0 {
             self.held.store(held - bytes, Ordering::SeqCst);
-            // ext4 reuses freed blocks only after a commit of its journal.
+            // The sync is needed because ext4 reuses freed blocks only after a commit of its journal.
             self.change_file(|file| file.set_len(held - bytes).and_then(|()| file.sync_all()));
         }
         bytes

@@ -76,6 +76,7 @@ pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
 
     // A killed process may have left a marker that is not durable yet.
     sync_dir(&copies_dir)?;
+    // Only markers have an extension. Without a marker no copy was finished, so the original stays the store.
     let markers = found.into_iter().filter(|(_, path)| path.extension().is_some());
     let Some((number, marker)) = markers.max() else { return remove_unused(engine, OWN_DIRECTORY) };
 

@@ -23,7 +23,8 @@ pub(in crate::storage) fn prepare(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     restrict_to_owner(dir, 0o700)?;
     let mark = dir.join(OPEN_MARK);
-    if mark.exists() {
+    let was_left_open = mark.exists();
+    if was_left_open {
         drop_page_cache(dir)?;
     }
     if mark.is_file() {

@@ -189,6 +189,8 @@ impl Fjall {
         matches!(error, ::fjall::Error::Poisoned) && DiskGuard::new(Some(self.files.clone()), floor).is_full()
     }
 
+    /// Opens the database, creating it if necessary. A journal that fjall rejects may have been torn by a power cut, so
+    /// it gets a second attempt without its last entry.
     fn recover(dir: &Path, cache_bytes: u64, work: BackgroundWork) -> Result<Self, Error> {
         let files = dir.join(DB_DIR);
         if !files.try_exists().map_err(|error| from_io(&error))? {

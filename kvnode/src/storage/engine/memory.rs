@@ -49,7 +49,8 @@ impl MemoryStore {
     pub fn cut_power(&self, survivors: usize) {
         let mut state = self.inner.state.lock();
         while state.unsynced.len() > survivors {
-            for (row, before) in state.unsynced.pop().unwrap_or_default().into_iter().rev() {
+            let undo_newest = state.unsynced.pop().unwrap_or_default();
+            for (row, before) in undo_newest.into_iter().rev() {
                 match before {
                     Some(value) => state.rows.insert(row, value),
                     None => state.rows.remove(&row),
@@ -154,6 +155,7 @@ impl Store for MemoryStore {
         if state.fail_syncs {
             return Err(Error::Failed { reason: "input/output error (injected)".into() });
         }
+        // A power cut or another sync may have shortened the list during the wait.
         let covered = covered.min(state.unsynced.len());
         state.unsynced.drain(..covered);
         state.syncs += 1;

@@ -65,11 +65,11 @@ impl Sled {
     /// twice.
     fn apply_each(&self, changes: &[(Bytes, Option<Bytes>)]) -> Result<(), Error> {
         for (row, value) in changes {
-            let before = match value {
+            let written = match value {
                 Some(value) => self.db.insert(row, &value[..]),
                 None => self.db.remove(row),
             };
-            before.map_err(|error| from_sled(&error))?;
+            written.map_err(|error| from_sled(&error))?;
         }
         Ok(())
     }

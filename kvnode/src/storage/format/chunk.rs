@@ -29,17 +29,18 @@ pub(crate) enum ChunkReadError {
 
 /// The chunk rows of a record; none unless its value is long.
 pub(crate) fn split(head: &[u8], record: &Record) -> Vec<(Bytes, Bytes)> {
-    match &record.content {
-        Content::Value(value) if record::is_chunked(value) => (0u32..)
-            .zip(value.bytes.chunks(CHUNK_BYTES))
-            .map(|(index, data)| {
-                let row = chunk_row(head, record.stamp, index);
-                let stored = encode(&row, data);
-                (row, stored)
-            })
-            .collect(),
-        _ => Vec::new(),
+    let Content::Value(value) = &record.content else { return Vec::new() };
+    if !record::is_chunked(value) {
+        return Vec::new();
     }
+
+    let mut chunks = Vec::with_capacity(value.bytes.len().div_ceil(CHUNK_BYTES));
+    for (index, data) in (0u32..).zip(value.bytes.chunks(CHUNK_BYTES)) {
+        let row = chunk_row(head, record.stamp, index);
+        let stored = encode(&row, data);
+        chunks.push((row, stored));
+    }
+    chunks
 }
 
 /// The rows that hold a chunked value of this length.

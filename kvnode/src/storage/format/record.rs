@@ -144,10 +144,12 @@ pub(crate) fn decode_without_checksum(stored: &[u8]) -> Result<RecordHead, Corru
     let chunked_bytes = if flags & CHUNKED != 0 { reader.u32("length")? } else { 0 };
     let chunked_bytes = usize::try_from(chunked_bytes).unwrap_or(usize::MAX);
 
+    // Like the content type, the value is returned as a range of `stored`, so that nothing is copied.
     let value = stored.len() - reader.remaining()..stored.len();
     let is_value = flags & TOMBSTONE == 0;
-    let bodiless = !is_value || flags & CHUNKED != 0;
-    if chunked_bytes > crate::storage::MAX_VALUE_BYTES || (bodiless && !value.is_empty()) {
+    let has_inline_value = is_value && flags & CHUNKED == 0;
+    let has_trailing_bytes = !has_inline_value && !value.is_empty();
+    if chunked_bytes > crate::storage::MAX_VALUE_BYTES || has_trailing_bytes {
         return Err(Corruption::Format);
     }
 

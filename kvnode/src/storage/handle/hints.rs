@@ -65,7 +65,8 @@ impl Storage {
                 // Skip a hint that was removed since the scan.
                 Ok(None) => {}
                 Err(ReadError::Damaged) => {
-                    if shared.record_corrupt_hint(target, &row) {
+                    let is_newly_found = shared.record_corrupt_hint(target, &row);
+                    if is_newly_found {
                         page.damaged += 1;
                         shared.pending_dirty_marks.lock().insert((target, partition));
                     }
@@ -102,7 +103,8 @@ impl Storage {
         let mut summaries = BTreeMap::new();
         for (target, hints) in ledger.iter() {
             let corrupt = corrupt_hints.get(target).map_or(0, |rows| rows.len() as u64);
-            let summary = HintCount { count: hints.count.saturating_sub(corrupt), ..hints.count() };
+            let mut summary = hints.count();
+            summary.count = summary.count.saturating_sub(corrupt);
             if summary.count > 0 || !summary.dirty.is_empty() {
                 summaries.insert(*target, summary);
             }

@@ -82,7 +82,7 @@ impl Storage {
         let count = parts.len();
         let replies = Replies::default();
         let committed_replies = Arc::clone(&replies);
-        let done = move |outcome: Result<(), WriteError>| {
+        let on_commit = move |outcome: Result<(), WriteError>| {
             let mut results = match outcome {
                 Ok(()) => std::mem::take(&mut *committed_replies.lock()),
                 Err(error) => vec![Err(error); count],
@@ -95,10 +95,10 @@ impl Storage {
         };
 
         if parts.is_empty() {
-            return done(Ok(()));
+            return on_commit(Ok(()));
         }
         let bytes = parts.iter().map(RequestPart::size).sum();
-        self.submit(Mutation::Requests { parts, bytes, replies }, QueueClass::External, Some(Box::new(done)));
+        self.submit(Mutation::Requests { parts, bytes, replies }, QueueClass::External, Some(Box::new(on_commit)));
     }
 
     /// Converts a change for the committer, unless its value is too long or the disk is full.
@@ -117,12 +117,14 @@ impl Storage {
             KeyChange::Vote(ballot, None) => Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Prepare(ballot)))),
             KeyChange::Decide(ballot, Proposal { record: Some(record), stamp, count, decided }) => {
                 self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
+                // The record goes straight into its own row, so the vote needs no copy of it.
                 let proposal = Proposal { record: None, stamp, count, decided };
                 let record = EncodedRecord::new(row, &record);
                 Ok(RequestPart::Decide(Box::new(DecidingVote { ballot, proposal, record })))
             }
             // Without a record to store, a deciding vote is an ordinary one.
             KeyChange::Vote(ballot, Some(proposal)) | KeyChange::Decide(ballot, proposal) => {
+                // This record is stored inside the vote, whose other fields count towards the size limit.
                 self.admit(proposal.record.as_ref(), is_full, proposal::MAX_OVERHEAD_BYTES)?;
                 Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Accept(ballot, proposal))))
             }

@@ -115,6 +115,7 @@ impl Storage {
         match self.shared().visible_record(&row).ok()?.map(|record| record.content) {
             None => Some(Acceptor::NEW),
             Some(Content::Value(value)) => proposal::decode(value.bytes),
+            // Votes are always stored as a value, so this row is corrupt.
             Some(Content::Tombstone) => None,
         }
     }
@@ -141,6 +142,7 @@ impl Storage {
             Sweep::Tombstones(horizon) | Sweep::OrphanedVotes(horizon) => {
                 self.commit_page(page, |page| page.gc_mutation(partition, self.vote_cutoff(horizon)), done);
             }
+            // This sweep changes nothing. It only finds the keys whose conditional writes the caller must settle.
             Sweep::UnsettledVotes { .. } => done(page),
         }
     }
@@ -151,6 +153,13 @@ impl Storage {
             epoch: self.shared().gc_run.of_horizon(horizon.in_force).map_or(EpochNumber(0), |run| run.epoch),
             micros: horizon.in_force.saturating_sub(u64::from(VOTE_RETENTION_SECONDS) * 1_000_000),
         }
+    }
+
+    /// Whether a conditional write on top of an expired value may be half finished, so that the value must stay.
+    fn must_keep_expired(&self, partition: PartitionId, key: &Key, stamp: Stamp) -> bool {
+        let may_be_unsettled = self.votes_of(partition, key).is_none_or(|votes| votes.is_unsettled(stamp));
+        // Only tests turn the safeguard off.
+        may_be_unsettled && Safeguard::UnsettledValuesStay.is_on()
     }
 
     /// Decides whether a row is due for a sweep; `None` if it is not of the kind that the sweep looks for.
@@ -166,12 +175,7 @@ impl Storage {
         match sweep {
             Sweep::ExpiredValues { .. } if head.expires_at.is_none() => None,
             Sweep::ExpiredValues { expired_by } => {
-                // An expired value stays while a conditional write on top of it may be half finished. Only tests turn
-                // that safeguard off.
-                let may_be_unsettled =
-                    || self.votes_of(partition, key).is_none_or(|votes| votes.is_unsettled(head.stamp));
-                let must_stay = || may_be_unsettled() && Safeguard::UnsettledValuesStay.is_on();
-                let is_due = head.ended_by(expired_by) && !must_stay();
+                let is_due = head.ended_by(expired_by) && !self.must_keep_expired(partition, key, head.stamp);
                 Some(Candidate { stamp: head.stamp, is_due })
             }
             Sweep::Tombstones(_) if head.is_value => None,
@@ -236,6 +240,8 @@ impl Storage {
         Ok(page)
     }
 
+    /// Commits the mutation for the selected rows, then passes the page to `done`. An error or an empty selection goes
+    /// to `done` at once.
     fn commit_page(
         &self,
         page: Result<SweptPage, WriteError>,

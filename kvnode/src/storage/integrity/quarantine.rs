@@ -80,9 +80,10 @@ pub(in crate::storage) fn move_to_quarantine(
         return Err(Error::TooMany(parent));
     }
 
-    let at = OffsetDateTime::from_unix_timestamp(i64::try_from(now_micros / 1_000_000).unwrap_or(0))
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let at = at.format(&Rfc3339).unwrap_or_default();
+    let now_seconds = i64::try_from(now_micros / 1_000_000).unwrap_or(0);
+    let now = OffsetDateTime::from_unix_timestamp(now_seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let at = now.format(&Rfc3339).unwrap_or_default();
+
     // Zero-padded microseconds make the names unique and sort them by time.
     let dir = parent.join(format!("{now_micros:020}"));
     // A character takes up to four bytes.

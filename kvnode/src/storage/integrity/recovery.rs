@@ -141,13 +141,23 @@ fn open_on_disk<D: Database>(config: &StorageConfig, guard: &Arc<DiskGuard>) -> 
     }
 
     let limits = WalLimits::new(config.cache_bytes, disk_bytes(&config.directory));
-    let store = DiskEngine::<D>::open(engine_dir.clone(), limits.engine_cache(config.cache_bytes), Arc::clone(guard));
-    let store = Arc::new(store.map_err(|error| open_error(config, &error))?);
+    let engine_error = |error: engine::Error| open_error(config, &error);
+    let cache_bytes = limits.engine_cache(config.cache_bytes);
+    let engine = DiskEngine::<D>::open(engine_dir.clone(), cache_bytes, Arc::clone(guard))
+        .map(Arc::new)
+        .map_err(engine_error)?;
     let acknowledged = AcknowledgedBatch::open(&engine_dir).map_err(io_error)?;
-    let wal =
-        Wal::open(store.clone(), &engine_dir.join(OPEN_MARK), limits, Arc::clone(guard)).inspect_err(|_| store.close());
-    let wal = Arc::new(wal.map_err(|error| open_error(config, &error))?);
-    Ok(OpenedEngine { store: Box::new(Arc::clone(&wal)), acknowledged, disk: Some(DiskParts { wal, engine: store }) })
+
+    // The log lives in the directory that marks the store as open. It wraps the engine, and so serves as the store.
+    let log_dir = engine_dir.join(OPEN_MARK);
+    let wal = match Wal::open(engine.clone(), &log_dir, limits, Arc::clone(guard)) {
+        Ok(wal) => Arc::new(wal),
+        Err(error) => {
+            engine.close();
+            return Err(engine_error(error));
+        }
+    };
+    Ok(OpenedEngine { store: Box::new(Arc::clone(&wal)), acknowledged, disk: Some(DiskParts { wal, engine }) })
 }
 
 /// Converts an engine error into an [`OpenError`].

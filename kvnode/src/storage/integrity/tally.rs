@@ -19,7 +19,7 @@ const HEADER_BYTES: usize = 6;
 
 const IS_COUNTED_OFFSET: usize = 1;
 /// The fingerprint that stands for a head that does not exist.
-pub(super) const NO_HEAD: u64 = 0;
+pub(in crate::storage) const NO_HEAD: u64 = 0;
 /// The size of a listed change with a short key, for sizing a buffer.
 const TYPICAL_CHANGE_BYTES: usize = 48;
 /// Maximum size of the list of changed heads: about a hundred short keys. Beyond it, an atomic batch is cheaper and
@@ -77,7 +77,7 @@ impl Tally {
             }
         }
 
-        // A joined batch is atomic and needs no list of changes, which is cheaper than writing a long list.
+        // `join` makes the batch atomic, so that it needs no list of changes. That is cheaper than writing a long list.
         let list_bytes: usize = changes.iter().map(|change| CHANGE_OVERHEAD_BYTES + change.row.len()).sum();
         if list_bytes > MAX_LIST_BYTES {
             batch.join();
@@ -122,7 +122,19 @@ impl Tally {
         }
 
         tally.writer = writer;
-        // The stored sums are those from before the listed changes, so each head counts as it is found now.
+        let is_acknowledged = acknowledged == Some(tally.batch);
+        tally.add_surviving_changes(store, changes, is_acknowledged)?;
+        Ok(tally)
+    }
+
+    /// Updates the sums, which were stored as of before the last batch, with those of its `changes` that reached the
+    /// store. A crash may have cut the batch short, which is an error only if it was acknowledged.
+    fn add_surviving_changes(
+        &mut self,
+        store: &dyn Store,
+        changes: Vec<HeadChange>,
+        is_acknowledged: bool,
+    ) -> Result<(), Error> {
         for change in changes {
             // A head that fails its checksum is not missing. The scrub reports it, and only its key is affected.
             let is_corrupt = |stored: &Bytes| record::decode(&change.row, stored).is_err();
@@ -131,18 +143,15 @@ impl Tally {
                 stored => stored.map_or(NO_HEAD, |stored| record::fingerprint(&stored)),
             };
 
-            if acknowledged == Some(tally.batch) && fingerprint != change.after {
-                return Err(corruption_error(&format!(
-                    "a record of the acknowledged batch {} is missing",
-                    tally.batch
-                )));
+            if is_acknowledged && fingerprint != change.after {
+                let batch = self.batch;
+                return Err(corruption_error(&format!("a record of the acknowledged batch {batch} is missing")));
             }
-            if let Some(sums) = &mut tally.sums {
+            if let Some(sums) = &mut self.sums {
                 sums.change(change.before, fingerprint);
             }
         }
-
-        Ok(tally)
+        Ok(())
     }
 }
 

@@ -98,18 +98,18 @@ struct IndexTables {
 impl IndexTables {
     /// Sets an entry, or removes it if `version` is `None`. A tombstone goes to `dead`, unless the tables hold only
     /// live values; then it removes the entry.
-    fn set(&mut self, place: (&[u8], PartitionId), version: Option<Version>) {
+    fn set(&mut self, index_key: (&[u8], PartitionId), version: Option<Version>) {
         let is_value = version.is_some_and(|version| version.is_value);
         if self.contents == Contents::Live {
-            self.values.set(place, version.filter(|version| version.is_value));
+            self.values.set(index_key, version.filter(|version| version.is_value));
             return;
         }
         let (target, other) =
             if is_value { (&mut self.values, &mut self.dead) } else { (&mut self.dead, &mut self.values) };
         // An entry is in at most one of the two maps.
-        let was_in_target = target.set(place, version);
+        let was_in_target = target.set(index_key, version);
         if !was_in_target {
-            other.set(place, None);
+            other.set(index_key, None);
         }
     }
 
@@ -130,6 +130,7 @@ impl KeyIndex {
 
     /// Updates the index for a batch that has just become durable.
     pub(in crate::storage) fn advance(&self, restamped: &[StampChange]) {
+        // `update_whole` releases the lock after each part, so that a large batch does not hold up listings.
         for part in restamped.chunks(RECORDS_PER_LOCK) {
             let mut state = self.state.lock();
             for StampChange { row, version, .. } in part {

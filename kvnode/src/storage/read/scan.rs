@@ -157,6 +157,7 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
         };
 
         bytes += key.as_bytes().len() + record.value_bytes();
+        // The first item may exceed the limit, or a listing could never get past it.
         if !page.items.is_empty() && bytes > query.page.max_bytes.min(MAX_PAGE_BYTES) {
             page.more = true;
             break;
@@ -180,6 +181,7 @@ fn unreadable_block_marker() -> Record {
 fn read_record(shared: &SharedStore, row: &Bytes, stored: &Bytes, with_value: bool) -> Result<Record, ReadError> {
     let damaged = |_damage| shared.read_error(ChunkReadError::Corrupt);
     let head = record::decode(row, stored).map_err(damaged)?;
+    // A long value is stored in separate chunk rows, so the whole record is looked up again.
     if with_value && head.chunked_bytes > 0 {
         // The record may have been deleted and collected since its head was read.
         let deleted = Record { stamp: head.version.stamp, content: Content::Tombstone };

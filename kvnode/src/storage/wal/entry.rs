@@ -53,7 +53,9 @@ pub(super) fn encode(number: u64, changes: &[RowChange]) -> Vec<u8> {
     for (index, part) in (0..).zip(payload.chunks(PART_BYTES)) {
         let start = pages.len();
         pages.put_u64(number);
-        [length_u32(payload.len()), index, checksum].into_iter().for_each(|field| pages.put_u32(field));
+        pages.put_u32(length_u32(payload.len()));
+        pages.put_u32(index);
+        pages.put_u32(checksum);
         pages.put_u32(crc32fast::hash(&pages[start..]));
         pages.put_slice(part);
         pages.put_bytes(0, PART_BYTES - part.len());

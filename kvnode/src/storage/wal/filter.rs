@@ -34,11 +34,11 @@ impl RowBloomFilter {
 
     /// Adds rows to the filter. A row must be added before it becomes visible.
     pub(in crate::storage) fn add<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) {
-        let places: Vec<_> = rows.filter_map(|row| self.word_and_mask(row)).collect();
+        let masks: Vec<_> = rows.filter_map(|row| self.word_and_mask(row)).collect();
         let mut state = self.state.write();
-        for (at, bits) in places {
-            if let Some(word) = state.words.get_mut(at) {
-                *word |= bits;
+        for (word_index, mask) in masks {
+            if let Some(word) = state.words.get_mut(word_index) {
+                *word |= mask;
             }
         }
     }
@@ -55,6 +55,8 @@ impl RowBloomFilter {
         state.is_complete && state.words.get(at).is_some_and(|word| word & bits != bits)
     }
 
+    /// Returns the index of a row's word and its bits there, or `None` for a kind of row that the filter omits.
+    ///
     /// A row's four bits share one word, so a lookup costs one cache miss. Collisions cost only time, so the hash needs
     /// no key.
     fn word_and_mask(&self, row: &[u8]) -> Option<(usize, u64)> {

@@ -109,18 +109,7 @@ impl Wal {
             return Err(Error::Full);
         }
 
-        let has_unsynced_rows = progress.unsynced_bytes > 0;
-        let mut outcome = if self.guard.files.is_lost() {
-            Err(Error::Full)
-        } else if let Some(error) = progress.deferred_error.take() {
-            Err(error)
-        } else if is_down {
-            self.reopen_engine(&mut progress)
-        } else if self.guard.reserve.lend_to_flush(&mut progress.loan, has_unsynced_rows) {
-            self.write_step_or_reopen(&mut progress, &table)
-        } else {
-            Err(Error::Full)
-        };
+        let mut outcome = self.attempt_step(&mut progress, &table, is_down);
 
         // The engine may have failed only because files are lost, so the error waits until they are back.
         if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.detect_loss() {
@@ -141,6 +130,25 @@ impl Wal {
 
     pub(in crate::storage) fn is_engine_down(&self) -> bool {
         self.signal.lock().is_down
+    }
+
+    /// Writes the next part of `table`, or reopens an engine that is down. [`Error::Full`] means that the flush must
+    /// wait, for space or for lost files.
+    fn attempt_step(&self, progress: &mut FlushProgress, table: &WalTable, is_engine_down: bool) -> Result<(), Error> {
+        if self.guard.files.is_lost() {
+            return Err(Error::Full);
+        }
+        // An error that was held back while files were lost counts now that they are back.
+        if let Some(error) = progress.deferred_error.take() {
+            return Err(error);
+        }
+        if is_engine_down {
+            return self.reopen_engine(progress);
+        }
+
+        let has_unsynced_rows = progress.unsynced_bytes > 0;
+        let has_room = self.guard.reserve.lend_to_flush(&mut progress.loan, has_unsynced_rows);
+        if has_room { self.write_step_or_reopen(progress, table) } else { Err(Error::Full) }
     }
 
     /// Reopens an engine that is down, or whose background work has run out of space and left partial files.
@@ -193,6 +201,7 @@ impl Wal {
             return written;
         }
 
+        // Even a flush that will stall reopens the engine, which serves no reads until then.
         let is_second_failure = progress.has_reopened;
         self.reopen_engine(progress)?;
         if is_second_failure { Err(Error::Full) } else { Ok(()) }
@@ -276,6 +285,7 @@ impl Wal {
         // which the previous flush ended.
         let mark = progress.mark;
         *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
+        // The engine decides by the cached free space whether to open without its background work.
         self.guard.measure();
 
         // Requests wait for the engine meanwhile, and are refused only if it stays down.

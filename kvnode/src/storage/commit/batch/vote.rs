@@ -148,21 +148,7 @@ impl BatchBuilder<'_> {
             self.spend(vote.size())?;
         }
 
-        let voted = match &vote.request {
-            VoteRequest::Prepare(ballot) => acceptor.prepare(*ballot).map(|()| {
-                acceptor.settle(newest);
-                ReplicaReply::Promised { newest, accepted: acceptor.accepted.clone().map(Box::new) }
-            }),
-            VoteRequest::Accept(ballot, proposal) => {
-                forget_promise_if_safeguard_is_off(&mut acceptor);
-                acceptor.accept(*ballot, proposal.clone()).map(|()| ReplicaReply::Accepted)
-            }
-            VoteRequest::TakeOver(other) => {
-                acceptor.take_over(other.clone());
-                acceptor.settle(newest);
-                Ok(ReplicaReply::Accepted)
-            }
-        };
+        let voted = Self::apply_request(&mut acceptor, &vote.request, newest);
 
         // Votes count as orphaned for as long as their key has no record.
         if is_new_key {
@@ -171,6 +157,29 @@ impl BatchBuilder<'_> {
         match voted {
             Ok(reply) => self.store_acceptor(row, acceptor).map(|()| (reply, MutationOutcome::InBatch)),
             Err(Outbid { promised }) => Ok((ReplicaReply::Outbid { promised }, MutationOutcome::Durable)),
+        }
+    }
+
+    /// Runs one Paxos step in memory. `newest` is the version of the key's stored record; `settle` drops a proposed
+    /// value that this record makes redundant.
+    fn apply_request(acceptor: &mut Acceptor, request: &VoteRequest, newest: Version) -> Result<ReplicaReply, Outbid> {
+        match request {
+            VoteRequest::Prepare(ballot) => {
+                acceptor.prepare(*ballot)?;
+                acceptor.settle(newest);
+                Ok(ReplicaReply::Promised { newest, accepted: acceptor.accepted.clone().map(Box::new) })
+            }
+            VoteRequest::Accept(ballot, proposal) => {
+                // Only the simulator turns the safeguard off.
+                forget_promise_if_safeguard_is_off(acceptor);
+                acceptor.accept(*ballot, proposal.clone())?;
+                Ok(ReplicaReply::Accepted)
+            }
+            VoteRequest::TakeOver(other) => {
+                acceptor.take_over(other.clone());
+                acceptor.settle(newest);
+                Ok(ReplicaReply::Accepted)
+            }
         }
     }
 
@@ -188,18 +197,19 @@ impl BatchBuilder<'_> {
             }
 
             let votes_row = keyspace::proposal_row(row);
-            match self.acceptor(&votes_row)? {
-                Some(acceptor) if !acceptor.may_be_forgotten_with(*stamp, epoch, micros) => continue,
-                Some(_) => {
-                    if let Some(stored) = self.stored(&votes_row)? {
-                        self.remove(&votes_row, stored);
-                    }
-                    // The engine shows the old votes until the batch is applied.
-                    self.acceptors.insert(votes_row, Acceptor::NEW);
+            if let Some(acceptor) = self.acceptor(&votes_row)? {
+                // A tombstone stays for as long as its votes must.
+                if !acceptor.may_be_forgotten_with(*stamp, epoch, micros) {
+                    continue;
                 }
-                None => {}
+                if let Some(stored_votes) = self.stored(&votes_row)? {
+                    self.remove(&votes_row, stored_votes);
+                }
+                // The engine shows the old votes until the batch is applied, so an empty state is cached to hide them.
+                self.acceptors.insert(votes_row, Acceptor::NEW);
             }
 
+            // A key that had only votes has no tombstone to remove.
             if let Some(stored) = stored {
                 self.effects.collected += 1;
                 self.remove(row, stored);
@@ -232,6 +242,8 @@ impl BatchBuilder<'_> {
         votes.map_or(true, |votes| votes.is_some_and(|votes| votes.is_unsettled(record)))
     }
 
+    /// Reads a key's Paxos state as of this batch, or `None` if it has none. That state is always stored as a value, so
+    /// a tombstone means corruption.
     fn acceptor(&self, row: &Bytes) -> Result<Option<Acceptor>, WriteError> {
         if let Some(acceptor) = self.acceptors.get(row) {
             return Ok(Some(acceptor.clone()));
@@ -252,6 +264,7 @@ impl BatchBuilder<'_> {
         let time = before.map_or(0, |stored| stored.version.stamp.time) + 1;
         let value = Value { bytes: proposal::encode(&acceptor), content_type: None, expires_at: None };
         let record = Record { stamp: Stamp { time, ..Stamp::ZERO }, content: Content::Value(value) };
+        // The votes of a batch are encoded into one shared buffer, which saves an allocation for each.
         if self.buffer.capacity() < EncodedRecord::shared_bytes(&record) {
             self.buffer.reserve(BUFFER_BYTES);
         }

@@ -58,7 +58,8 @@ pub(super) enum RewriteStage<D> {
     Failed(Error),
 }
 
-/// Applies a batch to the copy, if there is one. The next step syncs it.
+/// Applies a batch to the copy, if there is one. The next step syncs it. An error fails only the rewrite, not the
+/// write, so it is kept in `stage` for that step.
 pub(super) fn mirror_batch<D: Database>(stage: &mut Option<RewriteStage<D>>, batch: &Batch) {
     let mirrored = match stage {
         Some(RewriteStage::Copying { copy, .. }) => catch_engine_panic(|| copy.apply(batch.clone())),
@@ -190,6 +191,20 @@ impl<D: Database> DiskEngine<D> {
         Err(Error::Busy)
     }
 
+    /// Writes the marker that makes the next start choose this copy. After an error the marker may exist anyway, so it
+    /// is removed. If that fails too, the store fails.
+    fn mark_copy_complete(&self, number: u64) -> Result<(), Error> {
+        let Err(io_error) = engine_copies::mark_complete(&self.dir, number) else { return Ok(()) };
+        let error = from_io(&io_error);
+        if engine_copies::unmark(&self.dir, number).is_err() {
+            // The next start may choose either engine, so neither may change any more.
+            self.is_active_copy_unknown.store(true, Ordering::Relaxed);
+            let reason = format!("cannot switch to the rewritten store: {error}").into();
+            *self.database.write() = Err(Error::Failed { reason });
+        }
+        Err(error)
+    }
+
     /// Makes the copy the store, if it passes a spot check and is smaller. `last` is the last row that was copied.
     fn switch(&self, copy: D, last: &[u8]) -> Result<RewriteStep, Error> {
         let (number, path) = self.next_copy();
@@ -216,17 +231,7 @@ impl<D: Database> DiskEngine<D> {
             return Ok(RewriteStep::Done);
         }
 
-        let marked = engine_copies::mark_complete(&self.dir, number).map_err(|error| from_io(&error));
-        if let Err(error) = marked {
-            if engine_copies::unmark(&self.dir, number).is_err() {
-                // The next start may choose either engine, so neither may change any more.
-                self.is_active_copy_unknown.store(true, Ordering::Relaxed);
-                let reason = format!("cannot switch to the rewritten store: {error}").into();
-                *self.database.write() = Err(Error::Failed { reason });
-            }
-            return Err(error);
-        }
-
+        self.mark_copy_complete(number)?;
         self.guard.files.watch(StoreFile::Engine, path.join(DATA_ENTRY));
         let mut database = self.database.write();
         self.copy_number.store(number, Ordering::Relaxed);

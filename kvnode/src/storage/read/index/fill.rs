@@ -179,6 +179,24 @@ impl<'a> Fill<'a> {
         scan::read_page_with_rows(self.storage.shared(), &query)
     }
 
+    /// Packs the scanned records within `keys` into index tables. `rows` has the row of each item of `page`.
+    fn build_tables(&self, page: &ScanPage, rows: &[Bytes], keys: &Range<Bytes>) -> IndexTables {
+        let entries = rows.iter().zip(&page.items).filter_map(|(row, (_, record))| {
+            let (partition, key) = keyspace::parse_record(row)?;
+            keys.contains(key).then(|| ((key, partition), record.version()))
+        });
+
+        let contents = Contents::of(self.options);
+        let values = PackedMap::from_sorted(entries.clone().filter(|(_, version)| version.is_value));
+        let tombstones = match contents {
+            Contents::All => PackedMap::from_sorted(entries.filter(|(_, version)| !version.is_value)),
+            Contents::Live => PackedMap::default(),
+        };
+        // The scan left out the values that had expired by this time, so the tables cannot serve an earlier one.
+        let dead_from = self.options.live_at.unwrap_or(0);
+        IndexTables { contents, values, dead: tombstones, dead_from }
+    }
+
     /// Adds the scanned range to the index, unless the fill was given up.
     pub(in crate::storage) fn finish(self, PageWithRows { page, rows }: &PageWithRows) {
         let contents = Contents::of(self.options);
@@ -196,20 +214,7 @@ impl<'a> Fill<'a> {
             return;
         }
 
-        let pack_scanned = |is_included: fn(Version) -> bool| {
-            let records = rows.iter().zip(&page.items).filter(|(_, (_, record))| is_included(record.version()));
-            PackedMap::from_sorted(records.filter_map(|(row, (_, record))| {
-                let (partition, key) = keyspace::parse_record(row)?;
-                keys.contains(key).then(|| ((key, partition), record.version()))
-            }))
-        };
-        let values = pack_scanned(|version| version.is_value);
-        let dead = match contents {
-            Contents::All => pack_scanned(|version| !version.is_value),
-            Contents::Live => PackedMap::default(),
-        };
-        let mut tables = IndexTables { contents, values, dead, dead_from: self.options.live_at.unwrap_or(0) };
-
+        let mut tables = self.build_tables(page, rows, &keys);
         for Change { key, partition, version } in collected.changes.iter().filter(|change| keys.contains(&change.key)) {
             tables.set((key, *partition), *version);
         }

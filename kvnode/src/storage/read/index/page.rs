@@ -109,8 +109,12 @@ struct PageCollector<'a> {
 
 impl<'a> PageCollector<'a> {
     fn new(partitions: &'a [PartitionId], start: &[u8], end: &'a [u8], options: PageOptions) -> Self {
-        let mut is_wanted = vec![false; partitions.iter().max().map_or(0, |last| usize::from(last.0) + 1)];
-        partitions.iter().for_each(|partition| is_wanted[usize::from(partition.0)] = true);
+        // This table is indexed by partition number.
+        let table_len = partitions.iter().max().map_or(0, |highest| usize::from(highest.0) + 1);
+        let mut is_wanted = vec![false; table_len];
+        for partition in partitions {
+            is_wanted[usize::from(partition.0)] = true;
+        }
 
         Self {
             partitions,
@@ -263,6 +267,7 @@ impl<'a> PageCollector<'a> {
         if version == CORRUPT || (self.is_nonblocking && is_long) {
             return Err(Miss::Unusable);
         }
+        // All keys share one buffer, and an entry holds only the range of its key.
         self.found.push((self.keys.len()..bytes, partition, version));
         self.keys.extend_from_slice(key);
         Ok(())
@@ -279,16 +284,7 @@ impl<'a> PageCollector<'a> {
             let key = Key::parse(keys.slice(range)).ok()?;
             let record = if self.options.with_values && version.is_value {
                 let row = keyspace::record_row(partition, &key);
-                let read = || read_record(shared, &row, self.is_nonblocking);
-                let record = if self.is_nonblocking {
-                    let may_need_disk = shared.may_miss(&row);
-                    if may_need_disk {
-                        return None;
-                    }
-                    shared.readers.detect_miss(read)?
-                } else {
-                    shared.readers.read_blocking(&row, read)?
-                };
+                let record = read_tracking_cache(shared, &row, self.is_nonblocking)?;
                 // The index has only durable versions, but the engine may already show a newer one.
                 if record.stamp != version.stamp && shared.in_flight.contains(&row, record.stamp) {
                     in_flight.push((row, record.stamp));
@@ -318,6 +314,19 @@ impl<'a> PageCollector<'a> {
 
 fn is_before(first: &Cursor<'_>, second: &Cursor<'_>) -> bool {
     first.entry().is_some_and(|(first, _)| second.entry().is_none_or(|(second, _)| first < second))
+}
+
+/// Like [`read_record`], but also updates the prediction of which rows are cached. A nonblocking read returns `None` if
+/// the row is likely to need the disk.
+fn read_tracking_cache(shared: &SharedStore, row: &[u8], is_nonblocking: bool) -> Option<Record> {
+    let read = || read_record(shared, row, is_nonblocking);
+    if !is_nonblocking {
+        return shared.readers.read_blocking(row, read);
+    }
+    if shared.may_miss(row) {
+        return None;
+    }
+    shared.readers.detect_miss(read)
 }
 
 /// Returns `None` if the record is missing or unreadable, or if a nonblocking read would have to fetch its chunks.

@@ -89,13 +89,14 @@ impl ListedRanges {
 
     /// Sets or removes an entry in the ranges that cover it. A range that grows too large is dropped, so that it does
     /// not evict the others.
-    pub(super) fn set(&mut self, place: IndexKey<'_>, version: Option<Version>) {
-        let (key, _) = place;
+    pub(super) fn set(&mut self, index_key: IndexKey<'_>, version: Option<Version>) {
+        let (key, _) = index_key;
         for contents in [Contents::All, Contents::Live] {
             let changed = self.update_covering(contents, key, |range| {
-                range.tables.set(place, version);
+                range.tables.set(index_key, version);
                 (range.tables.entries(), range.last_use)
             });
+            // Every use has its own number, so `last_use` identifies the range.
             if let Some((entries, last_use)) = changed
                 && entries > MAX_RANGE_ENTRIES
             {

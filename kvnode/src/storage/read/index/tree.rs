@@ -92,6 +92,7 @@ impl PackedMap {
             return false;
         };
 
+        // There is no new block if the entry to remove does not exist.
         let Some((rewritten, existed)) = rewrite_block(block, index_key, version) else { return false };
         if existed {
             self.entries -= 1;
@@ -184,9 +185,9 @@ impl<'a> BlockReader<'a> {
             return;
         }
         let rest = &mut self.rest;
-        let head = rest.get_u16();
+        let flags_and_length = rest.get_u16();
         let suffix_len = usize::from(rest.get_u16());
-        let shared_len = usize::from(head & LENGTH_MASK);
+        let shared_len = usize::from(flags_and_length & LENGTH_MASK);
         self.key.truncate(shared_len);
         self.key.extend_from_slice(&rest[..suffix_len]);
         *rest = &rest[suffix_len..];
@@ -194,9 +195,9 @@ impl<'a> BlockReader<'a> {
         let partition = PartitionId(rest.get_u16());
         let time = rest.get_u64();
         let writer = rest.get_u64();
-        let stamp = Stamp { time, writer, rmw: if head & HAS_RMW == 0 { 0 } else { rest.get_u32() } };
-        let expires_at = if head & EXPIRES == 0 { None } else { Some(rest.get_u64()) };
-        self.current = Some((partition, Version { stamp, is_value: head & IS_VALUE != 0, expires_at }));
+        let stamp = Stamp { time, writer, rmw: if flags_and_length & HAS_RMW == 0 { 0 } else { rest.get_u32() } };
+        let expires_at = if flags_and_length & EXPIRES == 0 { None } else { Some(rest.get_u64()) };
+        self.current = Some((partition, Version { stamp, is_value: flags_and_length & IS_VALUE != 0, expires_at }));
     }
 }
 
@@ -263,7 +264,8 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
     Some(([&block[..unchanged_len], &reencoded[..], reader.rest].concat().into(), existed))
 }
 
-/// The first half of a block, a bound between the halves, and the second half.
+/// The first half of a block, a bound between the halves, and the second half. Returns `None` if no new key
+/// starts past the middle.
 fn split_block(block: &[u8]) -> Option<[Box<[u8]>; 3]> {
     let mut reader = BlockReader::new(block);
     let mut previous_key = Vec::new();
@@ -278,6 +280,7 @@ fn split_block(block: &[u8]) -> Option<[Box<[u8]>; 3]> {
             // A block's first key is stored in full.
             let mut first = Vec::new();
             put_entry(&mut first, 0, index_key, version);
+            // The bound is the shortest prefix of this key that sorts after the previous one.
             let bound = &key[..=common_prefix_len(&previous_key, key)];
             return Some([block[..offset].into(), bound.into(), [&first[..], reader.rest].concat().into()]);
         }

@@ -31,7 +31,8 @@ impl DeadRowSkipper {
         Self { now, budget: MAX_SKIPPED_ROWS }
     }
 
-    /// Skips a row if it is a durable tombstone or expired value, and returns when it became dead.
+    /// Skips a row if it is a durable tombstone or expired value, and returns the time at which it became dead.
+    /// `None` means that the row must be yielded: it is live, corrupt or unsynced, or the budget of skips is spent.
     fn try_skip(&mut self, shared: &SharedStore, row: &[u8], stored: &[u8]) -> Option<u64> {
         let version = record::decode_without_checksum(stored).ok()?.version;
         let dead_from = dead_ranges::visibility_end_time(version).filter(|from| *from <= self.now)?;
@@ -109,14 +110,18 @@ impl<'a> PartitionScan<'a> {
             read = self.read();
         }
 
-        if !is_unreadable(&read) {
-            let next = read?;
-            if let Some((row, _)) = &next {
-                self.move_past(row);
-            }
-            return Ok(next.map(|(row, stored)| (row, Some(stored))));
+        if is_unreadable(&read) {
+            return self.skip_unreadable_block();
         }
+        let Some((row, stored)) = read? else { return Ok(None) };
+        self.move_past(&row);
+        Ok(Some((row, Some(stored))))
+    }
 
+    /// Moves past the corrupt block at the current position, and returns the last skipped row, without a head. If the
+    /// write-ahead log has the row at that position, it returns that row and its head instead.
+    fn skip_unreadable_block(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>, engine::Error> {
+        // The failed iterator cannot continue, so the next read opens a new one.
         self.rows = None;
         let is_new_block = self.block_end < self.position;
         if is_new_block {

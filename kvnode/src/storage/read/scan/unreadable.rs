@@ -41,30 +41,36 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
         let mut fails_with = |byte: u8| fails_from(&[&row[..], &[byte]].concat());
         // The bisection needs a byte that fails: the next one of `first` while `row` is a prefix of it, or else 0. If
         // even 0 is readable, `row` is the last row of the block.
-        let mut failing = match first.strip_prefix(&row[..]) {
+        let failing = match first.strip_prefix(&row[..]) {
             Some([byte, ..]) => *byte,
             _ if fails_with(0)? => 0,
             _ => break,
         };
 
-        // The highest byte is tried first, because the last row often ends with a long run of it.
-        let mut readable = u8::MAX;
-        if fails_with(readable)? {
-            failing = readable;
-        }
-        while readable - failing > 1 {
-            let middle = failing.midpoint(readable);
-            if fails_with(middle)? {
-                failing = middle;
-            } else {
-                readable = middle;
-            }
-        }
-
-        row.push(failing);
+        let highest = highest_failing_byte(failing, fails_with)?;
+        row.push(highest);
     }
 
     Ok(row)
+}
+
+/// Finds by bisection the highest byte with which a scan fails, given that it fails with `failing`.
+fn highest_failing_byte<E>(mut failing: u8, mut fails_with: impl FnMut(u8) -> Result<bool, E>) -> Result<u8, E> {
+    // The highest byte is tried first, because the last row often ends with a long run of it.
+    if fails_with(u8::MAX)? {
+        return Ok(u8::MAX);
+    }
+
+    let mut readable = u8::MAX;
+    while readable - failing > 1 {
+        let middle = failing.midpoint(readable);
+        if fails_with(middle)? {
+            failing = middle;
+        } else {
+            readable = middle;
+        }
+    }
+    Ok(failing)
 }
 
 #[cfg(test)]
