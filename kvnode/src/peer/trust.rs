@@ -89,9 +89,36 @@ impl PeerTrust {
 
         // The health report names the peers that were refused for lack of a common key.
         let mut mismatches = self.mismatches.lock();
-        if mismatches.len() < MAX_MISMATCHES {
+        if mismatches.len() < MAX_MISMATCHES || mismatches.contains_key(&peer) {
             mismatches.insert(peer, now);
         }
         Err(HelloRefusal::Keyring)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gossip::keyring::GossipKey;
+    use crate::runtime::clock;
+
+    #[test]
+    fn full_table_keeps_reporting_a_peer_that_retries() {
+        let trust = PeerTrust::new(Keyring::new(GossipKey::from_bytes([1; 32])));
+        let nonce = [0; NONCE_BYTES];
+        let proofs = Keyring::new(GossipKey::from_bytes([2; 32])).prove(nonce);
+        let peer = |number: usize| NodeId::from_bits(number as u128);
+        let refuse =
+            |number, now| assert_eq!(trust.admit(peer(number), &proofs, nonce, now), Err(HelloRefusal::Keyring));
+        let start = clock::monotonic_now();
+        for number in 1..=MAX_MISMATCHES {
+            refuse(number, start);
+        }
+
+        let later = start + MISMATCH_MEMORY / 2;
+        refuse(1, later);
+        refuse(MAX_MISMATCHES + 1, later);
+
+        assert_eq!(trust.peers_without_common_key(start + MISMATCH_MEMORY), [peer(1)]);
     }
 }
