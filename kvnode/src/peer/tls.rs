@@ -151,6 +151,8 @@ impl Configs {
             roots: Arc::clone(&roots),
             algorithms: provider.signature_verification_algorithms,
         });
+
+        // This node's own certificate must pass the checks that its peers will make.
         let (own, intermediates) = chain.split_first().ok_or(Error::Pem { what: "certificate" })?;
         chain_verifier
             .verify_chain(own, intermediates, UnixTime::now())
@@ -159,28 +161,27 @@ impl Configs {
             return Err(Error::Name { expected: node_dns_name(name) });
         }
 
-        let verifier = Arc::clone(&chain_verifier);
         let unusable = |source| Error::Unusable { source };
-        let client = || {
+        let client_builder = || {
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
             builder.with_protocol_versions(&[&rustls::version::TLS13]).map_err(unusable)
         };
 
         // A known peer is dialed with a check of its name.
-        let mut named = client()?
+        let mut peer_client = client_builder()?
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
-        named.resumption = Resumption::disabled();
+        peer_client.resumption = Resumption::disabled();
 
         // A seed's name is not known in advance, so only its chain is checked.
-        let mut unnamed = client()?
+        let mut seed_client = client_builder()?
             .dangerous()
-            .with_custom_certificate_verifier(chain_verifier)
+            .with_custom_certificate_verifier(chain_verifier.clone())
             .with_client_auth_cert(chain.clone(), key.clone_key())
             .map_err(unusable)?;
-        unnamed.resumption = Resumption::disabled();
-        unnamed.enable_sni = false;
+        seed_client.resumption = Resumption::disabled();
+        seed_client.enable_sni = false;
 
         let client_verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .build()
@@ -192,7 +193,12 @@ impl Configs {
             .with_single_cert(chain, key)
             .map_err(unusable)?;
         server.send_tls13_tickets = 0;
-        Ok(Self { verifier, named: Arc::new(named), unnamed: Arc::new(unnamed), server: Arc::new(server) })
+        Ok(Self {
+            verifier: chain_verifier,
+            named: Arc::new(peer_client),
+            unnamed: Arc::new(seed_client),
+            server: Arc::new(server),
+        })
     }
 }
 

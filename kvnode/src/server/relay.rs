@@ -33,6 +33,7 @@ impl RelayReceiver {
 impl PeerService for RelayReceiver {
     fn handle(&self, from: &PeerIdentity, request: PeerRequest, deadline: Instant, respond: Responder) {
         let (PeerRequest::Relay(message), Some(api)) = (&request, self.api.get()) else {
+            // The node handles all other requests, and refuses a relayed one that arrives before the API is open.
             return self.node.handle(from, request, deadline, respond);
         };
         let message = message.clone();

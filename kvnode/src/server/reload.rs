@@ -230,6 +230,8 @@ impl CredentialReloader {
         keyring.ids().any(|id| in_force.ids().any(|old| old == id))
     }
 
+    /// Checks a changed CA bundle, certificate and key, and puts them in force. With `may_be_partial`, the bundle may
+    /// still be being written, so it is refused if it has lost its end.
     fn load_node_certificate(&mut self, files: FileGroup<3>, may_be_partial: bool) -> Result<(), String> {
         let files = files?;
         if files == self.node {
@@ -363,12 +365,10 @@ impl CredentialReloader {
     /// way, so in its files a line counts only if it had no marker at an earlier load.
     fn find_commented_tokens(&self, text: &str) -> BTreeSet<String> {
         let previous_lines: BTreeSet<&str> = self.token_text.lines().map(str::trim).collect();
-        let uncommented_before = self
-            .tokens
-            .entries()
-            .iter()
-            .filter(|entry| entry.prefix().is_some() && previous_lines.contains(entry.line().as_str()));
-        let uncommented_before: BTreeSet<&str> = uncommented_before.map(tokens::Entry::owner).collect();
+        let was_uncommented =
+            |entry: &&tokens::Entry| entry.prefix().is_some() && previous_lines.contains(entry.line().as_str());
+        let uncommented_before: BTreeSet<&str> =
+            self.tokens.entries().iter().filter(was_uncommented).map(tokens::Entry::owner).collect();
 
         let is_kvctl_file = text.contains(tokens::HEADER);
         let is_commented_by_operator =

@@ -105,8 +105,10 @@ fn choose_contacts(
 
 /// Introduces this node, and merges the members that the other one knows. Gossip spreads both from there.
 async fn exchange(gossip: &GossipHandle, peers: &PeerPool, address: SocketAddr) -> Result<(), String> {
-    let own = packet::encode_exchange(&StateExchange { sender: gossip.local(), members: Vec::new() });
-    let request = PeerRequest::GossipExchange(own.map_err(|error| error.to_string())?.into());
+    let introduction = StateExchange { sender: gossip.local(), members: Vec::new() };
+    let body = packet::encode_exchange(&introduction).map_err(|error| error.to_string())?;
+    let request = PeerRequest::GossipExchange(body.into());
+
     match peers.request_address(&address.to_string(), &request, clock::monotonic_now() + EXCHANGE_DEADLINE).await {
         Ok((_, PeerReply::GossipExchange(state))) => {
             gossip.handle_exchange(&state).map(drop).map_err(|error| error.to_string())

@@ -98,18 +98,18 @@ pub(super) fn api_tls(pem: &PeerPemFiles) -> Result<rustls::ServerConfig, Error>
 /// The limits of the API, besides the memory and the operations in flight, which are in the node's [`NodeCapacity`].
 pub(super) fn api_limits(config: &Config) -> limits::Limits {
     let usable = memory::usable();
-    let max_connections = memory::connections(usable);
-    if max_connections < config.limits.max_connections {
+    let affordable_connections = memory::connections(usable);
+    if affordable_connections < config.limits.max_connections {
         tracing::warn!(
             memory_mib = usable >> 20,
             desired = config.limits.max_connections,
-            allowed = max_connections,
+            allowed = affordable_connections,
             "this process has little memory, so fewer clients may connect at once"
         );
     }
     limits::Limits {
         max_value_bytes: config.limits.max_value_bytes,
-        max_connections: config.limits.max_connections.min(max_connections),
+        max_connections: config.limits.max_connections.min(affordable_connections),
         drain_timeout: config.drain_timeout,
         ..limits::Limits::default()
     }

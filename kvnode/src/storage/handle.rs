@@ -70,15 +70,7 @@ impl Storage {
         let is_on_disk = !matches!(config.engine, Engine::Memory(_));
         let dir_lock = if is_on_disk { Some(directory::lock_data_dir(&dir)?) } else { None };
         if is_on_disk {
-            let in_use = engine_in_use(&config)?;
-            if in_use.name() != config.engine.name() {
-                tracing::warn!(
-                    engine = in_use.name(),
-                    "the store keeps its existing storage engine; the configured \
-                    one applies only when this node is replaced"
-                );
-            }
-            config.engine = in_use;
+            keep_existing_engine(&mut config)?;
         }
 
         let floor = config.free_floor;
@@ -100,6 +92,7 @@ impl Storage {
 
         drop(loan);
         shared.guard.refill_reserve(shared.store.size_on_disk());
+        // The engine's cache is still empty, so the first reads are likely to need the disk.
         shared.readers.expect_misses(shared.store.size_on_disk());
 
         let thread =
@@ -428,6 +421,19 @@ impl Drop for Inner {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+/// Replaces the configured engine with that of the existing store, if there is one.
+fn keep_existing_engine(config: &mut StorageConfig) -> Result<(), OpenError> {
+    let in_use = engine_in_use(config)?;
+    if in_use.name() != config.engine.name() {
+        tracing::warn!(
+            engine = in_use.name(),
+            "the store keeps its existing storage engine; the configured one applies only when this node is replaced"
+        );
+    }
+    config.engine = in_use;
+    Ok(())
 }
 
 /// Groups writes, in order, into operations of at most `MAX_OPERATION_BYTES`. A larger write forms one of its own.

@@ -23,6 +23,9 @@ const MAGIC: u32 = u32::from_be_bytes(*b"kvnP");
 const ACCEPTED: u8 = 0;
 const REFUSED: u8 = 1;
 
+const IPV4: u8 = 4;
+const IPV6: u8 = 6;
+
 /// The kind of traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ConnectionPurpose {
@@ -205,11 +208,11 @@ fn put_process(out: &mut BytesMut, process: &ProcessIdentity) {
     out.put_u64(process.began_micros);
     match process.address.ip() {
         IpAddr::V4(ip) => {
-            out.put_u8(4);
+            out.put_u8(IPV4);
             out.put_slice(&ip.octets());
         }
         IpAddr::V6(ip) => {
-            out.put_u8(6);
+            out.put_u8(IPV6);
             out.put_slice(&ip.octets());
         }
     }
@@ -223,8 +226,8 @@ fn decode_process(reader: &mut Reader) -> Result<ProcessIdentity, Malformed> {
     let batch = reader.u64(what)?;
     let began_micros = reader.u64(what)?;
     let ip: IpAddr = match reader.u8(what)? {
-        4 => Ipv4Addr::from_bits(reader.u32(what)?).into(),
-        6 => Ipv6Addr::from_bits(reader.u128(what)?).into(),
+        IPV4 => Ipv4Addr::from_bits(reader.u32(what)?).into(),
+        IPV6 => Ipv6Addr::from_bits(reader.u128(what)?).into(),
         _ => return Err(Malformed { what }),
     };
     Ok(ProcessIdentity { writer, start, batch, began_micros, address: SocketAddr::new(ip, reader.u16(what)?) })

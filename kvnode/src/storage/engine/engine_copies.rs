@@ -60,7 +60,11 @@ pub(in crate::storage) fn remove_unused(engine: &Path, number: u64) -> io::Resul
         unused.extend(list_dir(engine)?.into_iter().filter(|path| !is_bookkeeping(path)));
     }
     for path in unused {
-        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+        if path.is_dir() {
+            fs::remove_dir_all(path)?;
+        } else {
+            fs::remove_file(path)?;
+        }
     }
     sync_dir(&engine.join(OPEN_MARK))?;
     sync_dir(engine)

@@ -83,6 +83,7 @@ impl Storage {
 
 /// Retries opening the store, because threads from the failed attempt may still hold its files.
 fn open_once_unused(config: &StorageConfig) -> Result<Storage, OpenError> {
+    // The last attempt follows the loop, and its error is final.
     for _ in 1..REOPEN_ATTEMPTS {
         match Storage::open(config.clone()) {
             Err(OpenError::Failed { .. }) => clock::pause_thread(REOPEN_RETRY_DELAY),

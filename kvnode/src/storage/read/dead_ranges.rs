@@ -58,6 +58,7 @@ impl DeadRanges {
     pub(in crate::storage) fn record(&mut self, start: &[u8], end: &[u8], dead_from: u64) {
         let mut merged_start = start.to_vec();
         let mut merged = DeadRange { end: end.to_vec(), dead_from };
+        // The touching ranges are absorbed from right to left. The result is dead only once all its parts are.
         while let Some((neighbour_start, _)) =
             self.last_starting_at_or_before(end).filter(|(_, range)| start <= range.end.as_slice())
         {

@@ -235,7 +235,9 @@ impl<'a> MergedScan<'a> {
         let next = if self.marks_unreadable_blocks {
             source.next_past_unreadable()
         } else {
-            source.next(self.skipping.as_mut()).map(|next| next.map(|(row, stored)| (row, Some(stored))))
+            // Only an unreadable block lacks a head, and here it is an error.
+            let with_head = |(row, stored)| (row, Some(stored));
+            source.next(self.skipping.as_mut()).map(|next| next.map(with_head))
         };
         let next = next.map_err(|error| self.shared.read_error(ChunkReadError::Engine(error)))?;
 

@@ -21,13 +21,14 @@ pub(in crate::storage) struct HeadSummary {
 /// Looks up a head without copying it. A head in the log is known to be intact, so its checksum is skipped.
 pub(in crate::storage) fn lookup(store: &dyn Store, row: &[u8]) -> Result<Option<HeadSummary>, ChunkReadError> {
     let mut found = None;
-    let mut look = |stored: &[u8], source| {
+    let mut on_found = |stored: &[u8], source| {
         let head = if source == ValueSource::Log { decode_without_checksum(stored) } else { decode(row, stored) };
-        found = Some(head.map(|RecordHead { version, chunked_bytes, .. }| {
+        let summarize = |RecordHead { version, chunked_bytes, .. }| {
             let size = (row.len() + stored.len() + chunked_bytes) as u64;
             HeadSummary { version, chunked_bytes, size, fingerprint: fingerprint(stored) }
-        }));
+        };
+        found = Some(head.map(summarize));
     };
-    store.peek(row, &mut look).map_err(ChunkReadError::Engine)?;
+    store.peek(row, &mut on_found).map_err(ChunkReadError::Engine)?;
     found.transpose().map_err(|_damage| ChunkReadError::Corrupt)
 }

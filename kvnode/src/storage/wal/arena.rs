@@ -27,14 +27,17 @@ pub(super) struct Arena(Vec<Vec<u8>>);
 
 impl Arena {
     pub(super) fn push(&mut self, bytes: &[u8]) -> Span {
-        if self.0.last().is_none_or(|block| block.capacity() - block.len() < bytes.len()) {
-            self.0.push(Vec::with_capacity(BLOCK_BYTES.max(bytes.len())));
+        let Self(blocks) = self;
+        let fits_in_last_block = blocks.last().is_some_and(|block| block.capacity() - block.len() >= bytes.len());
+        if !fits_in_last_block {
+            blocks.push(Vec::with_capacity(BLOCK_BYTES.max(bytes.len())));
         }
+
+        let last = blocks.len() - 1;
+        let start = blocks[last].len();
+        blocks[last].extend_from_slice(bytes);
         let to_u32 = super::entry::length_u32;
-        let last = self.0.len() - 1;
-        let span = Span { block: to_u32(last), start: to_u32(self.0[last].len()), length: to_u32(bytes.len()) };
-        self.0[last].extend_from_slice(bytes);
-        span
+        Span { block: to_u32(last), start: to_u32(start), length: to_u32(bytes.len()) }
     }
 
     pub(super) fn get(&self, span: Span) -> &[u8] {

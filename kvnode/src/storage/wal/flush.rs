@@ -207,8 +207,7 @@ impl Wal {
         if is_second_failure { Err(Error::Full) } else { Ok(()) }
     }
 
-    /// Writes the next rows, or syncs them, or ends the flush by writing the mark: the row that tells a restart which
-    /// entries of the log the engine has.
+    /// Writes the next rows, or syncs them, or ends the flush once all are synced.
     fn write_step(&self, progress: &mut FlushProgress, table: &WalTable) -> Result<(), Error> {
         // With borrowed space every write is synced, because sled buffers writes and only a sync shows what they use.
         let is_sync_due =
@@ -218,28 +217,35 @@ impl Wal {
             return if batch.is_empty() { Ok(()) } else { self.engine.apply(batch) };
         }
 
-        // Either a sync is due or no rows are left. The mark must wait for a step in which all rows are synced.
-        let are_all_rows_synced = progress.unsynced_bytes == 0;
-        progress.unsynced_bytes = 0;
+        if progress.unsynced_bytes > 0 {
+            progress.unsynced_bytes = 0;
+            return self.sync_flushed_rows();
+        }
+        self.end_flush(progress, table)
+    }
+
+    /// Writes the mark, the row that tells a restart which entries of the log the engine has, and frees the frozen
+    /// table. All its other rows must be synced.
+    fn end_flush(&self, progress: &mut FlushProgress, table: &WalTable) -> Result<(), Error> {
         let mark_row = keyspace::tally_row();
-        if are_all_rows_synced && let LoggedChange::Replaced(mark) = table.get(&mark_row) {
+        if let LoggedChange::Replaced(mark) = table.get(&mark_row) {
             debug_assert_eq!(progress.passed_bytes, table.bytes() as u64, "a flush writes the tally last");
             let mut batch = Batch::default();
             batch.put(mark_row, mark);
             self.engine.apply(batch)?;
         }
-        // The log will overwrite these entries, so without the sync a power cut would lose them. Only tests skip it.
-        if Safeguard::SyncBeforeReuse.is_on() {
-            self.engine.sync()?;
-        }
+        self.sync_flushed_rows()?;
 
-        if are_all_rows_synced {
-            *progress = FlushProgress::new(tally::last_batch(&*self.engine)?);
-            let mut tables = self.tables.write();
-            tables.frozen = None;
-            self.count_unflushed(&tables);
-        }
+        *progress = FlushProgress::new(tally::last_batch(&*self.engine)?);
+        let mut tables = self.tables.write();
+        tables.frozen = None;
+        self.count_unflushed(&tables);
         Ok(())
+    }
+
+    /// The log will overwrite flushed entries, so without this sync a power cut would lose them. Only tests skip it.
+    fn sync_flushed_rows(&self) -> Result<(), Error> {
+        if Safeguard::SyncBeforeReuse.is_on() { self.engine.sync() } else { Ok(()) }
     }
 
     /// Advances by one step, and returns the rows of it that the engine needs; `None` at the end of the table.

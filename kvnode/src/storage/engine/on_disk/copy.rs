@@ -117,6 +117,7 @@ impl<D: Database> DiskEngine<D> {
     fn advance(&self, latest: LatestChange<'_>) -> Result<RewriteStep, Error> {
         let mut stage = self.rewrite.lock();
         match stage.take() {
+            // No rewrite is running, so this step starts one.
             None => {
                 drop(stage);
                 let (number, path) = self.next_copy();
@@ -126,7 +127,8 @@ impl<D: Database> DiskEngine<D> {
             }
             Some(RewriteStage::Copying { copy, mut last }) => {
                 let batch = self.rows_after(&mut last, latest)?;
-                if batch.is_empty() {
+                let is_all_copied = batch.is_empty();
+                if is_all_copied {
                     *stage = Some(RewriteStage::Reopening { backlog: Vec::new(), bytes: 0 });
                     drop(stage);
                     return self.switch(self.reopen_copy(copy)?, &last);

@@ -130,7 +130,7 @@ impl<'a> Fill<'a> {
         // The existing ranges lack the keys of a new partition, so they are all dropped.
         let index = &storage.shared().index;
         let mut state = index.state.lock();
-        let _freed_without_the_lock = if state.fills.covers(wanted) {
+        let _ranges_to_free_after_unlock = if state.fills.covers(wanted) {
             None
         } else {
             state.fills.partitions.extend(wanted);

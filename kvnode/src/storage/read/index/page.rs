@@ -196,12 +196,14 @@ impl<'a> PageCollector<'a> {
             if tables.contents == Contents::All {
                 tables.dead.set((&key, partition), Some(version));
             }
-            tables.dead_from = tables.dead_from.max(dead_ranges::visibility_end_time(version).unwrap_or(u64::MAX));
+            let expired_at = dead_ranges::visibility_end_time(version).unwrap_or(u64::MAX);
+            tables.dead_from = tables.dead_from.max(expired_at);
         }
         visit_end
     }
 
     /// Adds entries to the page in key order. Values that expired a while ago go to `expired` instead.
+    /// `self.visits` measures the work done under the lock of the index, and at its limit the visit pauses.
     fn visit(
         &mut self,
         tables: &IndexTables,

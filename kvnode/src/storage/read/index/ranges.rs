@@ -149,6 +149,7 @@ impl ListedRanges {
         while let Some((_, replaced)) = self.by_start[contents as usize].range::<[u8], _>(inside).next() {
             self.remove_by_last_use(replaced.last_use);
         }
+        // The number of its last use identifies a range in `by_use`, which is the order of eviction.
         self.uses += 1;
         let read_ahead = if starts_read_ahead { ReadAhead::Due } else { ReadAhead::Off };
         let range = ListedRange { end, tables, last_use: self.uses, read_ahead };
