@@ -97,6 +97,7 @@ impl HybridClock {
         }
         if floor.time >= skew_limit {
             // A stamp from the future affects only its own key, and does not advance this clock.
+            // The same time may therefore be issued again, so a new writer keeps this stamp unique.
             return Stamp { time: floor.time.saturating_add(1), writer: self.next_writer(), rmw: 0 };
         }
         self.last = self.last.max(floor.time).saturating_add(1).max(wall_micros);

@@ -75,7 +75,8 @@ impl TransferThrottle {
         }
 
         let is_slow = mean > baseline * (100 + TOLERATED_SLOWDOWN_PERCENT) / 100;
-        let factor = if is_slow { self.pause_factor + self.pause_factor.div_ceil(2) } else { self.pause_factor - 1 };
+        let raised_by_half = self.pause_factor + self.pause_factor.div_ceil(2);
+        let factor = if is_slow { raised_by_half } else { self.pause_factor - 1 };
         Self { baseline: Some(baseline), pause_factor: factor.clamp(MIN_PAUSE_FACTOR, MAX_PAUSE_FACTOR) }
     }
 }

@@ -39,9 +39,11 @@ pub fn take(path: &Path) -> Result<File, LockFileError> {
     acquire_with_pause(path, || clock::pause_thread(RETRY_DELAY))
 }
 
+/// Locks the file and writes this process id into it. If another process holds the lock, it retries after `pause`
+/// only to find out which one.
 fn acquire_with_pause(path: &Path, mut pause: impl FnMut()) -> Result<File, LockFileError> {
     let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-    let mut retries = 0..MAX_RETRIES;
+    let mut retries_left = MAX_RETRIES;
     loop {
         match file.try_lock() {
             Ok(()) => break,
@@ -50,9 +52,10 @@ fn acquire_with_pause(path: &Path, mut pause: impl FnMut()) -> Result<File, Lock
         }
         // Locking and writing are two steps. In between, the file is empty or names a process that has exited.
         let holder = read_holder_pid(&file);
-        if holder.is_some_and(is_running) || retries.next().is_none() {
+        if holder.is_some_and(is_running) || retries_left == 0 {
             return Err(LockFileError::Held(holder));
         }
+        retries_left -= 1;
         pause();
     }
 

@@ -133,6 +133,7 @@ impl Tasks {
     pub async fn shutdown(&self, deadline: std::time::Instant) -> usize {
         self.inner.stopping.send_replace(true);
         loop {
+            // Subscribing before the count is read ensures that the end of the last task is not missed.
             let idle = self.inner.idle.notified();
             let running = self.inner.running.load(std::sync::atomic::Ordering::Acquire);
             if running == 0 {

@@ -219,8 +219,8 @@ impl TokenAccount {
         self.state.rate.add(per_second, operations);
     }
 
-    /// Admits the renewal or release of a lock to an account of its own, which the token's other requests cannot fill.
-    /// It still counts against `rate`, at their expense. Returns `None` if such requests alone exceed the rate.
+    /// Returns a separate account for renewing or releasing a lock, so that the token's other requests cannot crowd
+    /// that out. Returns `None` only if the lock requests alone exceed their rate.
     pub(crate) fn admit_lease(&self, rate: Option<NonZeroU32>, now: Instant) -> Option<Arc<Self>> {
         self.record_presence(now);
         let account = self.state.lease_account.get_or_init(|| {
@@ -231,7 +231,8 @@ impl TokenAccount {
 
         let lease_rate = rate.map_or(MAX_LEASE_RATE, |rate| rate.min(MAX_LEASE_RATE));
         account.take_rate(lease_rate, now).ok()?;
-        // The token is charged even if it is over its rate.
+
+        // The request also counts against the token's rate. If that is used up, the token's other requests wait longer.
         if let Some(rate) = rate
             && self.take_rate(rate, now).is_err()
         {

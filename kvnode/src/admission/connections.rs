@@ -65,6 +65,7 @@ impl ConnectionTableState {
         (busiest.connections > newcomer_connections).then_some(busiest)
     }
 
+    /// Removes a connection from the unclaimed ones, and returns the signal that closes it; `None` if it is not there.
     fn remove_unclaimed(&mut self, address: IpAddr, number: u64) -> Option<Arc<Notify>> {
         let connections = self.unclaimed.get_mut(&address)?;
         let (_, eviction) = connections.remove(&number)?;
@@ -103,7 +104,8 @@ impl ConnectionTable {
         let mut state = self.state.lock();
         if state.open >= self.limit {
             let victim = state.victim(address, |opened| opened + self.grace <= now)?;
-            state.remove_unclaimed(victim.address, victim.number)?.notify_one();
+            let close_victim = state.remove_unclaimed(victim.address, victim.number)?;
+            close_victim.notify_one();
         }
 
         state.open += 1;
@@ -145,6 +147,7 @@ impl ConnectionEntry {
             eviction.notify_one();
         }
         state.remove_unclaimed(self.address, self.number);
+        // This always succeeds, because the owner was found unset under the lock.
         self.owner.set((Arc::clone(account), slot)).is_ok()
     }
 

@@ -37,7 +37,8 @@ impl FairSharePool {
         self.try_take_leaving(own, amount, alpha, if holds_much { self.claimed.load(Ordering::SeqCst) } else { 0 })
     }
 
-    /// Like `try_take`, with `claimed` counted as used. A claimant passes 0, so that claims never block each other.
+    /// Takes `amount` if the threshold allows it, and adds it to `own`, the token's counter. `claimed` counts as used;
+    /// a claimant passes 0, so that claims never block each other.
     pub(super) fn try_take_leaving(&self, own: &AtomicUsize, amount: usize, alpha: usize, claimed: usize) -> bool {
         let held = own.load(Ordering::SeqCst);
         let add_if_allowed = |used: usize| {

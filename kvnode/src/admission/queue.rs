@@ -96,7 +96,8 @@ impl<W> TurnQueue<W> {
         self.remove_started(id);
     }
 
-    /// Removes a request that has run.
+    /// Removes a request that has run. Its response size updates the estimate for later ones, and its latency resizes
+    /// the window.
     pub(super) fn finish(&mut self, id: u64, response_bytes: usize, now: Duration) {
         let response_bytes = response_bytes.min(MAX_RESPONSE_ESTIMATE);
         let average = self.response_bytes.unwrap_or(response_bytes);

@@ -21,13 +21,16 @@ impl RateLimiter {
     pub(super) fn take(&self, per_second: NonZeroU32, now: Duration) -> Result<(), Duration> {
         let now = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         let cost = nanos_per_operation(per_second);
-        let with_request = |paid_at: u64| paid_at.max(now) + cost;
-        let wait_nanos = |paid_at: u64| with_request(paid_at).saturating_sub(now + BURST_NANOS);
+        let burst_end = now + BURST_NANOS;
 
-        let charge = |paid_at: u64| (wait_nanos(paid_at) == 0).then(|| with_request(paid_at));
+        // `paid_at` is when the earlier requests will be paid for. This one passes if it is paid for by `burst_end`.
+        let charge = |paid_at: u64| {
+            let next_paid_at = paid_at.max(now) + cost;
+            (next_paid_at <= burst_end).then_some(next_paid_at)
+        };
         match self.paid_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge) {
             Ok(_) => Ok(()),
-            Err(paid_at) => Err(Duration::from_nanos(wait_nanos(paid_at))),
+            Err(paid_at) => Err(Duration::from_nanos(paid_at.max(now) + cost - burst_end)),
         }
     }
 

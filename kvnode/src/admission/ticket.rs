@@ -149,6 +149,7 @@ impl AdmissionTicket {
         let has_claim = held_by_token.load(Ordering::SeqCst) < amount;
         let _waiting = MemoryWaitGuard::begin(capacity, if has_claim { amount } else { 0 });
         loop {
+            // The subscription comes first, so that memory freed right after a failed attempt still wakes this task.
             let freed = capacity.freed.notified();
             let is_taken = if has_claim {
                 // A claimant leaves 0 bytes for other claims, or claimants would block each other.

@@ -57,6 +57,7 @@ impl NodeCapacity {
         let lane = &self.lanes[transfer as usize];
         let _head_of_queue = lane.queue.lock().await;
         loop {
+            // Subscribing before the check ensures that no release in between is missed.
             let released = lane.released.notified();
             let held = lane.bytes.load(Ordering::SeqCst);
             // An empty lane ignores the budget, so that every kind of transfer makes progress.

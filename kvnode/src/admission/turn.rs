@@ -92,12 +92,15 @@ fn update_queue<T>(
 ) -> T {
     let mut queue = account.state.turn_queues[queue].lock();
     let now = clock::monotonic_now();
-    let age = account.capacity.age(now);
-    let result = change(&mut queue, age);
-    while let Some((waker, estimate)) = queue.start_next(age) {
+    let uptime = account.capacity.age(now);
+    let result = change(&mut queue, uptime);
+
+    while let Some((waker, estimate)) = queue.start_next(uptime) {
         // A request that has stopped listening is about to cancel its turn.
         let _is_listening = waker.send(estimate);
     }
+
+    // The node remembers when a request last had to wait, and behind how many running ones.
     if let Some(running) = queue.running_when_full() {
         *account.capacity.last_full_window.lock() = Some((now, running));
     }

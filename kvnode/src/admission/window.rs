@@ -46,7 +46,8 @@ impl Window {
                 *self = Self::default();
             }
             self.limit = (self.limit / PROBE_CUT_FACTOR).max(MIN_WINDOW);
-            self.fastest = self.fastest.map(|[current, _]| [Duration::MAX, current]);
+            // Each size class keeps its fastest latency of this interval and of the last. The new one has none yet.
+            self.fastest = self.fastest.map(|[ended_interval, _]| [Duration::MAX, ended_interval]);
             self.next_probe = now + PROBE_INTERVAL;
         }
         self.limit

@@ -47,6 +47,7 @@ pub(super) fn attach_reservation(bytes: Bytes, ticket: &mut AdmissionTicket, bod
     }
     Bytes::from_owner(ReservedBytes {
         _ticket: ticket.split_off(bytes.len()),
+        // `bodies` only counts the bytes of large values; the ticket enforces the limit.
         _counted: bodies.enter_anyway(bytes.len()),
         bytes,
     })
@@ -61,7 +62,8 @@ pub(super) fn expected_length(body: RequestBody<'_>, max: usize) -> Result<usize
     if hint.lower() > max as u64 {
         return Err(too_large_error(max, &format!("{} bytes are announced", hint.lower())));
     }
-    Ok(usize::try_from(hint.upper().unwrap_or(max as u64)).unwrap_or(max).min(max))
+    let announced = hint.upper().and_then(|upper| usize::try_from(upper).ok());
+    Ok(announced.unwrap_or(max).min(max))
 }
 
 /// Reads a body of at most `max` bytes.
@@ -123,6 +125,7 @@ pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiErro
 
 /// Rewrites `5.0` as `5` in a small document, because JSON Schema counts both as integers. It works on the text, since
 /// a parsed object would have lost its duplicate fields, which must be refused.
+/// Returns `None` if the document is too large or malformed, or has a float that is no unsigned integer.
 fn with_plain_integers(mut rest: &[u8]) -> Option<Vec<u8>> {
     if rest.len() > MAX_ADMIN_BYTES {
         return None;

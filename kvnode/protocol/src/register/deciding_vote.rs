@@ -51,7 +51,9 @@ impl DecidingVote {
     ) -> Self {
         // The requests of the write are discarded, because a replica stores the record when it grants its vote.
         let mut put = QuorumWrite::of_chosen(asked, zones, consistency);
-        put.write(record, |_| true, &mut Vec::new());
+        let can_send_to = |_: ReplicaIndex| true;
+        let mut discarded_requests = Vec::new();
+        put.write(record, can_send_to, &mut discarded_requests);
 
         // The proposer's own vote is counted without a request.
         let mut vote = Vote::start(asked, ReplicaRequestKind::Accept, out);

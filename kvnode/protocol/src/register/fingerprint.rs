@@ -43,7 +43,7 @@ pub(super) struct Fingerprint {
 
 impl Fingerprint {
     pub(super) fn of_write(write: &CasWrite) -> Self {
-        if is_named_by_client(write.issued) {
+        if is_issued_for_client_key(write.issued) {
             Self::of_content(&write.content, &write.condition)
         } else {
             Self::default()
@@ -58,8 +58,9 @@ impl Fingerprint {
     }
 
     pub(super) fn of_update(update: &AtomicUpdate) -> Self {
-        // A node never reuses an idempotency key that it chose itself, so the default, which matches all, is enough.
-        if !is_named_by_client(update.issued) {
+        // The issue time records who chose the idempotency key. A node never reuses a key of its own, so the default
+        // fingerprint, which matches every request, is enough.
+        if !is_issued_for_client_key(update.issued) {
             return Self::default();
         }
 
@@ -74,12 +75,15 @@ impl Fingerprint {
             UpdateEffect::Renew => Self::new(b"renew", condition, None, update.expires_at),
             UpdateEffect::Replace(value) => Self::new(b"replace", condition, Some(value), update.expires_at),
             UpdateEffect::Increment(by) => {
-                // An increment's result holds the counter, which leaves no room for a TTL to compare.
-                Self { expires_at: None, ..Self::new(&by.to_be_bytes(), condition, None, update.expires_at) }
+                let digest = Self::new(&by.to_be_bytes(), condition, None, update.expires_at).digest;
+                // The digest covers whether there is a TTL. Its length cannot be compared, because the stored result
+                // holds the counter in its place.
+                Self { digest, expires_at: None }
             }
         }
     }
 
+    /// Hashes the parts of a request into a digest of three bytes.
     fn new(action: &[u8], condition: Option<&CasCondition>, value: Option<&Value>, expires_at: Option<u64>) -> Self {
         let mut hasher = SipHasher13::new();
         let mut add = |part: &[u8]| {
@@ -135,7 +139,7 @@ impl Fingerprint {
 }
 
 /// Nodes never reuse the idempotency keys that they choose themselves.
-fn is_named_by_client(issued: Option<IssueTime>) -> bool {
+fn is_issued_for_client_key(issued: Option<IssueTime>) -> bool {
     issued.is_some_and(|issued| matches!(issued.issuer, Issuer::Client | Issuer::Arrival))
 }
 

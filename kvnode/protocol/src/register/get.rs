@@ -82,9 +82,9 @@ impl QuorumRead {
             gc_horizon: GcHorizon::NONE,
             has_ignored_hedge: false,
         };
-        get.ask_one(ReplicaRequestKind::Read, out);
-        // The rest of the quorum is asked only for versions. `ask_one` returns false when no replica is left.
-        while get.replicas.asked() < get.required && get.ask_one(ReplicaRequestKind::ReadVersion, out) {}
+        get.try_ask_next(ReplicaRequestKind::Read, out);
+        // The rest of the quorum is asked only for versions. `try_ask_next` returns false when no replica is left.
+        while get.replicas.asked() < get.required && get.try_ask_next(ReplicaRequestKind::ReadVersion, out) {}
         get
     }
 
@@ -109,7 +109,8 @@ impl QuorumRead {
         if self.newest_value.stamp == version.stamp { self.newest_value } else { version }
     }
 
-    /// Handles an event, and appends the messages to send to `out`.
+    /// Handles an event, and appends the messages to send to `out`. `Hedge` means that a replica is slow. Late and
+    /// duplicate events are ignored, and return `Pending`.
     pub fn on_event(&mut self, event: QuorumEvent, out: &mut Vec<SendRequest>) -> ReadProgress {
         match event {
             _ if self.phase == ReadPhase::Finished => ReadProgress::Pending,
@@ -169,7 +170,7 @@ impl QuorumRead {
             }
             (ReadPhase::Query, ReplicaReply::Version(version)) => {
                 self.on_version(from, version);
-                // The value is fetched from this replica if the one that sends the record has erased it as expired.
+                // Another replica may have erased this value as expired, so the read remembers where to fetch it.
                 if version == self.newest_value {
                     self.value_holder = Some(from);
                 }
@@ -201,8 +202,9 @@ impl QuorumRead {
     /// quorum of the others completes the read, which is safe because any quorum is sufficient.
     fn on_quorum(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
         let highest = self.replicas.highest();
-        let best = version_of(self.best.as_ref()).stamp;
-        if !self.best_known || best < highest {
+        let fetched = version_of(self.best.as_ref());
+        let lacks_newest_record = !self.best_known || fetched.stamp < highest;
+        if lacks_newest_record {
             let holder = self.replicas.preferred().find(|replica| self.replicas.stamp_of(*replica) == Some(highest));
             if let Some(holder) = holder {
                 self.replicas.ask(holder);
@@ -213,19 +215,20 @@ impl QuorumRead {
 
         // A replica replaces an expired value by a tombstone with the same stamp. Its clock may have been wrong, so the
         // value is fetched if another replica still has it.
-        if self.newest_value.is_erased_in(version_of(self.best.as_ref()))
+        if self.newest_value.is_erased_in(fetched)
             && let Some(holder) = self.value_holder.take()
-            && self.replicas.stamp_of(holder) == Some(best)
+            && self.replicas.stamp_of(holder) == Some(fetched.stamp)
         {
             self.replicas.ask(holder);
             out.push(SendRequest { to: holder, ask: ReplicaRequestKind::Read });
             return ReadProgress::Pending;
         }
 
-        if best == Stamp::ZERO || self.holder_count() >= self.write_back_required {
+        let has_no_record = fetched.stamp == Stamp::ZERO;
+        if has_no_record || self.holder_count() >= self.write_back_required {
             return self.finish();
         }
-        if self.may_have_met_gc() { self.seek_agreeing_quorum(out) } else { self.write_back(out) }
+        if self.may_have_met_gc() { self.seek_quorum_without_record(out) } else { self.write_back(out) }
     }
 
     /// Whether a quorum has replied, each replica with the same tombstone below the GC horizon or with no record.
@@ -233,7 +236,7 @@ impl QuorumRead {
         let best = version_of(self.best.as_ref());
         let mut stamps = self.replicas.preferred().filter_map(|replica| self.replicas.stamp_of(replica));
         let has_quorum = self.phase == ReadPhase::Query && self.replicas.answers() >= self.required;
-        let needs_write_back = || (1..self.write_back_required).contains(&self.holder_count());
+        let needs_write_back = || self.holder_count() > 0 && self.holder_count() < self.write_back_required;
         // A reader cannot know whether the replicas agreed on the tombstone, which GC requires, so it assumes they did.
         let is_agreed = true;
         has_quorum
@@ -242,13 +245,14 @@ impl QuorumRead {
             && stamps.all(|stamp| stamp == Stamp::ZERO || stamp == best.stamp)
     }
 
-    /// Avoids a write-back if a quorum has no record, and asks the remaining replicas to find out.
-    fn seek_agreeing_quorum(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
+    /// Finishes with "no record" if a quorum has none. Otherwise it asks all remaining replicas, and writes the
+    /// tombstone back only when no more replies can come.
+    fn seek_quorum_without_record(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
         if self.replicas.without_record() >= self.required {
             self.best = None;
             return self.finish();
         }
-        while self.ask_one(ReplicaRequestKind::ReadVersion, out) {}
+        while self.try_ask_next(ReplicaRequestKind::ReadVersion, out) {}
         if self.replicas.awaited() > 0 { ReadProgress::Pending } else { self.write_back(out) }
     }
 
@@ -270,7 +274,7 @@ impl QuorumRead {
                 out.push(SendRequest { to: replica, ask: ReplicaRequestKind::Write });
             }
         }
-        while self.replicas.asked() < self.write_back_required && self.ask_one(ReplicaRequestKind::Write, out) {}
+        while self.replicas.asked() < self.write_back_required && self.try_ask_next(ReplicaRequestKind::Write, out) {}
         ReadProgress::Pending
     }
 
@@ -297,7 +301,7 @@ impl QuorumRead {
             return self.fail(self.replicas.too_few(self.required_replies(), may_be_applied));
         }
         if self.may_have_met_gc() {
-            return self.seek_agreeing_quorum(out);
+            return self.seek_quorum_without_record(out);
         }
 
         // A failed request for a version is repeated as such, because another replica was asked for the full record.
@@ -309,7 +313,7 @@ impl QuorumRead {
     /// Asks one more replica, or both nodes of a moving one.
     fn ask_another_replica(&mut self, ask: ReplicaRequestKind, out: &mut Vec<SendRequest>) {
         let enough = self.replicas.asked() + 1;
-        while self.replicas.asked() < enough && self.ask_one(ask, out) {}
+        while self.replicas.asked() < enough && self.try_ask_next(ask, out) {}
     }
 
     /// Returns the request for an additional replica. A query asks for the full record until one has arrived.
@@ -321,7 +325,7 @@ impl QuorumRead {
         }
     }
 
-    fn ask_one(&mut self, ask: ReplicaRequestKind, out: &mut Vec<SendRequest>) -> bool {
+    fn try_ask_next(&mut self, ask: ReplicaRequestKind, out: &mut Vec<SendRequest>) -> bool {
         let next = self.replicas.ask_next();
         out.extend(next.map(|to| SendRequest { to, ask }));
         next.is_some()

@@ -167,8 +167,9 @@ impl UpdateHistory {
         let evicted = bytes.try_get_u64().ok()?;
         let stale = bytes.try_get_u64().ok()?;
         let span_count = bytes.try_get_u8().ok()?;
-        let spans =
-            (0..span_count).map(|_| bytes.try_get_u64().ok().zip(bytes.try_get_u32().ok())).collect::<Option<_>>()?;
+        let decode_span = |_| Some((bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?));
+        let spans = (0..span_count).map(decode_span).collect::<Option<_>>()?;
+
         let entry_count = bytes.try_get_u8().ok()?;
         let entries = (0..entry_count).map(|_| HistoryEntry::decode(bytes)).collect::<Option<_>>()?;
         // Release 0.3.0 writes zeros or nothing after the entries.
@@ -228,19 +229,21 @@ impl UpdateHistory {
     pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
         let has_had_entries = self.last > 0;
         let mut bytes = if has_had_entries { self.encode(proposal) } else { Vec::new() };
-        let count = bytes.len().div_ceil(ITEM_BYTES);
-        bytes.resize(count * ITEM_BYTES, 0);
+        let item_count = bytes.len().div_ceil(ITEM_BYTES);
+        bytes.resize(item_count * ITEM_BYTES, 0);
 
         // The bytes are packed into the ids and stamps of refusals, which release 0.2.0 passes on unchanged.
-        let item = |id, stamp| RecordedOutcome { id, took_place: false, stamp, found_value: false };
-        let head = Stamp { time: at_micros, writer: self.lineage, rmw: u32::try_from(count).unwrap_or(u32::MAX) };
+        let refusal = |id, stamp| RecordedOutcome { id, took_place: false, stamp, found_value: false };
         let items = bytes.chunks(ITEM_BYTES).map(|mut chunk| {
             let id = OperationId(chunk.get_u128());
-            item(id, decode_stamp(&mut chunk).unwrap_or_default())
+            refusal(id, decode_stamp(&mut chunk).unwrap_or_default())
         });
 
+        // The first item is a header. Its stamp holds the time, the history's id and the number of items that follow.
+        let stored_count = u32::try_from(item_count).unwrap_or(u32::MAX);
+        let header = refusal(MAGIC, Stamp { time: at_micros, writer: self.lineage, rmw: stored_count });
         let old_item_count = history_item_count(&proposal.decided);
-        proposal.decided.splice(..old_item_count, std::iter::once(item(MAGIC, head)).chain(items));
+        proposal.decided.splice(..old_item_count, std::iter::once(header).chain(items));
     }
 
     pub(super) fn find(&self, slot: u128) -> Option<&HistoryEntry> {
@@ -264,6 +267,7 @@ impl UpdateHistory {
     pub(super) fn record(&mut self, results: &[HistoryEntry], now: u32) -> Option<EvictedResults> {
         let count_before = self.entries.len();
         for result in results {
+            // A slot belongs to one idempotency key or client session, and keeps only its latest result.
             self.entries.retain(|entry| entry.name.slot != result.name.slot);
             self.last += 1;
             self.entries.push(HistoryEntry { serial: self.last, ..*result });
@@ -279,11 +283,11 @@ impl UpdateHistory {
         }
 
         // The snapshot comes first, because it must include the entries that are evicted now.
-        let news = self.news();
+        let snapshot = self.news();
         self.evict_oldest(evict_count);
         debug_assert!(self.entries.len() <= MAX_HISTORY_ENTRIES, "the history must fit into a proposal");
         self.advance_window(now);
-        if self.recently_evicted().is_some() { Some(news) } else { None }
+        if self.recently_evicted().is_some() { Some(snapshot) } else { None }
     }
 
     /// Counts the leading entries that are too old to keep, or that exceed the limit.
@@ -295,6 +299,7 @@ impl UpdateHistory {
         old_count.min(above_minimum).max(above_maximum)
     }
 
+    /// Evicts `count` entries, and raises `mark`, the highest evicted issue time.
     fn evict_oldest(&mut self, count: usize) {
         for entry in self.entries.drain(..count) {
             self.evicted = entry.serial;
@@ -303,8 +308,9 @@ impl UpdateHistory {
             // A span groups the evicted entries of one period of `SPAN_SECONDS`, as their last serial and latest time.
             // Once the list of spans is full, the last one takes the entries of later periods too.
             let is_full = self.spans.len() >= MAX_SPANS;
+            let entry_period = entry.seconds / SPAN_SECONDS;
             match self.spans.last_mut() {
-                Some((serial, seconds)) if is_full || entry.seconds / SPAN_SECONDS <= *seconds / SPAN_SECONDS => {
+                Some((serial, seconds)) if is_full || entry_period <= *seconds / SPAN_SECONDS => {
                     *serial = entry.serial;
                     *seconds = entry.seconds.max(*seconds);
                 }

@@ -91,8 +91,8 @@ impl QuorumWrite {
             return (put, WriteProgress::NeedStamp { highest: Version::NONE });
         }
 
-        // Round 1 asks only a quorum. `ask_one` returns false when no replica is left.
-        while put.replicas.asked() < put.versions_required && put.ask_one(out) {}
+        // Round 1 asks only a quorum. `try_ask_next` returns false when no replica is left.
+        while put.replicas.asked() < put.versions_required && put.try_ask_next(out) {}
         (put, WriteProgress::Pending)
     }
 
@@ -108,11 +108,10 @@ impl QuorumWrite {
     /// earlier stamps, so it first asks one replica for the version.
     #[doc(hidden)]
     pub fn start_after_one_version(asked: Participants<'_>, zones: &[u8], out: &mut Vec<SendRequest>) -> Self {
-        let mut put = Self {
-            phase: WritePhase::Version,
-            versions_required: 1,
-            ..Self::of_chosen(asked, zones, Consistency::One)
-        };
+        // `of_chosen` builds a write that has sent nothing. It is then set back to round 1.
+        let mut put = Self::of_chosen(asked, zones, Consistency::One);
+        put.phase = WritePhase::Version;
+        put.versions_required = 1;
         put.ask_another_replica(out);
         put
     }
@@ -138,11 +137,11 @@ impl QuorumWrite {
 
         if !self.can_succeed() {
             self.phase = WritePhase::Finished;
-            let reached = self.replicas.awaited();
-            return WriteProgress::Failed(QuorumFailure {
-                received: reached,
-                ..self.replicas.too_few(self.acks_required, false)
-            });
+            let may_be_applied = false;
+            let mut failure = self.replicas.too_few(self.acks_required, may_be_applied);
+            // Nothing was sent, so the failure counts the reachable replicas instead of replies.
+            failure.received = self.replicas.awaited();
+            return WriteProgress::Failed(failure);
         }
 
         self.phase = WritePhase::Write;
@@ -175,7 +174,10 @@ impl QuorumWrite {
             }
             (WritePhase::Write, QuorumEvent::Reply { from, reply: ReplicaReply::Written, .. }) => self.on_ack(from),
             // A reply of the wrong kind means a faulty peer, which may have applied the write.
-            (_, QuorumEvent::Reply { from, .. }) => self.on_failure(from, Some(ReplicaRefusal::StoreFailed), true, out),
+            (_, QuorumEvent::Reply { from, .. }) => {
+                let may_have_acted = true;
+                self.on_failure(from, Some(ReplicaRefusal::StoreFailed), may_have_acted, out)
+            }
             (_, QuorumEvent::Unreached { from, may_have_acted, .. }) => {
                 self.on_failure(from, None, may_have_acted, out)
             }
@@ -234,6 +236,7 @@ impl QuorumWrite {
         WriteProgress::NeedStamp { highest: self.highest }
     }
 
+    /// Counts an acknowledgement of round 2, and reports success once.
     fn on_ack(&mut self, from: ReplicaIndex) -> WriteProgress {
         let stamp = self.record.as_ref().map_or(Stamp::ZERO, |record| record.stamp);
         self.replicas.answered(from, stamp);
@@ -243,9 +246,11 @@ impl QuorumWrite {
             self.result_reported = true;
             return WriteProgress::Done;
         }
+        // A write that can no longer succeed may have waited only to learn whether any replica applied it.
         self.fail_if_quorum_impossible()
     }
 
+    /// Handles a replica's failure. Round 1 asks another replica instead; round 2 has already asked them all.
     fn on_failure(
         &mut self,
         from: ReplicaIndex,
@@ -257,7 +262,8 @@ impl QuorumWrite {
         if self.phase == WritePhase::Version {
             if self.replicas.usable() < self.versions_required {
                 self.phase = WritePhase::Finished;
-                return WriteProgress::Failed(self.replicas.too_few(self.versions_required, false));
+                let may_be_applied = false;
+                return WriteProgress::Failed(self.replicas.too_few(self.versions_required, may_be_applied));
             }
             self.ask_another_replica(out);
             return WriteProgress::Pending;
@@ -288,6 +294,7 @@ impl QuorumWrite {
                 count += 1;
             }
         }
+        // `asked` counts the replicas that have replied or still may, and leaves out those that failed.
         let possible_acks = self.replicas.asked();
         possible_acks >= self.acks_required && count_distinct(&zones[..count]) >= self.zones_required
     }
@@ -298,20 +305,22 @@ impl QuorumWrite {
         let required = if writing { self.acks_required } else { self.versions_required };
         let failure = self.replicas.too_late(required, writing);
         self.may_be_applied |= writing;
-        for replica in self.replicas.preferred() {
+        let all_replicas = self.replicas.preferred();
+        for replica in all_replicas {
             self.replicas.failed(replica, None);
         }
         self.phase = WritePhase::Finished;
+        // The caller gets only one result. After that, `Pending` means that there is nothing new to report.
         if self.result_reported { WriteProgress::Pending } else { WriteProgress::Failed(failure) }
     }
 
     /// Asks one more replica, or both nodes of a moving one.
     fn ask_another_replica(&mut self, out: &mut Vec<SendRequest>) {
         let enough = self.replicas.asked() + 1;
-        while self.replicas.asked() < enough && self.ask_one(out) {}
+        while self.replicas.asked() < enough && self.try_ask_next(out) {}
     }
 
-    fn ask_one(&mut self, out: &mut Vec<SendRequest>) -> bool {
+    fn try_ask_next(&mut self, out: &mut Vec<SendRequest>) -> bool {
         let next = self.replicas.ask_next();
         out.extend(next.map(|to| SendRequest { to, ask: ReplicaRequestKind::LatestVersion }));
         next.is_some()

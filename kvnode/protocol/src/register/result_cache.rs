@@ -62,7 +62,7 @@ impl CachedResults {
     }
 
     pub(super) fn find(&self, slot: u128) -> Option<&HistoryEntry> {
-        self.entries.iter().filter(|entry| entry.name.slot == slot).max_by_key(|entry| precedence(entry))
+        self.entries.iter().filter(|entry| entry.name.slot == slot).max_by_key(|entry| order_in_session(entry))
     }
 }
 
@@ -113,7 +113,7 @@ impl CacheGeneration {
 }
 
 /// Orders the entries of one session. A late request can get a higher entry number than its evicted successor.
-fn precedence(entry: &HistoryEntry) -> (u64, u64) {
+fn order_in_session(entry: &HistoryEntry) -> (u64, u64) {
     (entry.name.sequence, entry.serial)
 }
 
@@ -139,8 +139,8 @@ impl RecentResults {
         let ranges = generation.covered.entry(evicted.lineage).or_default();
         let (from, to) = evicted.covers;
 
-        // A key's successive reports overlap, so they usually extend its last range of serials. Reports from release
-        // 0.3.0 have no mark, and do not share a range with those that have one.
+        // A key's successive reports overlap, so they usually extend its last range of entry numbers. Release 0.3.0
+        // sends no `mark` (the highest evicted issue time), so its reports get ranges of their own.
         let continues = |last: &CoveredRange| {
             (last.from..=last.to).contains(&from) && last.mark.is_some() == evicted.mark.is_some()
         };
@@ -159,7 +159,7 @@ impl RecentResults {
 
         for entry in evicted.entries.iter().filter(|entry| entry.serial > already_cached_to) {
             let kept = generation.entries.entry((evicted.lineage, entry.name.slot)).or_insert(*entry);
-            if precedence(kept) < precedence(entry) {
+            if order_in_session(kept) < order_in_session(entry) {
                 *kept = *entry;
             }
             generation.size += 1;

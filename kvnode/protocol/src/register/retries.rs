@@ -113,9 +113,10 @@ impl KnownResults<'_> {
         let Some(IssueTime { seconds, issuer }) = issued else { return Lookup::Untimed };
         let mark = self.mark();
         let untimed_until = self.history.untimed_until;
-        let collected_until =
-            if self.disabled_rule == Some(RetryRule::IssueHorizon) { 0 } else { self.collected_until };
+        let is_gc_ignored_by_test = self.disabled_rule == Some(RetryRule::IssueHorizon);
+        let collected_until = if is_gc_ignored_by_test { 0 } else { self.collected_until };
         let forgotten_until = mark.max(collected_until);
+        // Both times stay below the lowest valid issue time for as long as the history is complete.
         let may_have_dropped_results = mark.max(untimed_until) >= EARLIEST_SECONDS;
 
         if seconds <= forgotten_until {

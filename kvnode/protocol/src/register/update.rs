@@ -117,6 +117,7 @@ pub(super) struct BatchKeyState {
 }
 
 impl BatchKeyState {
+    /// Applies one update to the key's state, and returns its result. A refused update changes nothing.
     pub(super) fn apply(&mut self, update: &AtomicUpdate) -> UpdateResult {
         match self.next(update) {
             Ok((value, number)) => {

@@ -73,10 +73,11 @@ impl Vote {
     pub fn on_event(&mut self, event: QuorumEvent) -> VoteProgress {
         match event {
             _ if self.finished => VoteProgress::Pending,
-            // A silent replica must not hold up a proposer that can retry with a higher ballot.
-            QuorumEvent::Hedge => {
-                self.outbid.map_or(VoteProgress::Pending, |promised| self.end(VoteProgress::Outbid(promised)))
-            }
+            // The hedge timer means that a replica is slow. An outbid proposer stops waiting for it, and retries.
+            QuorumEvent::Hedge => match self.outbid {
+                Some(promised) => self.end(VoteProgress::Outbid(promised)),
+                None => VoteProgress::Pending,
+            },
             QuorumEvent::Deadline => {
                 let may_be_applied = self.ask == ReplicaRequestKind::Accept;
                 self.end(VoteProgress::Failed(self.replicas.too_late(self.required, may_be_applied)))
@@ -125,6 +126,7 @@ impl Vote {
             }
             (ReplicaRequestKind::Accept, ReplicaReply::Accepted) => {
                 self.may_be_accepted = true;
+                // An acceptance carries no version, so only the reply itself is counted.
                 self.replicas.answered(from, Version::NONE.stamp);
             }
             (_, ReplicaReply::Outbid { promised }) => {

@@ -209,19 +209,20 @@ fn assign_extra_replicas(
 
     // The claims include each zone's base replicas, because its whole load must follow its weight.
     let base_slots = |zone: &ZoneNodes| zone.nodes.len().min(base_per_zone) * partitions;
+    let max_extra_slots = |zone: &ZoneNodes| if zone.nodes.len() > base_per_zone { partitions } else { 0 };
     let claims: Vec<SlotClaim> = zones
         .iter()
         .enumerate()
         .map(|(number, zone)| SlotClaim {
             weight: zone.weights.iter().sum(),
             min: base_slots(zone),
-            max: base_slots(zone) + if zone.nodes.len() > base_per_zone { partitions } else { 0 },
+            max: base_slots(zone) + max_extra_slots(zone),
             held: keep.iter().filter(|row| row.contains(&number)).count(),
         })
         .collect();
     let total = zones.iter().map(base_slots).sum::<usize>() + extras_per_partition * partitions;
-    let room =
-        divide_by_weight(total, &claims).into_iter().zip(zones).map(|(share, zone)| share - base_slots(zone)).collect();
+    let shares = divide_by_weight(total, &claims);
+    let room = shares.into_iter().zip(zones).map(|(share, zone)| share - base_slots(zone)).collect();
 
     Ok(distribute(MatchingProblem {
         demand: &vec![extras_per_partition; partitions],

@@ -28,7 +28,8 @@ pub(super) fn divide_by_weight(total: usize, claims: &[SlotClaim]) -> Vec<usize>
     let mut unassigned = total;
     loop {
         let weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
-        // How far the bounds move a column from its ideal share, times `weight` so that all comparisons are exact.
+        // A violation is positive if a column's ideal share is below its minimum, and negative if above its maximum.
+        // It is scaled by `weight`, which avoids a division and keeps all comparisons exact.
         let violation = |&column: &usize| -> i128 {
             let claim = claims[column];
             let ideal = to_i128(unassigned).saturating_mul(i128::from(claim.weight));
@@ -78,6 +79,7 @@ fn round_by_largest_remainder(unassigned: usize, claims: &[SlotClaim], flexible:
         remainders.push((Reverse(ideal % weight), Reverse(would_lose_one), column));
     }
 
+    // The largest remainder sorts first. A tie goes to a column that would otherwise lose a slot, then to the first.
     remainders.sort_unstable();
     for (_, _, column) in remainders.into_iter().take(unassigned.saturating_sub(given)) {
         shares[column] += 1;
@@ -148,6 +150,8 @@ impl<Allowed: Fn(usize, usize) -> bool> Matching<Allowed> {
         self.room[column] -= 1;
     }
 
+    /// Gives `row` one more column: the one with the most room, and among equals the first. If none fits, other rows
+    /// are moved to free one.
     fn add_one(&mut self, row: usize) -> Result<(), UnmatchedRow> {
         let fitting = (0..self.room.len()).filter(|&column| self.fits(row, column));
         match fitting.max_by_key(|&column| (self.room[column], Reverse(column))) {
@@ -170,6 +174,7 @@ impl<Allowed: Fn(usize, usize) -> bool> Matching<Allowed> {
                 self.shift(row, column, &reached);
                 return Ok(());
             }
+            // This column is full. Any row that holds it could make room by moving to another column.
             for mover in (0..self.chosen.len()).filter(|&mover| self.chosen[mover].contains(&column)) {
                 let is_newly_reachable =
                     |&next: &usize| reached[next] == PathStep::Unvisited && self.could_have(mover, next);

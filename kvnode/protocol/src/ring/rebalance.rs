@@ -74,7 +74,7 @@ pub fn begin(
 }
 
 /// Returns the epoch that completes all moves to `node`. Only that node proposes it, because only it knows when it has
-/// copied every incoming partition.
+/// copied every incoming partition. `NotInRing` is also the error for a ring member to which nothing is moving.
 pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
     let node_index = ring.nodes().iter().position(|it| it.id == node).and_then(|index| u16::try_from(index).ok());
     let (completed, remaining): (Vec<ReplicaMove>, Vec<ReplicaMove>) =
@@ -106,6 +106,7 @@ pub fn complete_moves_to(ring: &RingEpoch, node: NodeId, author: EpochAuthor) ->
 pub fn abort(ring: &RingEpoch, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
     let rebalance = ring.rebalance().filter(|rebalance| !rebalance.is_held).ok_or(EpochChangeError::NothingMoves)?;
     let mut next = draft_next_epoch(ring);
+    // Rebuilds are independent of the rebalance, so they carry over.
     let rebuilding = ring.change().map(|change| change.rebuilding.clone()).unwrap_or_default();
     let aborted = Rebalance { since: rebalance.since, is_held: true, moves: Vec::new() };
     next.change = rebalance_change(aborted, author).map(|change| EpochChange { rebuilding, ..change });
@@ -117,9 +118,9 @@ pub(super) fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch, author: &Ep
     let is_next = |candidate: Result<RingEpoch, EpochChangeError>| {
         candidate.is_ok_and(|candidate| candidate.hash() == next.hash())
     };
-    let arriving: BTreeSet<u16> = current_moves(ring).iter().map(|moving| moving.to).collect();
-    let mut arriving = arriving.into_iter().filter_map(|index| ring.nodes().get(usize::from(index)));
-    arriving.any(|node| is_next(complete_moves_to(ring, node.id, author.clone())))
+    let target_indexes: BTreeSet<u16> = current_moves(ring).iter().map(|moving| moving.to).collect();
+    let mut targets = target_indexes.into_iter().filter_map(|index| ring.nodes().get(usize::from(index)));
+    targets.any(|node| is_next(complete_moves_to(ring, node.id, author.clone())))
         || is_next(abort(ring, author.clone()))
         || is_next(begin(ring, &node_changes_between(ring, next), author.clone()))
 }
@@ -153,17 +154,17 @@ fn draft_with_options(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Resul
     let mut next = draft_next_epoch(ring);
     next.change = None;
     for &(id, state) in &options.states {
-        let node = next.nodes.iter_mut().find(|node| node.id == id);
-        node.ok_or(EpochChangeError::NotInRing { id })?.state = state;
+        let node = next.nodes.iter_mut().find(|node| node.id == id).ok_or(EpochChangeError::NotInRing { id })?;
+        node.state = state;
     }
     if let Some(node) = options.join.iter().find(|node| ring.node(node.id).is_some()) {
         return Err(EpochChangeError::InRing { id: node.id });
     }
 
-    let order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
+    let old_node_order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
     next.nodes.extend(options.join.iter().cloned());
     next.nodes.sort_by_key(|node| node.id);
-    next.table = reindex_table(&next.table, &order, &next.nodes);
+    next.table = reindex_table(&next.table, &old_node_order, &next.nodes);
     Ok(next)
 }
 
@@ -192,9 +193,9 @@ pub(super) fn advance(next: &mut UncheckedEpoch, author: EpochAuthor) -> Result<
     }
 
     // Every replica is in place, so the leaving nodes hold nothing and can be removed.
-    let order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
+    let old_node_order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
     next.nodes.retain(|node| node.state != NodeState::Leaving);
-    next.table = reindex_table(&target, &order, &next.nodes);
+    next.table = reindex_table(&target, &old_node_order, &next.nodes);
     next.voters = choose_voters(&next.nodes);
     next.change = None;
     Ok(())
@@ -209,8 +210,8 @@ fn next_move(nodes: &[RingNode], row: &[u16], desired: &[u16]) -> Option<(u8, u1
 
     // The best move is the one whose target shares its zone with the fewest of the replicas that stay.
     let replicas_in_target_zone = |position: usize, to: u16| {
-        let others = row.iter().enumerate().filter(|(other, _)| *other != position);
-        others.filter(|(_, other)| zone(**other) == zone(to)).count()
+        let staying = (0..row.len()).filter(|&other| other != position);
+        staying.filter(|&other| zone(row[other]) == zone(to)).count()
     };
 
     let (position, to) =

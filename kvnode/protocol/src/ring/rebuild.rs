@@ -40,12 +40,9 @@ pub fn check_fence(
     if !ring.is_replica(partition, me) {
         return Err(ReplicaRefusal::NotReplica);
     }
-    match ring.rebuild_of(me) {
-        Some(rebuild) if !progress.is_some_and(|progress| progress.is_merged(rebuild.since, partition)) => {
-            Err(ReplicaRefusal::Rebuilding)
-        }
-        _ => Ok(()),
-    }
+    let Some(rebuild) = ring.rebuild_of(me) else { return Ok(()) };
+    let is_rebuilt = progress.is_some_and(|progress| progress.is_merged(rebuild.since, partition));
+    if is_rebuilt { Ok(()) } else { Err(ReplicaRefusal::Rebuilding) }
 }
 
 /// Returns the partitions that this node must clear when it adopts `next`: those that start moving to it. Any local
@@ -53,12 +50,13 @@ pub fn check_fence(
 /// same applies to all partitions of a disk that was considered lost and rejoins the ring.
 #[must_use]
 pub fn partitions_to_clear(before: Option<&RingEpoch>, next: &RingEpoch, me: NodeId) -> Vec<PartitionId> {
+    // A rebuilding node may hold values whose tombstones are gone, unless it was a member at the current GC horizon.
     let gc_horizon = next.floor();
     let has_gc_begun = gc_horizon.in_force > 0;
     let knew_gc_horizon = before.is_some_and(|before| before.node(me).is_some() && before.floor() == gc_horizon);
-    let rejoins_after_gc = next.rebuild_of(me).is_some() && has_gc_begun && !knew_gc_horizon;
+    let may_have_missed_gc = next.rebuild_of(me).is_some() && has_gc_begun && !knew_gc_horizon;
     // The disk is spared if a forced recovery left a partition with too few replicas: old data is better than none.
-    if rejoins_after_gc && find_underreplicated_partition(next.draft()).is_none() {
+    if may_have_missed_gc && find_underreplicated_partition(next.draft()).is_none() {
         return next.partitions_of(me).collect();
     }
 

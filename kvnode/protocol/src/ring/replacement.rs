@@ -123,9 +123,12 @@ pub(super) fn substitute_node(
 }
 
 /// Returns the epoch that completes the rebuild of `node`. Only that node proposes it, because only it knows when it
-/// has merged all its partitions.
+/// has merged all its partitions. `NotInRing` is also the error for a ring member that is not rebuilding.
 pub fn finish(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<RingEpoch, EpochChangeError> {
-    ring.rebuild_of(node).ok_or(EpochChangeError::NotInRing { id: node })?;
+    if ring.rebuild_of(node).is_none() {
+        return Err(EpochChangeError::NotInRing { id: node });
+    }
+
     let mut next = draft_next_epoch(ring);
     let rebuilding = rebuilds_except(&next, node);
 
@@ -181,6 +184,7 @@ fn rebuilds_except(draft: &UncheckedEpoch, excluded: NodeId) -> Vec<Rebuild> {
     all.iter().filter(|rebuild| rebuild.node != excluded).copied().collect()
 }
 
+/// Describes an epoch's change in progress; `None` if there is neither a rebuild nor a rebalance.
 fn build_change(
     mut rebuilding: Vec<Rebuild>,
     rebalance: Option<Rebalance>,

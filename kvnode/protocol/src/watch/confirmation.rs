@@ -83,7 +83,8 @@ impl Required {
         let partition = ring.partition_of(key);
         let copies = ring.copies_among(partition, |node| has_confirmed(node.id));
         let is_quorum = copies >= Consistency::Quorum.required(ring.replica_count());
-        let has_enough_confirmations = is_quorum || !self.needs_quorum;
+        let is_quorum_waived_by_test = !self.needs_quorum;
+        let has_enough_confirmations = is_quorum || is_quorum_waived_by_test;
         let is_moving = ring.move_of(partition).is_some();
 
         // The supplier is the node whose copy of the record is delivered, so it must be among those that confirmed.

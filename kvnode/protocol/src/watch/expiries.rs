@@ -40,11 +40,12 @@ impl ExpiryQueue {
         self.remove(key);
         self.by_key.insert(key.clone(), expiry);
         self.waiting.insert((expiry.at, key.clone()));
+
         if self.by_key.len() > MAX_TRACKED_EXPIRIES
-            && let Some((at, key)) = self.waiting.pop_last()
+            && let Some((latest_time, dropped_key)) = self.waiting.pop_last()
         {
-            self.by_key.remove(&key);
-            self.earliest_dropped = Some(self.earliest_dropped.map_or(at, |earlier| earlier.min(at)));
+            self.by_key.remove(&dropped_key);
+            self.earliest_dropped = Some(self.earliest_dropped.unwrap_or(latest_time).min(latest_time));
         }
     }
 

@@ -40,6 +40,14 @@ pub struct FeedTail {
 }
 
 impl FeedTail {
+    fn contains(&self, at: FeedPosition) -> bool {
+        at.process == self.first.process && (self.first.number..self.end()).contains(&at.number)
+    }
+
+    fn ends_at(&self, at: FeedPosition) -> bool {
+        at.process == self.first.process && at.number == self.end()
+    }
+
     fn end(&self) -> u64 {
         self.first.number + self.hints.len() as u64
     }
@@ -163,21 +171,22 @@ impl ChangeFeed {
         // The tail is the end of the previous process's feed. Pages name that process, or 0 if it left no tail.
         let previous_process = self.previous_tail.as_ref().map_or(0, |tail| tail.first.process);
 
+        if let FeedStart::Position(at) = since
+            && at.process != self.process
+            && let Some(tail) = &self.previous_tail
+            && tail.contains(at)
+        {
+            let offset = usize::try_from(at.number - tail.first.number).unwrap_or(usize::MAX);
+            let (hints, skipped) = select_entries(tail.hints.iter().skip(offset), filter);
+            return FeedPage { after: previous_process, first: at, hints, continues: true, skipped };
+        }
+
         let from = match since {
             FeedStart::Now => Some(end),
             FeedStart::Position(at) if at.process == self.process => Some(at.number),
-            FeedStart::Position(at) => {
-                match self.previous_tail.as_ref().filter(|tail| tail.first.process == at.process) {
-                    Some(tail) if (tail.first.number..tail.end()).contains(&at.number) => {
-                        let offset = usize::try_from(at.number - tail.first.number).unwrap_or(usize::MAX);
-                        let (hints, skipped) = select_entries(tail.hints.iter().skip(offset), filter);
-                        return FeedPage { after: previous_process, first: at, hints, continues: true, skipped };
-                    }
-                    // The end of the previous process's tail is the start of this feed.
-                    Some(tail) if tail.end() == at.number => Some(0),
-                    _ => None,
-                }
-            }
+            // The end of the previous process's tail is the start of this feed.
+            FeedStart::Position(at) if self.previous_tail.as_ref().is_some_and(|tail| tail.ends_at(at)) => Some(0),
+            FeedStart::Position(_) => None,
             FeedStart::Epoch(epoch) => self.adopted_after(epoch),
         };
 

@@ -31,7 +31,7 @@ impl KeyFilter {
     pub fn new<'a>(keys: impl IntoIterator<Item = &'a Key>, prefixes: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let mut items: Vec<&[u8]> = prefixes.into_iter().map(|it| &it[..it.len().min(MAX_PREFIX_BYTES)]).collect();
         // Bit `n` is set if a prefix has `n` bytes, so that a lookup knows which prefixes of a key to try.
-        let prefix_lengths = items.iter().fold(0, |lengths, prefix| lengths | 1 << prefix.len());
+        let prefix_lengths = items.iter().fold(0, |lengths, prefix| lengths | (1 << prefix.len()));
         items.extend(keys.into_iter().map(Key::as_bytes));
 
         let size = (items.len() * BYTES_PER_ITEM).clamp(MIN_BYTES, MAX_BYTES);
@@ -61,15 +61,15 @@ impl KeyFilter {
 
     /// Whether every key with this prefix passes.
     pub(super) fn matches_all_under(&self, prefix: &[u8]) -> bool {
-        // Try each prefix length in the bitmap, shortest first, and clear its bit.
-        let mut lengths = self.prefix_lengths;
-        while lengths != 0
-            && let Some(start) = prefix.get(..lengths.trailing_zeros() as usize)
-        {
+        // Bit `n` is set if a watched prefix has `n` bytes.
+        let mut untried_lengths = self.prefix_lengths;
+        while untried_lengths != 0 {
+            let shortest = untried_lengths.trailing_zeros() as usize;
+            let Some(start) = prefix.get(..shortest) else { return false };
             if self.contains(start) {
                 return true;
             }
-            lengths &= lengths - 1;
+            untried_lengths &= !(1 << shortest);
         }
         false
     }

@@ -67,8 +67,8 @@ impl FeedFollower {
         self.scopes.keys_on(node)
     }
 
-    /// Follows `all_members` and the whole ring, or without them only the holders of the watched keys. Returns whether
-    /// the epoch is new.
+    /// Chooses the feeds to follow: those of `all_members` and the whole ring or, if it is `None`, only those of the
+    /// nodes that hold watched keys. Returns whether the ring's epoch is new.
     pub fn follow(&mut self, all_members: Option<Vec<NodeId>>, ring: &Arc<RingEpoch>, now: MonotonicTime) -> bool {
         let is_new = self.sources.ring().is_none_or(|known| known.number() != ring.number());
         if is_new {
@@ -91,18 +91,21 @@ impl FeedFollower {
 
     /// Returns the next poll of a node; `None` if it is not followed, or while too many keys wait to be read.
     pub fn begin_poll(&mut self, node: NodeId, can_filter: bool) -> Option<Poll> {
-        if !self.sources.is_followed(node) {
+        let has_too_many_unread_keys = self.keys.len() >= MAX_PENDING_KEYS;
+        if !self.sources.is_followed(node) || has_too_many_unread_keys {
             return None;
         }
-        let since = self.since(node)?;
+        let since = self.sources.since(node);
 
         // A long poll waits for a change. A node that was unreachable, or whose last poll was cancelled, must reply at
         // once instead. That poll has no filter, so that a new watcher cannot cancel it.
-        let may_wait = self.sources.is_heard(node) && !self.polls.is_lagging(node);
+        let is_reachable = self.sources.is_heard(node);
+        let was_last_poll_cancelled = self.polls.is_lagging(node);
+        let may_wait = is_reachable && !was_last_poll_cancelled;
         let filter = if may_wait && can_filter { Some(self.scopes.filter_for(node)) } else { None };
 
-        self.keys.polls += 1;
-        let poll = Poll { node, since, may_wait, filter, number: self.keys.polls };
+        self.keys.last_poll_number += 1;
+        let poll = Poll { node, since, may_wait, filter, number: self.keys.last_poll_number };
         self.polls.begin(&poll);
         Some(poll)
     }
@@ -143,10 +146,11 @@ impl FeedFollower {
     #[doc(hidden)]
     #[must_use]
     pub fn last_poll(&self) -> u64 {
-        self.keys.polls
+        self.keys.last_poll_number
     }
 
-    /// Like [`FeedFollower::page`], for a page with confirmations.
+    /// Schedules reads of the watched keys in a polled page, and advances the node's feed position. `confirmed` marks
+    /// the entries that were still the node's current versions, which can save those reads.
     #[doc(hidden)]
     pub fn confirmed_page(
         &mut self,
@@ -165,19 +169,20 @@ impl FeedFollower {
         let mut unread_keys = 0;
         for (index, hint) in page.hints.iter().enumerate() {
             self.keys.forget_if_erased(&hint.key, hint.stamp);
-            if !self.keys.is_reported(&hint.key, hint.stamp) && is_watched(&hint.key) {
-                // The key is copied, because it may outlive its page by far.
-                let report = (&hint.key.detached(), hint.stamp);
-                if self.keys.report(report, (node, page.first), quorum, now) {
-                    unread_keys += 1;
-                }
-                if confirmed.contains(index) {
-                    self.keys.confirm(
-                        &hint.key,
-                        hint.stamp,
-                        Confirmation { node, epoch: confirmed.epoch, poll: number },
-                    );
-                }
+            let is_delivered = self.keys.is_reported(&hint.key, hint.stamp);
+            if is_delivered || !is_watched(&hint.key) {
+                continue;
+            }
+
+            // The key is copied, because it may outlive its page by far.
+            let key = hint.key.detached();
+            let is_new_in_page = self.keys.report((&key, hint.stamp), (node, page.first), quorum, now);
+            if is_new_in_page {
+                unread_keys += 1;
+            }
+            if confirmed.contains(index) {
+                let confirmation = Confirmation { node, epoch: confirmed.epoch, poll: number };
+                self.keys.confirm(&key, hint.stamp, confirmation);
             }
         }
 
@@ -215,9 +220,11 @@ impl FeedFollower {
             self.expiries.on_read(&read.key, found.stamp);
         }
         let outcome = self.keys.read(read, found, now);
+        // The feed pages that reported this key no longer wait for it.
         for (node, page) in outcome.pages {
             self.sources.settled(node, page);
         }
+        // These nodes reported a record that no read found, so it may exist only there.
         for node in outcome.unproven {
             self.sources.distrust(node);
         }

@@ -68,6 +68,19 @@ impl PendingKey {
             read_at: now,
         }
     }
+
+    /// Counts a read that failed or `found` an older version than was reported. Returns when to read again.
+    fn schedule_retry(&mut self, found: Option<ObservedVersion>, now: MonotonicTime) -> MonotonicTime {
+        // A first read may have begun before the write was on a quorum. If it is now, no backoff is needed.
+        let was_too_early = self.has_quorum && self.tries == 0 && found.is_some();
+        let doublings = self.tries.min(MAX_BACKOFF_DOUBLINGS);
+        let backoff = (QUORUM_REPORT_WAIT * (1 << doublings)).min(MAX_READ_BACKOFF);
+        let retry_at = if was_too_early { now } else { now + backoff };
+
+        self.tries += 1;
+        self.state = KeyReadState::Later(retry_at);
+        retry_at
+    }
 }
 
 /// A key to be read.
@@ -94,29 +107,29 @@ pub struct KeyReadOutcome {
 /// The keys that wait to be read, and the recently delivered versions.
 #[derive(Debug, Default)]
 pub struct KeyReadQueue {
-    open: HashMap<Key, PendingKey>,
+    pending: HashMap<Key, PendingKey>,
     ready: VecDeque<Key>,
     later: BTreeSet<(MonotonicTime, Key)>,
     reported: [HashMap<Key, ObservedVersion>; 2],
     /// Number of reads started. `reading` holds those still in flight.
-    begun: u64,
+    last_read_number: u64,
     reading: BTreeMap<u64, Key>,
     /// Number of feed polls started.
-    pub(super) polls: u64,
-    /// The value of `polls` when `reported` last lost entries. Earlier polls may confirm older versions than those.
-    polls_at_eviction: u64,
+    pub(super) last_poll_number: u64,
+    /// The last poll before `reported` last lost entries. Polls up to it may confirm older versions than those.
+    last_outdated_poll: u64,
 }
 
 impl KeyReadQueue {
     /// Returns the number of pending keys.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.open.len()
+        self.pending.len()
     }
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
+        self.pending.is_empty()
     }
 
     /// Whether the cache shows that watchers already got this stamp of the key, or a newer one.
@@ -129,7 +142,8 @@ impl KeyReadQueue {
         self.reported.iter().find_map(|reported| reported.get(key)).copied()
     }
 
-    /// Records a node's report of a key. Returns true if the page was not already waiting for this key.
+    /// Records a report of a key, and schedules its read. `from` identifies the feed page by its node and first
+    /// position. Returns true if that page was not already waiting for this key.
     pub fn report(
         &mut self,
         (key, stamp): (&Key, Stamp),
@@ -138,7 +152,7 @@ impl KeyReadQueue {
         now: MonotonicTime,
     ) -> bool {
         let read_by = now + QUORUM_REPORT_WAIT;
-        let pending = self.open.entry(key.clone()).or_insert_with(|| {
+        let pending = self.pending.entry(key.clone()).or_insert_with(|| {
             self.later.insert((read_by, key.clone()));
             PendingKey::new(stamp, KeyReadState::Later(read_by), now)
         });
@@ -177,27 +191,27 @@ impl KeyReadQueue {
 
     /// Records that a node confirmed the stamp that it has just reported.
     pub(super) fn confirm(&mut self, key: &Key, stamp: Stamp, confirmation: Confirmation) {
-        if let Some(pending) = self.open.get_mut(key).filter(|pending| pending.stamp == stamp) {
+        if let Some(pending) = self.pending.get_mut(key).filter(|pending| pending.stamp == stamp) {
             pending.confirmations.retain(|earlier| earlier.node != confirmation.node);
             pending.confirmations.push(confirmation);
         }
     }
 
     pub(super) fn confirmed_stamp(&self, key: &Key, required: Required, ring: &RingEpoch) -> Option<Stamp> {
-        let pending = self.open.get(key)?;
-        let required = Required { after_poll: required.after_poll.max(self.polls_at_eviction), ..required };
+        let pending = self.pending.get(key)?;
+        let required = Required { after_poll: required.after_poll.max(self.last_outdated_poll), ..required };
         required.is_met(&pending.confirmations, key, ring).then_some(pending.stamp)
     }
 
     pub(super) fn delays_changes(&self, read: &KeyRead) -> bool {
         // The report of a higher stamp resets `tries`.
-        !self.ready.is_empty() || self.open.get(&read.key).is_some_and(|pending| pending.tries == 0)
+        !self.ready.is_empty() || self.pending.get(&read.key).is_some_and(|pending| pending.tries == 0)
     }
 
     /// Queues a read of a key whose value has expired.
     pub fn ended(&mut self, key: &Key, now: MonotonicTime) {
-        if !self.open.contains_key(key) {
-            self.open.insert(key.clone(), PendingKey::new(Stamp::ZERO, KeyReadState::Ready, now));
+        if !self.pending.contains_key(key) {
+            self.pending.insert(key.clone(), PendingKey::new(Stamp::ZERO, KeyReadState::Ready, now));
             self.ready.push_back(key.clone());
         }
     }
@@ -209,32 +223,32 @@ impl KeyReadQueue {
             && *at <= now
             && let Some((_, key)) = self.later.pop_first()
         {
-            if let Some(pending) = self.open.get_mut(&key) {
+            if let Some(pending) = self.pending.get_mut(&key) {
                 pending.state = KeyReadState::Ready;
                 self.ready.push_back(key);
             }
         }
 
         let key = self.ready.pop_front()?;
-        let pending = self.open.get_mut(&key)?;
+        let pending = self.pending.get_mut(&key)?;
         pending.state = KeyReadState::Reading;
         pending.read_at = now;
-        self.begun += 1;
-        self.reading.insert(self.begun, key.clone());
+        self.last_read_number += 1;
+        self.reading.insert(self.last_read_number, key.clone());
 
         // Every second retry reads all replicas, because only that can show that the reported record is gone.
         let of_all = pending.tries > 0 && pending.tries % 2 == 0;
-        Some(KeyRead { number: self.begun, of_all, key })
+        Some(KeyRead { number: self.last_read_number, of_all, key })
     }
 
     pub(super) fn is_pending(&self, key: &Key) -> bool {
-        self.open.contains_key(key)
+        self.pending.contains_key(key)
     }
 
     /// Whether a key is being read at this moment.
     #[must_use]
     pub fn is_reading(&self, key: &Key) -> bool {
-        self.open.get(key).is_some_and(|pending| pending.state == KeyReadState::Reading)
+        self.pending.get(key).is_some_and(|pending| pending.state == KeyReadState::Reading)
     }
 
     /// Returns when [`KeyReadQueue::next`] is next due; `None` if no read is scheduled.
@@ -246,7 +260,7 @@ impl KeyReadQueue {
     /// Returns the number of reads started.
     #[must_use]
     pub fn begun(&self) -> u64 {
-        self.begun
+        self.last_read_number
     }
 
     /// Returns the keys being read, by the read's sequence number.
@@ -255,19 +269,20 @@ impl KeyReadQueue {
         &self.reading
     }
 
-    /// Handles the result of a read (`None` if it failed).
+    /// Handles the result of a read (`None` if it failed). The key is read again until the reported write is found,
+    /// is shown to be gone, or is too old to be acknowledged.
     pub fn read(&mut self, read: &KeyRead, found: Option<ObservedVersion>, now: MonotonicTime) -> KeyReadOutcome {
         let KeyRead { number, key, of_all } = read;
         self.reading.remove(number);
 
-        let reported = self.seen(key);
-        let is_news = found.is_some_and(|found| reported.is_none_or(|reported| found > reported));
+        let delivered = self.seen(key);
+        let is_news = found.is_some_and(|found| delivered.is_none_or(|delivered| found > delivered));
         if is_news && let Some(found) = found {
             self.remember(key, found);
         }
 
         let mut outcome = KeyReadOutcome { is_news, pages: Vec::new(), unproven: Vec::new() };
-        let Some(pending) = self.open.get_mut(key) else { return outcome };
+        let Some(pending) = self.pending.get_mut(key) else { return outcome };
 
         let has_found_report = found.is_some_and(|found| found.stamp >= pending.stamp);
         // A read of all replicas shows that a reported record is gone, but only if the report came before the read. A
@@ -275,19 +290,14 @@ impl KeyReadQueue {
         let has_disproved_report = found.is_some() && *of_all && pending.tries > 0;
         let is_resolved = has_found_report || has_disproved_report;
         // A write that has not reached a quorum by now was not acknowledged, and never will be.
-        let expired = found.is_some() && pending.read_at.since(pending.since) >= MAX_WRITE_IN_FLIGHT;
-        if !is_resolved && !expired {
-            // A first read may have begun before the write was on a quorum. If it is now, no backoff is needed.
-            let was_too_early = pending.has_quorum && pending.tries == 0 && found.is_some();
-            let backoff = (QUORUM_REPORT_WAIT * (1 << pending.tries.min(MAX_BACKOFF_DOUBLINGS))).min(MAX_READ_BACKOFF);
-            let at = if was_too_early { now } else { now + backoff };
-            pending.tries += 1;
-            pending.state = KeyReadState::Later(at);
-            self.later.insert((at, key.clone()));
+        let is_too_old = found.is_some() && pending.read_at.since(pending.since) >= MAX_WRITE_IN_FLIGHT;
+        if !is_resolved && !is_too_old {
+            let retry_at = pending.schedule_retry(found, now);
+            self.later.insert((retry_at, key.clone()));
             return outcome;
         }
 
-        if let Some(pending) = self.open.remove(key) {
+        if let Some(pending) = self.pending.remove(key) {
             outcome.pages = pending.pages;
             outcome.unproven = if is_resolved { Vec::new() } else { pending.reporters };
         }
@@ -297,7 +307,7 @@ impl KeyReadQueue {
     /// Clears the cache of delivered versions, because a new watcher may not have received them.
     pub fn forget_reported(&mut self) {
         self.reported = Default::default();
-        self.polls_at_eviction = self.polls;
+        self.last_outdated_poll = self.last_poll_number;
     }
 
     /// Marks a key's expiry as undelivered, so that it is reported again.
@@ -314,14 +324,14 @@ impl KeyReadQueue {
                 generation.remove(key);
             }
             // The polls sent so far may confirm a version older than the forgotten one, so they no longer count.
-            self.polls_at_eviction = self.polls;
+            self.last_outdated_poll = self.last_poll_number;
         }
     }
 
     fn remember(&mut self, key: &Key, seen: ObservedVersion) {
         if self.reported[0].len() >= DELIVERED_CACHE_KEYS {
             self.reported[1] = std::mem::take(&mut self.reported[0]);
-            self.polls_at_eviction = self.polls;
+            self.last_outdated_poll = self.last_poll_number;
         }
         self.reported[0].insert(key.clone(), seen);
     }

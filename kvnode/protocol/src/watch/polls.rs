@@ -33,7 +33,7 @@ impl OpenPolls {
         self.in_flight.insert(poll.node, poll.clone());
     }
 
-    /// Returns false if the poll was cancelled.
+    /// Ends a poll, after which its feed no longer lags. Returns false, and changes nothing, if it was cancelled.
     pub(super) fn end(&mut self, poll: &Poll) -> bool {
         let is_current = self.in_flight.get(&poll.node).is_some_and(|open| open.number == poll.number);
         if is_current {
@@ -43,6 +43,7 @@ impl OpenPolls {
         is_current
     }
 
+    /// Cancels the polls whose filter is outdated, and marks their feeds as lagging.
     pub(super) fn cancel_filtered(&mut self, is_outdated: impl Fn(&Poll, &KeyFilter) -> bool) {
         self.in_flight.retain(|node, poll| {
             let is_cancelled = poll.filter.as_ref().is_some_and(|filter| is_outdated(poll, filter));

@@ -44,7 +44,7 @@ pub struct CursorResume {
     ring: Arc<RingEpoch>,
     ranges: BTreeMap<NodeId, FeedRange>,
     /// Number of cursor positions whose feeds no longer exist.
-    gone: usize,
+    vanished_feeds: usize,
     keys: BTreeSet<Key>,
 }
 
@@ -58,7 +58,8 @@ pub struct MissedChanges {
 }
 
 impl CursorResume {
-    /// Starts resuming. The watcher must already be subscribed to the follower's changes.
+    /// Starts resuming. The watcher must already be subscribed to the follower's changes. Returns `None` if
+    /// the cursor has nothing to resume from, or if this node has no ring yet.
     #[must_use]
     pub fn new(cursor: &WatchCursor, sources: &FeedSources) -> Option<Self> {
         if *cursor == WatchCursor::NOWHERE {
@@ -72,11 +73,12 @@ impl CursorResume {
             |node| FeedRange { from: position_in(node), goal: sources.followed(node), status: RangeStatus::Pending };
         let ranges: BTreeMap<NodeId, FeedRange> = sources.nodes().map(|node| (node, range(node))).collect();
 
-        // An assumed position may belong to another node, so it does not show that its feed still exists.
+        // A node that has not replied yet was matched with a position by guessing (it is "assumed"). Only the other
+        // matches show that a position's feed still exists.
         let identified = ranges.iter().filter(|(node, _)| !sources.is_assumed(**node));
         let known: HashSet<FeedPosition> = identified.filter_map(|(_, range)| range.from).collect();
-        let gone = cursor.positions.iter().filter(|position| !known.contains(position)).count();
-        Some(Self { epoch: cursor.epoch, ring, ranges, gone, keys: BTreeSet::new() })
+        let vanished_feeds = cursor.positions.iter().filter(|position| !known.contains(position)).count();
+        Some(Self { epoch: cursor.epoch, ring, ranges, vanished_feeds, keys: BTreeSet::new() })
     }
 
     /// Returns the first feed request for each node.
@@ -128,7 +130,7 @@ impl CursorResume {
         }
         // The placement in other epochs is unknown, so assume that all missing feeds belong to one partition.
         let missing = self.ranges.keys().filter(|node| !is_complete(node) && self.ring.node(**node).is_some()).count();
-        missing + self.gone < Consistency::Quorum.required(self.ring.replica_count())
+        missing + self.vanished_feeds < Consistency::Quorum.required(self.ring.replica_count())
     }
 
     /// Returns the missed changes; `None` if gaps could hide a write, or too many keys changed.

@@ -44,6 +44,7 @@ impl WatchScopes {
         }
         match (scope, ring) {
             (WatchScope::Key(key), Some(ring)) => self.assign(key, ring),
+            // A prefix concerns every feed, and without a ring so may a key. All cached filters are then outdated.
             _ => self.filters.clear(),
         }
         true

@@ -90,9 +90,9 @@ impl KeyFeeds {
 
         // A write that was in flight at the last transition may have completed on a holder whose feed is not received.
         // One more read finds it, once all such writes have ended.
-        let has_settled = self.settles_at.take_if(|at| *at <= now).is_some();
+        let is_final_read_due = self.settles_at.take_if(|at| *at <= now).is_some();
         let lacks_feed = || sources.ring().is_some_and(|ring| holders(ring, &self.key).any(|it| !sources.is_heard(it)));
-        if has_settled && lacks_feed() { KeyFeedsVerdict::Read } else { KeyFeedsVerdict::Complete }
+        if is_final_read_due && lacks_feed() { KeyFeedsVerdict::Read } else { KeyFeedsVerdict::Complete }
     }
 }
 
@@ -149,8 +149,8 @@ impl KeyView {
 
     /// Returns the cursor; `None` while the client's state is unknown or partial.
     ///
-    /// The state is written as two positions in epoch 0, so that release 0.3.0 responds with a reset and not with an
-    /// error. The writer is inverted because it is also the id of a real feed.
+    /// The key's state is packed into two made-up feed positions in epoch 0, so that release 0.3.0 responds with a
+    /// reset and not with an error.
     #[must_use]
     pub fn cursor(&self, wall_micros: u64) -> Option<WatchCursor> {
         if self.is_listing {
@@ -158,9 +158,12 @@ impl KeyView {
         }
 
         let KeyState { stamp, has_value } = self.known?;
+        // A writer is also the id of a real feed. Inverting its bits keeps it from being taken for one.
+        let inverted_writer = !stamp.writer;
+        let hash_and_value_flag = (self.key_hash << 1) | u64::from(has_value);
         let positions = vec![
             FeedPosition { process: stamp.time, number: stamp.rmw.into() },
-            FeedPosition { process: !stamp.writer, number: self.key_hash << 1 | u64::from(has_value) },
+            FeedPosition { process: inverted_writer, number: hash_and_value_flag },
         ];
         Some(WatchCursor { epoch: EpochNumber(0), ended_by: wall_micros / 1_000_000, positions })
     }
@@ -168,6 +171,7 @@ impl KeyView {
     /// Records the next state that the viewer delivers. Returns whether it is news to the client.
     pub fn advance(&mut self, state: KeyState) -> bool {
         match self.known.replace(state) {
+            // The first state is only the baseline for changes, unless the client waits for the current value.
             None => self.is_listing && state.has_value,
             // Tombstone GC lowers the stamp of an absent key, which is not a change.
             Some(known) if !known.has_value && !state.has_value => state.stamp > known.stamp,

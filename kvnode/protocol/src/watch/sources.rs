@@ -77,14 +77,15 @@ impl FeedSources {
         self.set_nodes(nodes, ring, now);
     }
 
+    /// Follows exactly these nodes. A replaced ring is kept for as long as writes of its epoch may be in flight.
     fn set_nodes(&mut self, nodes: HashSet<NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
         self.nodes.retain(|id, _| nodes.contains(id));
         for id in nodes {
             self.nodes.entry(id).or_default();
         }
         let is_new = self.ring.as_ref().is_none_or(|known| known.number() != ring.number());
-        if is_new && let Some(known) = self.ring.replace(Arc::clone(ring)) {
-            self.previous_ring = Some((known, now + MAX_WRITE_IN_FLIGHT));
+        if is_new && let Some(replaced) = self.ring.replace(Arc::clone(ring)) {
+            self.previous_ring = Some((replaced, now + MAX_WRITE_IN_FLIGHT));
         }
     }
 
@@ -222,14 +223,16 @@ impl FeedSources {
     /// for [`MAX_WRITE_IN_FLIGHT`].
     pub fn missed(&mut self, node: NodeId, since: Option<FeedPosition>, now: MonotonicTime) {
         let Some(source) = self.nodes.get_mut(&node) else { return };
-        match since {
-            // Never skip forward: other watchers may need the earlier entries.
-            Some(since) if source.next.is_some_and(|next| next.process == since.process && next <= since) => {}
-            Some(since) => {
-                source.next = Some(since);
-                source.pending_pages.clear();
-            }
-            None => source.gap_until = Some(now + MAX_WRITE_IN_FLIGHT),
+        let Some(since) = since else {
+            source.gap_until = Some(now + MAX_WRITE_IN_FLIGHT);
+            return;
+        };
+
+        // The feed never skips forward, because other watchers may need the earlier entries.
+        let is_far_enough_back = source.next.is_some_and(|next| next.process == since.process && next <= since);
+        if !is_far_enough_back {
+            source.next = Some(since);
+            source.pending_pages.clear();
         }
     }
 
@@ -247,15 +250,17 @@ impl FeedSources {
     }
 
     /// Whether an acknowledged write may have gone unnoticed since [`FeedSources::rely`].
+    /// It first forgets the gaps and the previous ring whose time has run out.
     pub fn is_doubtful(&mut self, now: MonotonicTime) -> bool {
         self.previous_ring = self.previous_ring.take().filter(|(_, until)| now < *until);
         for source in self.nodes.values_mut() {
             source.gap_until = source.gap_until.filter(|until| now < *until);
         }
+
         // Silence alone is not a gap: the node may return with its feed intact.
         let had_gap = self.nodes.values().any(|source| source.gap_until.is_some());
-        let reported = |node: &RingNode| self.nodes.get(&node.id).is_some_and(|source| !source.is_missing(now));
-        self.relied_on && had_gap && self.rings().any(|ring| uncovered_partition(ring, reported).is_some())
+        let has_intact_feed = |node: &RingNode| self.nodes.get(&node.id).is_some_and(|source| !source.is_missing(now));
+        self.relied_on && had_gap && self.rings().any(|ring| uncovered_partition(ring, has_intact_feed).is_some())
     }
 
     /// Returns the nodes whose feeds are not being received. Listings must not rely on them.

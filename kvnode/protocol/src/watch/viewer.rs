@@ -106,7 +106,7 @@ pub struct Viewer<T> {
     /// The queue overflowed during a listing, so a reset follows the listing.
     has_overflowed: bool,
     /// Versions delivered while the follower was reading the same key. Its older results must be suppressed.
-    newer: HashMap<Key, ObservedVersion>,
+    delivered_ahead: HashMap<Key, ObservedVersion>,
     needs_reset: bool,
 }
 
@@ -127,7 +127,7 @@ impl<T> Viewer<T> {
             missed_key_bytes: 0,
             changes_before_next_read: 0,
             has_overflowed: false,
-            newer: HashMap::new(),
+            delivered_ahead: HashMap::new(),
             needs_reset: false,
         }
     }
@@ -183,9 +183,10 @@ impl<T> Viewer<T> {
     /// Drops the queue for lack of memory and schedules a reset. A running full listing finishes first, or busy keys
     /// could keep the client from ever receiving the last keys.
     pub fn overflow(&mut self) {
-        let must_defer_reset =
+        let is_sending_all_values =
             matches!(self.phase, ViewerPhase::Listing { is_quiet: false, .. } | ViewerPhase::Complete);
-        if must_defer_reset {
+        if is_sending_all_values {
+            // `step` sees this flag and sends the reset once the listing is complete.
             self.has_overflowed = true;
             self.clear_queue();
         } else {
@@ -211,7 +212,7 @@ impl<T> Viewer<T> {
             return;
         }
 
-        let is_delivered = self.newer.remove(&key).is_some_and(|delivered| delivered >= change.seen);
+        let is_delivered = self.delivered_ahead.remove(&key).is_some_and(|delivered| delivered >= change.seen);
         let is_covered_by_listing = self.needs_reset || self.has_overflowed || self.will_be_listed(&key);
         let is_queued = self.queued.get(&key).is_some_and(|queued| queued.seen >= change.seen);
         if is_delivered || is_covered_by_listing || is_queued {
@@ -224,7 +225,9 @@ impl<T> Viewer<T> {
             self.queued_key_bytes += entry_bytes(&key);
             self.order.push_back(key.clone());
         }
-        if self.bytes > 0 && self.bytes + change.bytes > MAX_QUEUED_BYTES {
+        // One value is always admitted, however large it is.
+        let holds_other_values = self.bytes > 0;
+        if holds_other_values && self.bytes + change.bytes > MAX_QUEUED_BYTES {
             // The value does not fit, so the key is read again in its turn.
             change.bytes = 0;
             change.payload = None;
@@ -248,6 +251,8 @@ impl<T> Viewer<T> {
             // The change is gone if a read for this watcher alone has superseded it.
             let Some(change) = self.queued.remove(&key) else { continue };
             self.bytes -= change.bytes;
+
+            // An empty queue gives back the memory that a burst of changes made it allocate.
             let has_oversized_buffers = self.order.is_empty() && self.order.capacity() > MAX_IDLE_CAPACITY;
             if has_oversized_buffers {
                 self.clear_queue();
@@ -307,6 +312,7 @@ impl<T> Viewer<T> {
                     self.changes_before_next_read = self.order.len();
                     ViewerStep::Read(key)
                 }
+                // The feeds do not show writes in flight or expired values. A quiet listing reports only those.
                 None => self.list_quietly(),
             },
             ViewerPhase::Listing { next, is_quiet, is_reading } => {
@@ -332,7 +338,9 @@ impl<T> Viewer<T> {
         for reported in page {
             self.read(reported, &is_follower_reading);
         }
+        // The changes that are queued by now take their turn before the next page.
         self.changes_before_next_read = self.order.len();
+
         let ViewerPhase::Listing { is_quiet, .. } = self.phase else { return };
         self.phase = match next {
             Some(next) => ViewerPhase::Listing { next, is_quiet, is_reading: false },
@@ -345,15 +353,17 @@ impl<T> Viewer<T> {
     /// Handles the result of a read made for this watcher alone.
     pub fn read(&mut self, reported: ViewerChange<T>, is_follower_reading: impl Fn(&Key) -> bool) {
         if is_follower_reading(&reported.key) {
-            // The follower's read may return an older version, which `newer` suppresses. The entries for reads that
-            // have finished are no longer needed.
-            self.newer.retain(|key, _| is_follower_reading(key));
-            self.newer.insert(reported.key.clone(), reported.seen);
+            // The follower's read may return an older version, which must not be delivered after this one. Versions
+            // are remembered only while the follower reads their keys.
+            self.delivered_ahead.retain(|key, _| is_follower_reading(key));
+            self.delivered_ahead.insert(reported.key.clone(), reported.seen);
         } else {
             // After the clock was set back, an expired value is live again. An old entry would hide its next expiry.
-            self.newer.remove(&reported.key);
+            self.delivered_ahead.remove(&reported.key);
         }
-        if self.queued.get(&reported.key).is_some_and(|held| held.seen <= reported.seen) {
+
+        let supersedes_queued = self.queued.get(&reported.key).is_some_and(|queued| queued.seen <= reported.seen);
+        if supersedes_queued {
             self.remove_queued(&reported.key);
         }
         self.own_reads.push_back(reported.what);

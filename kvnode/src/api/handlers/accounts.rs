@@ -59,6 +59,7 @@ impl Accounts {
         all
     }
 
+    /// Returns the accounts of this token set, and first replaces the stored table if it belongs to another set.
     fn table_for(&self, tokens: &Arc<Tokens>) -> Arc<AccountTable> {
         let _reloading = self.reloading.lock();
         let old = self.table.load_full();

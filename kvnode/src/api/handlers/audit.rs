@@ -127,6 +127,7 @@ impl AuditLog {
             let token = token_name(access, authorization.as_ref());
             let line = Mutex::new(AuditLine { kind, ..AuditLine::default() });
             let notes = Arc::new(AuditContext { token, client, line });
+            // The handler finds the notes in the request's extensions, and adds its details to the line.
             parts.extensions.insert(Arc::clone(&notes));
             Some(notes)
         } else {

@@ -103,7 +103,8 @@ impl AccessPolicy {
         Ok(self.authorize(role, headers, prefix)?.flatten())
     }
 
-    /// Like `require`, but calls `found` with the token's position. Returns `None` if authentication is off.
+    /// Checks that the request's token is valid and has `role`. Returns the result of `found`, which gets the token set
+    /// and the token's position in it, or `None` if authentication is off.
     pub(super) fn authorize<T>(
         &self,
         role: Role,
@@ -145,7 +146,8 @@ impl AccessPolicy {
     }
 }
 
-/// Also runs at each reload: a new token may expire before the next daily warning.
+/// Warns of tokens that have expired or soon will. It runs daily and at each reload, because a new token may expire
+/// before the next daily run.
 fn log_expiries(tokens: &Tokens) {
     let now = clock::wall_micros() / 1_000_000;
     for (entry, terms) in tokens.entries().iter().zip(tokens.terms()) {

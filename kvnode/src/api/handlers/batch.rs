@@ -105,18 +105,7 @@ pub(super) async fn batch<S: NodeService>(
 
     let options = kv::operation_options(&query, now);
     let stages = run_small_operations(api, request.operations, retries, options, &mut ticket).await;
-    let results: Vec<BatchResult> = stream::iter(stages)
-        .enumerate()
-        .map(|(index, stage)| match stage {
-            OperationStage::Done(result) => future::Either::Left(std::future::ready(result)),
-            OperationStage::Waiting(operation) => {
-                future::Either::Right(Box::pin(run_operation(api, operation, index, retries, options)))
-            }
-        })
-        .buffered(BATCH_CONCURRENCY)
-        .scan(0, |value_bytes, result| std::future::ready(Some(enforce_value_limit(value_bytes, result))))
-        .collect()
-        .await;
+    let results = run_waiting_operations(api, stages, retries, options).await;
 
     if let Some(audited_deletes) = audited_deletes {
         audit::describe_deletes(parts, &audited_deletes, &results);
@@ -135,7 +124,29 @@ enum OperationStage {
     Done(BatchResult),
 }
 
-/// Runs the operations that need little memory, all at once.
+/// Runs the operations that are still waiting, a few at a time, and returns all results in request order.
+async fn run_waiting_operations<S: NodeService>(
+    api: &Api<S>,
+    stages: Vec<OperationStage>,
+    retries: BatchRetries,
+    options: OperationOptions,
+) -> Vec<BatchResult> {
+    stream::iter(stages)
+        .enumerate()
+        .map(|(index, stage)| match stage {
+            OperationStage::Done(result) => future::Either::Left(std::future::ready(result)),
+            OperationStage::Waiting(operation) => {
+                future::Either::Right(Box::pin(run_operation(api, operation, index, retries, options)))
+            }
+        })
+        .buffered(BATCH_CONCURRENCY)
+        .scan(0, |value_bytes, result| std::future::ready(Some(enforce_value_limit(value_bytes, result))))
+        .collect()
+        .await
+}
+
+/// Runs the operations that need little memory, all at once. Returns a stage for each operation, in request order:
+/// its result, or `Waiting` if the caller must still run it.
 async fn run_small_operations<S: NodeService>(
     api: &Api<S>,
     operations: Vec<BatchOperation>,
@@ -143,7 +154,7 @@ async fn run_small_operations<S: NodeService>(
     options: OperationOptions,
     ticket: &mut AdmissionTicket,
 ) -> Vec<OperationStage> {
-    // A small batch does not queue behind large ones.
+    // A large batch needs a permit for each operation. A small one needs none, so it never queues behind large ones.
     let _permits = if operations.len() > BATCH_CONCURRENCY
         && let Ok(count) = u32::try_from(operations.len())
     {
@@ -179,6 +190,7 @@ async fn run_small_operations<S: NodeService>(
     stages.extend(conditional_stages);
     stages.extend(plain.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
         Some(outcome) => (index, OperationStage::Done(to_batch_result(api, operation, outcome))),
+        // The node has handed this operation back.
         None => (index, OperationStage::Waiting(operation)),
     }));
 
@@ -261,6 +273,7 @@ fn enforce_value_limit(value_bytes: &mut usize, result: BatchResult) -> BatchRes
     error_result(result.key, refused)
 }
 
+/// Runs one operation on its own. The `operation` field of a put or a delete is its idempotency key.
 async fn run_operation<S: NodeService>(
     api: &Api<S>,
     operation: BatchOperation,
@@ -302,7 +315,8 @@ async fn run_operation<S: NodeService>(
             let operation = operation.as_deref();
             let conditions =
                 conditional::RawConditions { if_match, if_none_match: None, operation, issued, standard_key };
-            let result = write(api, &key, Ok(None), conditions, options).await;
+            let no_value = Ok(None);
+            let result = write(api, &key, no_value, conditions, options).await;
             (key, result)
         }
     };
@@ -357,6 +371,7 @@ fn parse_put_value<S: NodeService>(
 }
 
 /// Puts the value, or deletes the key if the value is `None`.
+/// `value` is the result of parsing, so that an invalid key is reported before an invalid value.
 async fn write<S: NodeService>(
     api: &Api<S>,
     key: &str,
@@ -403,6 +418,7 @@ fn error_result(key: String, refused: ApiError) -> BatchResult {
     BatchResult { key, etag, problem: Some(refused.into_problem(None)), ..empty_result(status) }
 }
 
+/// Returns a result with only a status. The caller fills in the key and the other fields.
 fn empty_result(status: StatusCode) -> BatchResult {
     let status = status.as_u16();
     BatchResult {

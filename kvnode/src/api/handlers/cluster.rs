@@ -93,9 +93,11 @@ pub(super) async fn bootstrap<S: NodeService>(
     audit::describe(parts, || format!("nodes {}", request.nodes.join(",")));
 
     let parameters = BootstrapParams { nodes, replicas: request.replicas, partitions: request.partitions };
-    let formed = clock::until(clock::monotonic_now() + BOOTSTRAP_TIMEOUT, api.node.bootstrap(parameters)).await;
-    let formed = formed.ok_or_else(bootstrap_timeout_error)?.map_err(|error| bootstrap_error(&error))?;
-    if !formed.already {
+    let reply = clock::until(clock::monotonic_now() + BOOTSTRAP_TIMEOUT, api.node.bootstrap(parameters)).await;
+    let result = reply.ok_or_else(bootstrap_timeout_error)?;
+    let formed = result.map_err(|error| bootstrap_error(&error))?;
+    let is_new_ring = !formed.already;
+    if is_new_ring {
         api.node.note_actor(formed.epoch, audit::describe_caller(parts)).await;
     }
     let document =
@@ -192,11 +194,11 @@ fn cluster_document(view: &ClusterView, requests_in_flight: usize) -> ClusterDoc
 
 fn this_node(view: &ClusterView, requests_in_flight: usize) -> ThisNode {
     let local = &view.local;
-    let names = nodes_by_id(view);
+    let nodes = nodes_by_id(view);
     let this = view.nodes.iter().find(|node| node.id == view.this);
     let dirty_partitions_by_node = local.dirty.iter().map(|(id, partitions)| {
         let numbers = partitions.iter().map(|partition| partition.0).collect();
-        (node_name(&names, *id), numbers)
+        (node_name(&nodes, *id), numbers)
     });
 
     ThisNode {
@@ -210,15 +212,15 @@ fn this_node(view: &ClusterView, requests_in_flight: usize) -> ThisNode {
         records: local.records,
         disk: local.disk.map(|disk| DiskDocument { free_bytes: disk.free_bytes, floor_bytes: disk.floor_bytes }),
         engine: local.engine.map(str::to_owned),
-        wrong_zones: local.wrong_zones.iter().map(|(id, zone)| (node_name(&names, *id), zone.clone())).collect(),
-        hints: local.hints.iter().map(|(id, count)| (node_name(&names, *id), *count)).collect(),
+        wrong_zones: local.wrong_zones.iter().map(|(id, zone)| (node_name(&nodes, *id), zone.clone())).collect(),
+        hints: local.hints.iter().map(|(id, count)| (node_name(&nodes, *id), *count)).collect(),
         hint_bytes: local.hint_bytes,
         dirty: dirty_partitions_by_node.collect(),
         health_score: local.health_score,
         started: rfc3339_with_micros(local.started_micros),
         now_micros: local.now_micros,
         requests_in_flight: requests_in_flight as u64,
-        clocks: local.clocks.iter().map(|(id, clock)| (node_name(&names, *id), (*clock).into())).collect(),
+        clocks: local.clocks.iter().map(|(id, clock)| (node_name(&nodes, *id), (*clock).into())).collect(),
         put_aside: local.put_aside.clone(),
         repair: Some(super::repair::repair_document(&local.repair)),
         deletes: Some(DeletesDocument {

@@ -63,7 +63,7 @@ pub(super) struct RawConditions<'a> {
     pub(super) standard_key: Option<IdempotencyKey>,
 }
 
-/// Parses the condition in the headers. Returns `None` for a write that needs no vote.
+/// Parses the condition in the headers. Returns `None` for a write that needs no Paxos vote.
 pub(super) fn parse_write_headers(parts: &Parts, query: &DataQuery) -> Result<Option<ParsedCondition>, ApiError> {
     let headers = &parts.headers;
     if headers.contains_key(KV_SEQUENCE) {
@@ -147,6 +147,7 @@ fn single_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option
     }
 }
 
+/// Collects a write's condition and idempotency headers, leaving ETags unparsed. A condition on a date is refused.
 fn raw_conditions_of<'a>(parts: &'a Parts, query: &DataQuery) -> Result<RawConditions<'a>, ApiError> {
     let headers = &parts.headers;
     if headers.contains_key(header::IF_UNMODIFIED_SINCE) {
@@ -164,7 +165,7 @@ fn raw_conditions_of<'a>(parts: &'a Parts, query: &DataQuery) -> Result<RawCondi
     Ok(RawConditions { if_match, if_none_match, operation, issued, standard_key })
 }
 
-/// Parses the condition of a write. Returns `None` for a write that needs no vote.
+/// Parses the condition of a write. Returns `None` for a write that needs no Paxos vote.
 pub(super) fn parse(raw: RawConditions<'_>, consistency: Consistency) -> Result<Option<ParsedCondition>, ApiError> {
     let condition = parse_condition(raw, consistency)?;
     if condition.is_none() && raw.operation.is_some() {
@@ -214,6 +215,7 @@ pub(super) fn adjust_overload_outcome(has_idempotency_key: bool, refused: ApiErr
     if !has_idempotency_key {
         return refused;
     }
+    // A 429 makes no such promise, so it keeps its status and only its outcome changes.
     if refused.kind() == RATE_LIMITED {
         return refused.with_outcome(Outcome::Unknown);
     }

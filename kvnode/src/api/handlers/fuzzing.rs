@@ -13,6 +13,7 @@ use super::query::{self, DataQuery, ListParameters};
 pub fn cursors(data: &[u8]) -> bool {
     let encoded = URL_SAFE_NO_PAD.encode(data);
     if let Ok(page) = ListParameters::parse(Some(&format!("prefix=p&cursor={encoded}"))) {
+        // The keys with the prefix `p` are the range from `p` up to `q`.
         let is_within = page.start.starts_with(b"p") && page.end == b"q";
         assert!(page.is_empty() || is_within, "a cursor points outside its prefix");
         assert!(page.start.as_slice() >= data, "a page starts before its cursor");

@@ -118,6 +118,7 @@ fn check_host(value: &HeaderValue) -> Result<(), ApiError> {
     Err(ApiError::new(INVALID_HEADER, "the host header is not a valid host name or address with an optional port"))
 }
 
+/// Keeps the header if it is a correlation id. An id that is too long or not text is ignored.
 fn capture_id(ids: &mut RequestIds, name: &HeaderName, value: &HeaderValue) {
     let slot = match name.as_str() {
         "x-request-id" => &mut ids.request_id,

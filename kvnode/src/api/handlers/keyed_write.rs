@@ -24,6 +24,7 @@ pub(super) struct KeyedWrite {
 }
 
 impl KeyedWrite {
+    /// Applies the write as an update, and falls back to conditional writes where an older release is involved.
     pub(super) async fn apply<S: NodeService>(
         self,
         api: &Api<S>,
@@ -51,9 +52,12 @@ impl KeyedWrite {
     }
 
     fn to_update(&self) -> UpdateWrite {
-        let content = self.value.clone().map_or(Content::Tombstone, |PutValue { bytes, content_type, .. }| {
-            Content::Value(Value { bytes, content_type, expires_at: None })
-        });
+        let content = match self.value.clone() {
+            Some(PutValue { bytes, content_type, .. }) => {
+                Content::Value(Value { bytes, content_type, expires_at: None })
+            }
+            None => Content::Tombstone,
+        };
         UpdateWrite {
             // A node of release 0.5.0 first tries this write under the same id, so a retry is recognized whichever
             // release receives it. The sequence number 0 means that there is no session.

@@ -177,18 +177,24 @@ pub(super) async fn put<S: NodeService>(
     let kind = PutKind::parse(parts, &query)?;
     let content_type = media::from_headers(&parts.headers)?;
 
-    let adjust_outcome =
+    let mark_unknown_if_retry =
         |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     let max_bytes = api.shared.limits.max_value_bytes;
     let expected_bytes = body::expected_length(body, max_bytes)?;
-    api.shared.reserve(ticket, expected_bytes, query.admission_deadline(started)).await.map_err(adjust_outcome)?;
+    api.shared
+        .reserve(ticket, expected_bytes, query.admission_deadline(started))
+        .await
+        .map_err(mark_unknown_if_retry)?;
     let bytes = body::attach_reservation(body::read(body, max_bytes).await?, ticket, &api.shared.bodies);
 
     // The timeout starts after the last byte of the body, so that a slow upload does not use up the replicas' time.
     let now = clock::monotonic_now();
     let cost = if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write };
     ticket.add_upload(bytes.len());
-    api.shared.start_operation(ticket, cost, now, query.admission_deadline(now)).await.map_err(adjust_outcome)?;
+    api.shared
+        .start_operation(ticket, cost, now, query.admission_deadline(now))
+        .await
+        .map_err(mark_unknown_if_retry)?;
 
     let options = operation_options(&query, now);
     let value = PutValue { bytes, content_type, ttl: query.ttl };
@@ -298,21 +304,23 @@ pub(super) async fn delete<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
-    let conditional = conditional::parse_write_headers(parts, &query)?;
-    let adjust_outcome =
+    let condition = conditional::parse_write_headers(parts, &query)?;
+
+    let mark_unknown_if_retry =
         |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     api.shared
         .start_operation(ticket, RequestCost::Write, started, query.admission_deadline(started))
         .await
-        .map_err(adjust_outcome)?;
+        .map_err(mark_unknown_if_retry)?;
     let options = operation_options(&query, started);
-    let applied = match conditional {
+
+    let applied = match condition {
         None => {
             let deleted = api.node.delete(key, options).await;
             let receipt = deleted.map_err(|failed| record_failure(api, Operation::Delete, &failed))?;
             AppliedWrite::new(receipt, None)
         }
-        Some(conditional) => Box::pin(conditional::write(api, key, conditional, None, options)).await?,
+        Some(condition) => Box::pin(conditional::write(api, key, condition, None, options)).await?,
     };
     Ok(write_response(applied, StatusCode::NO_CONTENT, query.consistency))
 }

@@ -239,7 +239,8 @@ fn fit_page(records: &mut Vec<(Key, Record)>, fields: ItemFields) -> Option<Byte
     first_omitted
 }
 
-/// Returns an item, and the value that belongs into its empty `value` field.
+/// Returns a listed item and, separately, its value; `None` for a tombstone. If values were requested, the item's
+/// `value` is an empty placeholder that is filled when the response is written.
 fn build_item(key: &Key, record: Record, fields: ItemFields) -> Option<(ListItem, Bytes)> {
     let Content::Value(value) = record.content else {
         return None;

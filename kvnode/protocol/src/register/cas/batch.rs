@@ -3,6 +3,8 @@
 //! A batch takes the same steps as a conditional write and counts as one in the key's outcomes. Each attempt has an id
 //! of its own, because two attempts can read different values and so give different results.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
 use super::results::NewResult;
@@ -18,6 +20,17 @@ use crate::register::update::{
 use crate::stamp::Stamp;
 
 const UNKNOWN_RESULT: UpdateResult = UpdateResult::of(UpdateStatus::Forgotten, Stamp::ZERO);
+
+/// Results identify the states within a batch by base stamp and step. The final state becomes the record, so the
+/// results that refer to it get the record's own stamp.
+fn stamp_final_results(verdicts: &mut [UpdateResult], final_state: &BatchKeyState, record_stamp: Stamp) {
+    for verdict in verdicts {
+        if verdict.stamp == final_state.base && verdict.step == final_state.steps {
+            verdict.stamp = record_stamp;
+            verdict.step = 0;
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct UpdateBatch {
@@ -67,6 +80,25 @@ impl UpdateBatch {
         }
     }
 
+    /// Derives a request's result from one that this batch has decided for the same idempotency key or client session.
+    /// Both are given as id and position in the batch. `None` means that the request is new and must be applied.
+    fn result_within_batch(
+        &self,
+        (id, position): (UpdateId, usize),
+        (decided_id, decided_position): (UpdateId, usize),
+        verdicts: &[UpdateResult],
+    ) -> Option<UpdateResult> {
+        if id == decided_id && self.fingerprints[position].differs_from(self.fingerprints[decided_position]) {
+            return Some(UpdateResult::KEY_REUSED);
+        }
+        match id.sequence.cmp(&decided_id.sequence) {
+            // A session keeps only the result with the highest sequence number.
+            Ordering::Less => Some(UNKNOWN_RESULT),
+            Ordering::Equal => Some(verdicts[decided_position]),
+            Ordering::Greater => None,
+        }
+    }
+
     /// Applies the updates. Returns their results, and the idempotency keys and indexes of those newly decided.
     fn apply(
         &self,
@@ -85,18 +117,10 @@ impl UpdateBatch {
             };
 
             let fingerprint = self.fingerprints[position];
-            // A retry can wait in the same batch as its first attempt. The requests of one client session share a slot,
-            // which keeps only the result with the highest sequence number.
+            // A retry can wait in the same batch as its first attempt. Both then have the same slot in the history.
             let last_in_slot = newly_decided.iter().rfind(|(other, _)| other.slot == name.slot);
             let earlier = match last_in_slot {
-                Some((other, other_position))
-                    if *other == name && fingerprint.differs_from(self.fingerprints[*other_position]) =>
-                {
-                    Some(UpdateResult::KEY_REUSED)
-                }
-                Some((other, other_position)) if other.sequence == name.sequence => Some(verdicts[*other_position]),
-                Some((other, _)) if other.sequence > name.sequence => Some(UNKNOWN_RESULT),
-                Some(_) => None,
+                Some(&decided) => self.result_within_batch((name, position), decided, &verdicts),
                 None if known.is_reused(name, fingerprint, now) => Some(UpdateResult::KEY_REUSED),
                 None => self.earlier_result(position, name, known),
             };
@@ -200,6 +224,7 @@ impl Cas {
     }
 
     /// Applies the updates to the version that was read, and proposes the resulting record or refusal.
+    /// Only a proposer with a batch may call it; any other gets `Pause`.
     pub(super) fn propose_batch(&mut self, latest: Proposal, version: Version, now_micros: u64) -> CasStep {
         let Some(batch) = &self.batch else { return CasStep::Pause };
         // An earlier attempt is in the proposal, but only a minority may have accepted it.
@@ -216,18 +241,13 @@ impl Cas {
         let (mut verdicts, newly_decided) =
             batch.apply(&mut state, &self.known_results(&history), may_be_applied, self.confirmed_seconds);
 
-        // Results identify the states within a batch as `(base, step)`. The last state becomes the record, so the
-        // results that refer to it get the record's own stamp.
         let has_changed = state.steps > 0;
-        let last_state = (base, state.steps);
-        for verdict in &mut verdicts {
-            if has_changed && (verdict.stamp, verdict.step) == last_state {
-                verdict.stamp = stamp;
-                verdict.step = 0;
-            }
+        if has_changed {
+            stamp_final_results(&mut verdicts, &state, stamp);
         }
 
         let content = if has_changed { Some(state.value.map_or(Content::Tombstone, Content::Value)) } else { None };
+        // Extending a value's lifetime needs a prepare, which stops the replicas from reclaiming the value.
         if content.as_ref().is_some_and(|content| self.needs_promise(version, content, now_micros)) {
             return self.fall_back_to_prepare();
         }

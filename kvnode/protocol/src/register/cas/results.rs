@@ -128,10 +128,12 @@ impl Cas {
     /// Whether a different request has used this write's idempotency key, according to either the outcomes that
     /// `latest` lists or its history. A write without a request digest cannot be compared, and never counts as reuse.
     pub(super) fn is_key_reused_in(&self, latest: &Proposal) -> bool {
-        if self.fingerprint.digest == RequestDigest::UNKNOWN || self.disabled_rule == Some(RetryRule::Fingerprints) {
+        let is_disabled_by_test = self.disabled_rule == Some(RetryRule::Fingerprints);
+        if self.fingerprint.digest == RequestDigest::UNKNOWN || is_disabled_by_test {
             return false;
         }
 
+        // The lookup has no current time, so it leaves the retry window where it is.
         let history = self.history_of(latest, UNKNOWN_TIME);
         let is_reused = |name| self.known_results(&history).is_reused(name, self.fingerprint, self.confirmed_seconds);
         history.listed_digest(self.change.id).differs_from(self.fingerprint.digest)
@@ -164,6 +166,7 @@ impl Cas {
 
     /// Determines whether an earlier attempt of this write was decided, and whether its result is still known.
     pub(super) fn earlier_attempts(&self, latest: &Proposal) -> EarlierAttempts {
+        // The result under this idempotency key is another request's, so this write can neither replay nor replace it.
         if self.is_key_reused_in(latest) {
             return EarlierAttempts::Forgotten;
         }
@@ -197,10 +200,11 @@ impl Cas {
         let first_attempt_number = match self.proposed {
             // The attempt of the node that did not reply may have been the key's very first proposal.
             None if self.change.earlier == PriorAttempt::Unanswered => Some(1),
-            proposed => proposed,
+            own_first_proposal => own_first_proposal,
         };
         let may_be_evicted =
             first_attempt_number.is_some_and(|number| number + self.retained_outcomes as u64 <= latest.count);
+        // Tombstone GC may have removed the key's proposals altogether.
         let may_be_collected = self.gc_horizon_advanced;
         may_be_evicted || may_be_collected || self.change.is_older_than_lists(latest)
     }
@@ -229,7 +233,8 @@ impl Cas {
         if let Some(verdict) = verdict {
             history.listed_digests.push((self.change.id, self.fingerprint.digest));
             // A refusal is recorded too, or a late retry of the refused write could still be applied.
-            let is_recorded = verdict.ending.is_applied() || self.disabled_rule != Some(RetryRule::RecordedRefusals);
+            let are_refusals_dropped_by_test = self.disabled_rule == Some(RetryRule::RecordedRefusals);
+            let is_recorded = verdict.ending.is_applied() || !are_refusals_dropped_by_test;
             if is_recorded && let Some(name) = self.change.history_name() {
                 result = Some(NewResult { name, issued: self.change.issued, fingerprint: self.fingerprint, verdict });
             }
@@ -263,9 +268,8 @@ impl Cas {
             // A client session has one slot, so this entry replaces its previous one. It keeps the later issue time, or
             // a retry of the replaced request could look new once this entry is evicted.
             let earlier_in_batch = entries.iter().rfind(|other| other.name.slot == name.slot);
-            if self.disabled_rule != Some(RetryRule::SessionKeepsTime)
-                && let Some(replaced) = earlier_in_batch.or_else(|| history.find(name.slot))
-            {
+            let is_disabled_by_test = self.disabled_rule == Some(RetryRule::SessionKeepsTime);
+            if !is_disabled_by_test && let Some(replaced) = earlier_in_batch.or_else(|| history.find(name.slot)) {
                 seconds = seconds.max(replaced.seconds);
             }
 

@@ -51,14 +51,17 @@ impl KeptBallot {
             return false;
         }
 
-        // If the proposal may have evicted the outcome of an attempt, only the key's history can show that none exists.
-        let is_new_to_history = |name| {
-            let history = &UpdateHistory::existing_in(latest);
-            let recalled = &CachedResults::default();
-            let known = KnownResults { history, recalled, collected_until: self.collected_until, disabled_rule: None };
-            known.look_up(name, change.issued) == Lookup::New
-        };
-        if change.is_older_than_lists(latest) { change.history_name().is_some_and(is_new_to_history) } else { true }
+        let may_have_evicted_attempt = change.is_older_than_lists(latest);
+        if !may_have_evicted_attempt {
+            return true;
+        }
+
+        // The proposal's outcomes do not reach back far enough, so the key's history must show that the write is new.
+        let Some(idempotency_key) = change.history_name() else { return false };
+        let history = &UpdateHistory::existing_in(latest);
+        let recalled = &CachedResults::default();
+        let known = KnownResults { history, recalled, collected_until: self.collected_until, disabled_rule: None };
+        known.look_up(idempotency_key, change.issued) == Lookup::New
     }
 }
 
@@ -120,6 +123,8 @@ impl Cas {
         if has_shortcut && !extends_lifetime {
             return None;
         }
+
+        // Either way the shortcut is given up. A write that will probably be refused needs only a read.
         let prepare = self.fall_back_to_prepare();
         Some(if self.expects_vote() { prepare } else { CasStep::Read })
     }
@@ -142,6 +147,7 @@ impl Cas {
         self.shortcut.is_some() && base.is_live(now_micros) && value.expires_at.is_none_or(|own| own > end)
     }
 
+    /// Abandons the shortcut and all that was derived from it, and returns the ordinary first step.
     pub(super) fn fall_back_to_prepare(&mut self) -> CasStep {
         self.shortcut = None;
         self.kept_ballot = None;

@@ -145,9 +145,9 @@ pub(super) fn has_invalid_rebalance(draft: &UncheckedEpoch) -> bool {
     let moves = &rebalance.moves;
     let is_valid_move = |moving: &ReplicaMove| {
         let row = draft.table.row(moving.partition);
-        usize::from(moving.position) < row.len()
-            && usize::from(moving.to) < draft.nodes.len()
-            && !row.contains(&moving.to)
+        let is_from_replica = usize::from(moving.position) < row.len();
+        let is_to_non_replica = usize::from(moving.to) < draft.nodes.len() && !row.contains(&moving.to);
+        is_from_replica && is_to_non_replica
     };
     let avoids_rebuilds = moves.is_empty() || draft.change.as_ref().is_some_and(|change| change.rebuilding.is_empty());
     let is_sorted = moves.windows(2).all(|pair| pair[0].partition < pair[1].partition);
@@ -161,15 +161,16 @@ pub(super) fn has_invalid_rebalance(draft: &UncheckedEpoch) -> bool {
 pub(in crate::ring) fn find_underreplicated_partition(draft: &UncheckedEpoch) -> Option<(PartitionId, usize)> {
     let change = draft.change.as_ref()?;
     let needed = min_voting_replicas(draft.table.replicas());
-    let votes = |index: &&u16| {
+    let can_vote = |index: &&u16| {
         let node = draft.nodes.get(usize::from(**index));
         node.is_some_and(|node| !change.rebuilding.iter().any(|rebuild| rebuild.node == node.id))
     };
 
     for (partition, row) in (0..=u16::MAX).map(PartitionId).zip(draft.table.rows()) {
-        let voting = row.iter().filter(votes).count();
-        // A partition that no rebuilt node holds is as safe as it was, also with one replica.
-        if voting < row.len() && voting < needed {
+        let voting = row.iter().filter(can_vote).count();
+        // Only a rebuild takes votes away, so other partitions pass even if the ring has a single replica.
+        let has_rebuilding_replica = voting < row.len();
+        if has_rebuilding_replica && voting < needed {
             return Some((partition, voting));
         }
     }

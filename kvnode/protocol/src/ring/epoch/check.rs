@@ -128,7 +128,8 @@ fn check_voters(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     let ids: BTreeSet<NodeId> = draft.nodes.iter().map(|node| node.id).collect();
     let mut previous = None;
     for &id in &draft.voters {
-        if !ids.contains(&id) || previous.is_some_and(|previous| previous >= id) {
+        let is_out_of_order = previous.is_some_and(|previous| previous >= id);
+        if !ids.contains(&id) || is_out_of_order {
             problems.push(EpochProblem::Voter { id });
         }
         previous = Some(id);

@@ -108,7 +108,8 @@ impl FirstEpochProposer {
         Self::start_with(me, proposal, above, required)
     }
 
-    /// Takes the quorum size, so that the model can show that fewer than all acceptors is unsafe.
+    /// Starts the first attempt, with a ballot higher than `above`. `required` votes decide; it is a parameter so that
+    /// tests can show that a smaller quorum is unsafe.
     pub(super) fn start_with(
         me: NodeId,
         proposal: Arc<RingEpoch>,
@@ -127,6 +128,7 @@ impl FirstEpochProposer {
             return FirstEpochStep::Wait;
         }
         let Some(round) = self.rounds.next_round() else {
+            // The round number would overflow, so no higher ballot exists.
             return self.fail(FirstEpochFailure::Contended { above: self.rounds.highest_seen });
         };
         let ballot = self.rounds.prepare(round);
@@ -145,18 +147,22 @@ impl FirstEpochProposer {
                 self.rounds.on_accepted(from).map_or(FirstEpochStep::Wait, |epoch| self.commit(epoch, BTreeSet::new()))
             }
             FirstEpochReply::Committed { epoch } => self.on_committed(from, epoch),
-            FirstEpochReply::Refused { promised } if self.rounds.on_refused(promised) => {
-                self.retry_or_fail(FirstEpochFailure::Contended { above: promised })
+            FirstEpochReply::Refused { promised } => {
+                let is_outbid = self.rounds.on_refused(promised);
+                if is_outbid {
+                    self.retry_or_fail(FirstEpochFailure::Contended { above: promised })
+                } else {
+                    FirstEpochStep::Wait
+                }
             }
             FirstEpochReply::Unfit => self.fail(FirstEpochFailure::Unfit { node: from }),
-            FirstEpochReply::Promised { .. } | FirstEpochReply::Accepted { .. } | FirstEpochReply::Refused { .. } => {
-                FirstEpochStep::Wait
-            }
+            FirstEpochReply::Promised { .. } | FirstEpochReply::Accepted { .. } => FirstEpochStep::Wait,
         }
     }
 
     /// Handles a timeout of the last `Send`.
     pub fn on_timeout(&mut self) -> FirstEpochStep {
+        // While a vote is running, the acceptors that have not voted count as silent.
         if let Some(voted) = self.rounds.voted() {
             return self.retry_or_fail(FirstEpochFailure::Silent { nodes: self.acceptors_except(&voted) });
         }
@@ -170,6 +176,8 @@ impl FirstEpochProposer {
         self.commit(epoch, stored_by)
     }
 
+    /// Counts a promise, and asks for acceptance once there are enough. The bootstrap fails if the acceptor has already
+    /// accepted a ring with other nodes, because that one may still be decided.
     fn on_promise(&mut self, from: NodeId, accepted: Option<AcceptedEpoch>) -> FirstEpochStep {
         if let Some(accepted) = accepted.as_ref().filter(|accepted| !self.has_same_nodes(&accepted.epoch)) {
             let nodes = node_names(&accepted.epoch);
@@ -192,6 +200,7 @@ impl FirstEpochProposer {
         }
 
         let Some((decided, stored_by)) = &mut self.committing else {
+            // An earlier run decided this ring, so this one skips the vote and tells the remaining nodes.
             return self.commit(epoch, BTreeSet::from([from]));
         };
         stored_by.insert(from);

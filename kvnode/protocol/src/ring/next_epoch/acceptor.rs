@@ -56,6 +56,7 @@ impl NextEpochAcceptor {
     }
 
     /// Calls `vote` if `deciding` is this node's next epoch and this node is a voter.
+    /// If that epoch is already decided, the proposer is sent the current ring instead.
     fn vote(&self, deciding: EpochNumber, vote: impl FnOnce(&RingEpoch) -> Decision) -> Decision {
         match &self.ring {
             Some(ring) if deciding <= ring.number() => {

@@ -69,7 +69,8 @@ impl NextEpochProposer {
         Self::start_with(me, ring, proposal, above, ring.voters().len() / 2 + 1)
     }
 
-    /// Takes the quorum size, so that the model can show that less than a majority is unsafe.
+    /// Starts the first attempt, with a ballot higher than `above`. `required` votes decide; it is a parameter so that
+    /// tests can show that a smaller quorum is unsafe.
     pub(super) fn start_with(
         me: NodeId,
         ring: &RingEpoch,
@@ -107,8 +108,13 @@ impl NextEpochProposer {
             NextEpochReply::Accepted { ballot } if ballot == self.rounds.ballot => {
                 self.rounds.on_accepted(from).map_or(NextEpochStep::Wait, |epoch| self.decided(epoch))
             }
-            NextEpochReply::Refused { promised } if self.rounds.on_refused(promised) => {
-                self.retry_or_fail(NextEpochFailure::Contended { above: promised })
+            NextEpochReply::Refused { promised } => {
+                let is_outbid = self.rounds.on_refused(promised);
+                if is_outbid {
+                    self.retry_or_fail(NextEpochFailure::Contended { above: promised })
+                } else {
+                    NextEpochStep::Wait
+                }
             }
             _ => NextEpochStep::Wait,
         }

@@ -82,7 +82,8 @@ pub(super) async fn may_have_idempotency_key(body: RequestBody<'_>) -> bool {
     clock::until(clock::monotonic_now() + MAX_WAIT, search).await.unwrap_or(true)
 }
 
-/// Searches the next frame. `tail` carries the end of the earlier ones.
+/// Whether one of the [`PATTERNS`] is in this frame, or spans its boundary with the earlier ones. `tail` carries the
+/// last bytes of those from call to call.
 fn contains_pattern(tail: &mut Vec<u8>, frame: &[u8]) -> bool {
     let contains = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);

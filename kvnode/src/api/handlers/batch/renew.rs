@@ -27,6 +27,7 @@ pub(super) struct Renewed {
     pub(super) wrote: WriteReceipt,
 }
 
+/// Gives the value of `key` a new TTL, provided that it has a value and matches `if_match`.
 pub(super) async fn renew<S: NodeService>(
     api: &Api<S>,
     key: &str,
@@ -38,6 +39,7 @@ pub(super) async fn renew<S: NodeService>(
     let key = kv::parse_key(key)?;
     let accepted_etags = if_match.unwrap_or(ANY_ETAG);
     let raw = conditional::RawConditions { if_match: Some(accepted_etags), ..conditional::RawConditions::default() };
+    // Only an update uses the parsed condition, but an invalid one must be refused in either case.
     let condition = conditional::parse_condition(raw, options.consistency)?;
     if standard_key.is_none() {
         let wrote = read_and_rewrite(api, key, ttl, accepted_etags, options).await?;

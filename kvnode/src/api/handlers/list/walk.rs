@@ -111,6 +111,7 @@ where
         detached = found.items.len();
 
         let room = query.limit - found.items.len();
+        // Keys without values cost less than another round trip, so such a page may exceed the limit.
         let limit = if query.with_values { query.limit } else { query.limit.max(MIN_PAGE_KEYS) };
         let Some(mut page) = pages.next_or_stop(ListQuery { start, limit, ..query.clone() }).await? else { break };
 
@@ -234,8 +235,9 @@ impl<'a> DelimiterWalk<'a> {
                 }
                 self.found.prefixes.push(prefix.to_vec());
             } else if lacks_values {
-                let run =
-                    items.map(|(other, _)| other).take_while(|other| self.delimiter.common_prefix(other).is_none());
+                // The next page reads this key and the plain keys that follow it again, with their values.
+                let later_keys = items.map(|(later, _)| later);
+                let run = later_keys.take_while(|later| self.delimiter.common_prefix(later).is_none());
                 let last_key = run.last().unwrap_or_else(|| key.clone());
                 let just_after_last_key = [last_key.as_bytes(), &[0]].concat();
                 self.reread_until = Some(just_after_last_key.into());

@@ -50,6 +50,7 @@ impl Modify for AddErrorResponses {
             components.responses.insert(PROBLEM.to_owned(), problem(described, None));
         }
         for (path, item) in &mut openapi.paths.paths {
+            // A relayable request can name another node that is to handle it.
             let is_relayable =
                 FIXED_ROUTES.iter().any(|(fixed, action)| *fixed == path.as_str() && action.is_relayable());
             let methods = [&mut item.get, &mut item.put, &mut item.post, &mut item.delete];
@@ -87,8 +88,14 @@ fn complete_operation(operation: &mut Operation, is_relayable: bool) {
         responses.entry(status.to_string()).or_insert_with(|| error_response(status));
     }
 
+    complete_responses(operation, &name);
+}
+
+/// Adds the common headers and links to the responses of the operation with this name.
+fn complete_responses(operation: &mut Operation, name: &str) {
     let is_on_one_key = name.ends_with("Key");
-    for (status, response) in responses {
+    let is_data_operation = operation.tags.iter().flatten().any(|tag| tag == "data");
+    for (status, response) in &mut operation.responses.responses {
         let RefOr::T(response) = response else { continue };
         let is_success = status.starts_with('2');
         if is_on_one_key && response.headers.contains_key("etag") {
@@ -97,14 +104,14 @@ fn complete_operation(operation: &mut Operation, is_relayable: bool) {
                 "kv-version",
                 "Fencing token, with every ETag: it sorts as a string and increases with each write",
             );
-            if matches!(name.as_str(), "putKey" | "updateKey") && is_success {
+            if matches!(name, "putKey" | "updateKey") && is_success {
                 add_header(response, "kv-expires", "Expiry time, RFC 3339 in UTC; only if the value has one");
             }
         }
         if is_success {
-            add_links(&name, response);
+            add_links(name, response);
             add_header(response, "kv-time", "The node's time in whole seconds since 1970");
-            if operation.tags.iter().flatten().any(|tag| tag == "data") {
+            if is_data_operation {
                 add_header(response, "server-timing", "Processing time on the node in milliseconds: `total;dur=0.512`");
             }
         }

@@ -27,6 +27,7 @@ fn head_operation(get: &Operation) -> Operation {
     for response in head.responses.responses.values_mut() {
         match response {
             RefOr::T(response) => response.content.clear(),
+            // A reference points to the shared error response, whose body other operations need.
             RefOr::Ref(_) => {
                 *response =
                     ResponseBuilder::new().description("An error; the response has a status but no body").into();
