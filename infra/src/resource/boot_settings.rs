@@ -25,7 +25,10 @@ impl BootSettings {
     #[must_use]
     pub fn of_script(script: &str) -> Option<Self> {
         let value = |name: &str| find_setting(script, name);
-        let port = |name: &str| value(name)?.trim_matches('"').rsplit(':').next()?.parse().ok();
+        let port = |name: &str| {
+            let socket_address = value(name)?.trim_matches('"');
+            socket_address.rsplit(':').next()?.parse().ok()
+        };
         Some(Self {
             api: port("listen-api")?,
             peer: port("listen-peer")?,

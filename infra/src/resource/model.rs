@@ -77,6 +77,7 @@ impl Spec {
     /// Returns each reference with the kind of its target.
     pub(crate) fn typed_references(&self) -> Vec<(Kind, Reference)> {
         let mut references = Vec::new();
+        // `map_references` serves only to visit each reference with its kind, so the copy that it returns is dropped.
         let _unchanged = self.map_references(&mut |kind, reference| {
             references.push((kind, reference.clone()));
             reference.clone()

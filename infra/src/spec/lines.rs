@@ -64,13 +64,14 @@ impl LineIndex {
                 continue;
             }
 
+            // The root has no parent, and keeps the empty path.
             let mut path = String::new();
             if let Some(parent) = open_collections.last_mut() {
                 if !parent.is_flow
-                    && let Position::Value { path } = &parent.next
+                    && let Position::Value { path: value_path } = &parent.next
                     && let Event::Scalar(value, ..) = &event
                 {
-                    source_texts.insert(path.clone(), value.to_string());
+                    source_texts.insert(value_path.clone(), value.to_string());
                 }
                 path = parent.advance(&event);
                 path.truncate(path.floor_char_boundary(MAX_PATH_BYTES));

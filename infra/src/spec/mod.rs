@@ -68,7 +68,7 @@ impl fmt::Display for SpecError {
         let path_width = self.problems.iter().map(|problem| problem.path.chars().count()).max().unwrap_or(0);
         for problem in &self.problems {
             match problem.line {
-                0 => f.write_str("\n(not set)")?,
+                tree::NO_LINE => f.write_str("\n(not set)")?,
                 line => write!(f, "\nline {line:<4}")?,
             }
             write!(f, "  {:<path_width$}  {}", problem.path, problem.reason)?;

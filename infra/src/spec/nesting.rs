@@ -62,16 +62,18 @@ impl ScannerDepths {
         let carry_if = |depth: Option<usize>, condition: bool| if condition { depth } else { None };
         let opened_by = |opener: char| carry_if(Some(plain), letter == opener && may_start_token);
 
-        let still_plain = match letter {
+        let depth_if_still_plain = match letter {
             '[' | '{' => plain + 1,
             ']' | '}' => plain.saturating_sub(1),
             _ => plain,
         };
-        let after_quote = carry_if(single_quoted, letter == '\'').max(carry_if(double_quoted, letter == '"'));
-        let plain_again = after_quote.max(carry_if(comment, is_line_break)).max(carry_if(tag, may_end_tag));
+        let depth_if_string_ends = carry_if(single_quoted, letter == '\'').max(carry_if(double_quoted, letter == '"'));
+        let depth_if_back_to_plain =
+            depth_if_string_ends.max(carry_if(comment, is_line_break)).max(carry_if(tag, may_end_tag));
         Self {
-            plain: still_plain.max(plain_again.unwrap_or(0)),
+            plain: depth_if_still_plain.max(depth_if_back_to_plain.unwrap_or(0)),
             single_quoted: carry_if(single_quoted, letter != '\'').max(opened_by('\'')),
+            // After a backslash, any letter returns to the double-quoted string.
             double_quoted: carry_if(double_quoted, letter != '"' && letter != '\\').max(escaped).max(opened_by('"')),
             escaped: carry_if(double_quoted, letter == '\\'),
             comment: carry_if(comment, !is_line_break).max(opened_by('#')),

@@ -14,7 +14,7 @@ use super::{SpecError, SpecProblem};
 use crate::topology::ValidationError;
 
 /// The line number of a problem whose value is not in the file, or whose position is unknown.
-const NO_LINE: usize = 0;
+pub(super) const NO_LINE: usize = 0;
 
 /// A YAML mapping and its path. A null value counts as an empty mapping.
 pub(super) struct YamlSection {
@@ -146,12 +146,14 @@ impl YamlReader {
         self.section_of(&item.value, &item.path, known, &[])
     }
 
+    /// Reads `value` as a mapping, and reports each key that is not `known` or belongs to another provider. Returns
+    /// `None` only if the value is not a mapping.
     fn section_of(
         &mut self,
         value: &Value,
         path: &str,
         known: &[&str],
-        foreign: &[OtherProviderKeys<'_>],
+        other_providers: &[OtherProviderKeys<'_>],
     ) -> Option<YamlSection> {
         let map = match value {
             Value::Mapping(map) => map.clone(),
@@ -169,7 +171,7 @@ impl YamlReader {
 
         for key in map.keys() {
             let name = key.as_str().map_or_else(|| describe_type(key).to_owned(), str::to_owned);
-            if let Some(other) = foreign.iter().find(|other| other.keys.contains(&name.as_str())) {
+            if let Some(other) = other_providers.iter().find(|other| other.keys.contains(&name.as_str())) {
                 self.add_problem(&join_path(path, &name), "this key belongs to another provider", other.fix);
             } else if name.contains(syntax_errors::is_non_ascii_space) {
                 self.add_problem(
@@ -218,12 +220,14 @@ impl YamlReader {
         Some(texts)
     }
 
+    /// Reads a string, or a number as its text. Returns `None` for an absent key, or after reporting another type.
     pub(super) fn text(&mut self, section: &YamlSection, key: &str) -> Option<String> {
         match section.map.get(key)? {
             Value::String(text) => Some(text.clone()),
             Value::Number(number) => {
                 let path = join_path(&section.path, key);
                 let parsed = number.to_string();
+                // YAML normalises numbers, so an unquoted `1.10` would silently become `1.1`.
                 if let Some(written) = self.lines.source_text(&path).filter(|written| **written != parsed).cloned() {
                     let fix = format!("write \"{written}\" in quotes");
                     self.add_problem(&path, format!("YAML reads {written} as the number {parsed}"), fix);

@@ -215,7 +215,7 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
     match &resource.spec {
         Spec::Role(spec) => {
             let policy_resource = format!("{}.aws_iam_role_policy.{}", role_module(role), role_to_resource_name(role));
-            // The flow log role has only one policy.
+            // The flow log role has only one policy, which Terraform addresses by index instead of by name.
             let address = |policy: &str| {
                 if role == FLOW_LOGS_ROLE {
                     format!("{policy_resource}[0]")
@@ -223,25 +223,29 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
                     keyed_address(&policy_resource, policy)
                 }
             };
-            let managed = spec.managed_policies.iter().map(|arn| {
+            let managed_policies = spec.managed_policies.iter().map(|arn| {
                 (
                     keyed_address("module.nodes.aws_iam_role_policy_attachment.extra", arn),
                     ImportIdFormat::ManagedPolicy(arn.clone()),
                 )
             });
-            let inline = spec.policies.keys().map(|policy| (address(policy), ImportIdFormat::Policy(policy.clone())));
-            inline.chain(managed).collect()
+            let inline_policies =
+                spec.policies.keys().map(|policy| (address(policy), ImportIdFormat::Policy(policy.clone())));
+            inline_policies.chain(managed_policies).collect()
         }
         Spec::LoadBalancer(balancer) => {
             let address = |name: &str| keyed_address("module.alb[\"main\"].aws_route53_record.alias", name);
             balancer.alias.iter().map(|alias| (address(&alias.name), ImportIdFormat::Alias)).collect()
         }
         Spec::Bucket(bucket) => {
-            let mut kinds = BUCKET_SETTINGS.to_vec();
+            let mut setting_types = BUCKET_SETTINGS.to_vec();
             if bucket.backup_days.is_some() {
-                kinds.push("aws_s3_bucket_lifecycle_configuration");
+                setting_types.push("aws_s3_bucket_lifecycle_configuration");
             }
-            kinds.into_iter().map(|kind| (bucket_address(kind, role), ImportIdFormat::Id)).collect()
+            setting_types
+                .into_iter()
+                .map(|setting_type| (bucket_address(setting_type, role), ImportIdFormat::Id))
+                .collect()
         }
         Spec::Topic(_) => vec![(format!("{ALERTS_MODULE}.aws_sns_topic_subscription.email[0]"), ImportIdFormat::Never)],
         _ => Vec::new(),

@@ -168,7 +168,7 @@ fn describe_step(step: &Planned) -> String {
 fn order_vpc_last(mut plan: Plan) -> Plan {
     let (mut vpc_steps, mut steps): (Vec<Planned>, Vec<Planned>) =
         plan.steps.into_iter().partition(|step| step.key.kind == Kind::Vpc);
-    // Tag updates have no other dependencies.
+    // `after` holds the indexes of the steps to wait for. Only the VPC's tag update waits, for all the others.
     for step in &mut steps {
         step.after.clear();
     }

@@ -188,6 +188,7 @@ impl TerraformChanges {
     }
 }
 
+/// Parses an entry of `resource_changes`. Returns `None` for a data source, or if the entry has nothing to do.
 fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
     if value.get("mode").and_then(Value::as_str) != Some("managed") {
         return None;
@@ -204,6 +205,7 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
         ["update"] => ChangeAction::Update,
         ["delete"] => ChangeAction::Delete,
         ["forget"] => ChangeAction::Forget,
+        // A replacement is a `delete` and a `create` in either order. Unknown actions count as one too.
         _ => ChangeAction::Replace,
     };
 

@@ -36,28 +36,32 @@ impl PlanStep {
     }
 }
 
+/// Returns the `aws ec2` subcommand that removes a rule, an ACL entry or a route, and `None` for other resources.
 fn removal_command(found: &ObservedResource) -> Option<String> {
-    let side = |direction: &Direction| if *direction == Direction::In { "ingress" } else { "egress" };
+    let direction_word = |direction: &Direction| if *direction == Direction::In { "ingress" } else { "egress" };
     Some(match &found.spec {
         Spec::SecurityGroupRule(SecurityGroupRule { group: Reference::Id(group), direction, .. }) => {
             format!(
                 "revoke-security-group-{} --group-id {group} --security-group-rule-ids {}",
-                side(direction),
+                direction_word(direction),
                 found.id
             )
         }
         Spec::NetworkAclEntry(NetworkAclEntry { acl: Reference::Id(acl), direction, number, .. }) => {
-            format!("delete-network-acl-entry --network-acl-id {acl} --rule-number {number} --{}", side(direction))
+            format!(
+                "delete-network-acl-entry --network-acl-id {acl} --rule-number {number} --{}",
+                direction_word(direction)
+            )
         }
         Spec::Route(Route { table: Reference::Id(table), destination, .. }) => {
-            let option = if destination.starts_with("pl-") {
+            let destination_type = if destination.starts_with("pl-") {
                 "prefix-list-id"
             } else if destination.contains(':') {
                 "ipv6-cidr-block"
             } else {
                 "cidr-block"
             };
-            format!("delete-route --route-table-id {table} --destination-{option} {destination}")
+            format!("delete-route --route-table-id {table} --destination-{destination_type} {destination}")
         }
         _ => return None,
     })

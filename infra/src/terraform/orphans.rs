@@ -67,6 +67,7 @@ fn part_exists(address: &str, spec: &Spec) -> bool {
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_public_access_block") => bucket.private,
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_server_side_encryption_configuration") => bucket.encrypted,
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_lifecycle_configuration") => {
+            // Zero days means that the bucket lacks the expected lifecycle rules.
             bucket.backup_days.is_some_and(|days| days > 0)
         }
         Spec::Role(role) if has_type("aws_iam_role_policy") => {

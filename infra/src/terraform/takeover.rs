@@ -134,11 +134,13 @@ impl Takeover {
         self.imported == 0 && self.changed.is_empty() && self.made.is_empty() && self.offences.is_empty()
     }
 
+    /// Records what one entry of the plan's `resource_changes` imports, creates or updates, and any violation.
     fn add_change(&mut self, change: &Value, manager: &str) {
         let text = |name: &str| change.get(name).and_then(Value::as_str).unwrap_or_default();
         let address = text("address");
         let kind = text("type");
-        if text("mode") == "data" {
+        let is_data_source = text("mode") == "data";
+        if is_data_source {
             return;
         }
 
@@ -186,7 +188,7 @@ fn replacement_cause(change: &Value) -> String {
 fn describe_harmful_update(change: &Value, kind: &str, manager: &str) -> Option<String> {
     let side = |name: &str| change.pointer(&format!("/change/{name}")).unwrap_or(&Value::Null);
     let mut differences = BTreeSet::new();
-    let sides = AttributeChange { before: side("before"), after: side("after"), unknown: side("after_unknown") };
+    let sides = AttributeChange { before: side("before"), after: side("after"), unknown_mask: side("after_unknown") };
     sides.collect_differences(kind, manager, &mut Vec::new(), &mut differences);
     if differences.is_empty() { None } else { Some(format!("would change in {}", join_truncated(&differences))) }
 }
@@ -204,24 +206,25 @@ fn join_truncated(names: &BTreeSet<String>) -> String {
 struct AttributeChange<'a> {
     before: &'a Value,
     after: &'a Value,
-    unknown: &'a Value,
+    unknown_mask: &'a Value,
 }
 
 impl<'a> AttributeChange<'a> {
-    /// Collects the paths of all harmful differences.
+    /// Adds the paths of all harmful differences at or below `path` to `harmful_paths`. `manager` is the new value of
+    /// the `ManagedBy` tag.
     fn collect_differences(
         self,
-        kind: &str,
+        resource_type: &str,
         manager: &str,
         path: &mut Vec<String>,
         harmful_paths: &mut BTreeSet<String>,
     ) {
-        // `unknown` is Terraform's mask of the values that are known only after the apply. `true` covers all children.
-        let is_unchanged = self.before == self.after && is_blank(self.unknown);
+        // The mask marks the values that are known only after the apply. A mask of `true` covers all children.
+        let is_unchanged = self.before == self.after && is_blank(self.unknown_mask);
         if is_unchanged {
             return;
         }
-        if self.is_harmless(kind, manager, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
+        if self.is_harmless(resource_type, manager, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
             return;
         }
 
@@ -232,15 +235,19 @@ impl<'a> AttributeChange<'a> {
             return;
         }
 
-        for key in child_keys(&[self.before, self.after, self.unknown]) {
+        for key in child_keys(&[self.before, self.after, self.unknown_mask]) {
             let child = |value: &'a Value| child_value(value, &key);
             let change = AttributeChange {
                 before: child(self.before),
                 after: child(self.after),
-                unknown: if self.unknown == &Value::Bool(true) { self.unknown } else { child(self.unknown) },
+                unknown_mask: if self.unknown_mask == &Value::Bool(true) {
+                    self.unknown_mask
+                } else {
+                    child(self.unknown_mask)
+                },
             };
             path.push(key);
-            change.collect_differences(kind, manager, path, harmful_paths);
+            change.collect_differences(resource_type, manager, path, harmful_paths);
             path.pop();
         }
     }
@@ -248,7 +255,8 @@ impl<'a> AttributeChange<'a> {
     /// Whether an import may make this change to the attribute at `path` of a resource of type `kind`.
     fn is_harmless(self, kind: &str, manager: &str, path: &[&str]) -> bool {
         if let [.., "tags" | "tags_all", MANAGED_BY] = path {
-            return self.after.as_str() == Some(manager) && is_blank(self.unknown);
+            // The tag must name the new manager, and its value must be known before the apply.
+            return self.after.as_str() == Some(manager) && is_blank(self.unknown_mask);
         }
         // kvctl's own engine leaves this tag behind when alerts are switched off.
         if let ["tags" | "tags_all", ALERTS_TAG] = path {
@@ -274,10 +282,11 @@ impl<'a> AttributeChange<'a> {
     }
 }
 
-fn child_keys(sides: &[&Value; 3]) -> BTreeSet<String> {
+/// Returns every object key and array index that occurs directly in any of the values.
+fn child_keys(values: &[&Value; 3]) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
-    for side in sides {
-        match side {
+    for value in values {
+        match value {
             Value::Object(children) => keys.extend(children.keys().cloned()),
             Value::Array(children) => keys.extend((0..children.len()).map(|index| index.to_string())),
             _ => {}

@@ -28,9 +28,11 @@ impl LocalSpec {
     #[must_use]
     pub fn after(mut self, current: &Self) -> Self {
         let mut taken: BTreeSet<usize> = (0..current.zones.len()).map(|index| current.address_slot(index)).collect();
+        // `places` stores the address slots, which the loop assigns anew.
         self.places.clear();
         for index in 0..self.zones.len() {
             let current_slot = self.zones.get(index).and_then(|zone| current.address_slot_of(&zone.name));
+            // The range is unbounded, so the search always succeeds.
             let lowest_free_slot = || (0..).find(|slot| !taken.contains(slot)).unwrap_or(index);
             let slot = current_slot.unwrap_or_else(lowest_free_slot);
             taken.insert(slot);

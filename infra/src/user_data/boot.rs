@@ -79,7 +79,9 @@ impl BootState {
     pub fn of_instance(activity: ScriptActivity, log: &str) -> Self {
         const INTERRUPTED: &str = "the script was interrupted, for example by a reboot";
         const NEVER_RAN: &str = "cloud-init finished without running the user data";
-        match (activity, Self::of_console(log)) {
+
+        let logged_progress = Self::of_console(log);
+        match (activity, logged_progress) {
             (ScriptActivity::Serving, _) | (_, Self::Done) => Self::Done,
             (ScriptActivity::Running, running @ Self::Running { .. }) => running,
             // The failure in the log may be that of the previous run.

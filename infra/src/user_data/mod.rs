@@ -95,6 +95,7 @@ impl ScriptSettings {
             node_settings: network.draft().node_settings.clone(),
             bucket: network.bucket(&inputs.account),
             sha256: inputs.artifact_sha256.clone(),
+            // An empty name yields the SSM path under which all parameters of the cluster are stored.
             parameters: network.parameter("").trim_end_matches('/').to_owned(),
             proxies: trusted_proxies(network),
             offline: network.is_offline(),

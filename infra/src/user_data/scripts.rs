@@ -63,6 +63,7 @@ fn job_settings(network: &Network, account: &str, digests: &JobDigests) -> Strin
     settings
 }
 
+/// Renders the shell variables of the backup and metrics jobs. The backup variables are empty if no backup may run.
 fn timer_settings(network: &Network, account: &str, digests: &JobDigests, timers: JobTimers) -> String {
     let may_run = timers == JobTimers::AsConfigured;
     let if_backups = |value: String| if may_run && network.has_backups() { value } else { String::new() };

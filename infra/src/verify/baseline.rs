@@ -61,7 +61,7 @@ pub struct BaselineComparison {
 }
 
 impl Baseline {
-    /// Records a report's findings, except undetermined ones and expired waivers.
+    /// Records a report's findings, except undetermined ones and expired waivers. `taken` is the current time.
     #[must_use]
     pub fn of(report: &VerifyReport, taken: &str) -> Self {
         let recorded = report
@@ -117,11 +117,12 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
     let mut still_used = BTreeSet::new();
 
     for finding in compared.report.findings.iter_mut().filter(|finding| finding.status == FindingStatus::Fail) {
-        let listed = baseline.fingerprints.get(&finding.fingerprint);
-        still_used.extend(listed.cloned());
+        let listed_fingerprint = baseline.fingerprints.get(&finding.fingerprint);
+        still_used.extend(listed_fingerprint.cloned());
+
         // A finding about traffic can grow to more packets under the same fingerprint. It is known only if the
         // baseline's grants, the sets of packets that it recorded, cover it.
-        let mut is_known = listed.is_some() && finding.traffic.is_none();
+        let mut is_known = listed_fingerprint.is_some() && finding.traffic.is_none();
         for (fingerprint, grant) in grants.matching(finding) {
             let effect = grant.apply(finding);
             if effect.is_used {

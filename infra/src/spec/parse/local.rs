@@ -27,7 +27,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
     let default = LocalSpec::default();
     let aws_keys = other_provider_keys(&KEYS, &aws::KEYS);
     let hosts_keys = other_provider_keys(&[&KEYS[..], &aws_keys].concat(), &hosts::KEYS);
-    let foreign = [
+    let other_providers = [
         OtherProviderKeys { keys: &aws_keys, fix: "for a cluster on AWS add provider: aws" },
         OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
     ];
@@ -38,17 +38,18 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
         let all_keys = [&KEYS[..], &aws_keys, &hosts_keys].concat();
         reader.root(&all_keys, &[])
     } else {
-        reader.root(&KEYS, &foreign)
+        reader.root(&KEYS, &other_providers)
     };
     let Some(root) = root else { return default };
     if let Some(provider) = reader.text(&root, "provider").filter(|provider| provider != "local") {
         reader.add_problem("provider", format!("unknown provider {provider}"), "valid providers: local, hosts and aws");
     }
 
-    let nodes = reader.number(&root, "nodes_per_zone").unwrap_or(1);
+    let nodes_per_zone = reader.number(&root, "nodes_per_zone").unwrap_or(1);
     LocalSpec {
         cluster: reader.text(&root, "cluster").unwrap_or(default.cluster),
-        zones: read_zones(reader, &root, nodes).unwrap_or_else(|| with_node_count(default.zones, nodes)),
+        zones: read_zones(reader, &root, nodes_per_zone)
+            .unwrap_or_else(|| with_node_count(default.zones, nodes_per_zone)),
         places: default.places,
         replicas: reader.number(&root, "replicas").unwrap_or(default.replicas),
         partitions: reader.number(&root, "partitions").unwrap_or(default.partitions),

@@ -10,7 +10,7 @@ mod policy;
 
 pub use self::policy::{parse_policy, policy_warnings};
 
-use super::tree::{OtherProviderKeys, YamlItem, YamlReader, YamlSection};
+use super::tree::{NO_LINE, OtherProviderKeys, YamlItem, YamlReader, YamlSection};
 use super::{MAX_BYTES, SpecError, SpecProblem, Specification};
 use crate::hosts::Hosts;
 use crate::network::Network;
@@ -50,7 +50,7 @@ fn open_reader(text: &str) -> Result<YamlReader, SpecError> {
     if text.len() > MAX_BYTES {
         let reason = format!("the file has {} bytes, at most {MAX_BYTES} are read", text.len());
         return Err(SpecError {
-            problems: vec![SpecProblem { line: 0, path: String::new(), reason, fix: String::new() }],
+            problems: vec![SpecProblem { line: NO_LINE, path: String::new(), reason, fix: String::new() }],
         });
     }
     YamlReader::of(text)

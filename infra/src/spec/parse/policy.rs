@@ -48,12 +48,14 @@ pub fn parse_policy(text: &str) -> Result<(GroupPolicy, Option<Network>), SpecEr
     Ok((reader.finish(policy)?, None))
 }
 
+/// Removes each exception whose `from` or `to` is blank, because it would otherwise exempt every source or destination.
 fn remove_exceptions_with_blank_names(rows: &mut [DeniedSpec], blank: &[BlankKey]) {
-    for (row, spec) in rows.iter_mut().enumerate() {
-        for (index, exception) in std::mem::take(&mut spec.except).into_iter().enumerate() {
-            let has_blank_name = blank.iter().any(|key| key.row == row && key.exception == index && key.is_name());
+    for (row_index, denied) in rows.iter_mut().enumerate() {
+        for (exception_index, exception) in std::mem::take(&mut denied.except).into_iter().enumerate() {
+            let has_blank_name =
+                blank.iter().any(|key| key.row == row_index && key.exception == exception_index && key.is_name());
             if !has_blank_name {
-                spec.except.push(exception);
+                denied.except.push(exception);
             }
         }
     }
@@ -87,7 +89,7 @@ fn is_cluster(reader: &YamlReader) -> bool {
     reader.peek("provider") == Some("aws")
 }
 
-/// Finds the keys that are present but empty in the exceptions of the `denied` rows.
+/// Finds the `from`, `to` and `ports` keys that are present but empty in the exceptions of the `denied` rows.
 fn blank_keys(reader: &YamlReader) -> Vec<BlankKey> {
     let mut found = Vec::new();
     for (row, row_yaml) in items(reader.document(), "denied").enumerate() {

@@ -35,20 +35,23 @@ pub(super) fn is_cluster_absent(context: &CheckContext<'_>) -> bool {
 
 /// Reports all differences that are assigned to this check.
 pub(super) fn check_drift(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let is_own = |owner: DriftOwner| owner == DriftOwner::Check(check.id);
-    let mut findings: Vec<Finding> = missing_resources(context)
-        .into_iter()
-        .filter(|resource| is_own(owners::missing_resource_owner(&resource.key)))
-        .map(|resource| missing_finding(check, context, resource))
-        .collect();
+    let is_this_check = |owner: DriftOwner| owner == DriftOwner::Check(check.id);
+    let mut findings = Vec::new();
+    for resource in missing_resources(context) {
+        if is_this_check(owners::missing_resource_owner(&resource.key)) {
+            findings.push(missing_finding(check, context, resource));
+        }
+    }
     findings.extend(changed_resource_findings(check, context).map(|(_, finding)| finding));
-    let extras =
-        extra_resources(context).into_iter().filter(|extra| is_own(owners::extra_resource_owner(extra.found.kind())));
-    findings.extend(extras.map(|extra| extra_finding(check, extra)));
+    for extra in extra_resources(context) {
+        if is_this_check(owners::extra_resource_owner(extra.found.kind())) {
+            findings.push(extra_finding(check, extra));
+        }
+    }
     findings
 }
 
-/// Returns one finding per resource that has changed fields assigned to this check.
+/// Returns each resource that has changed fields assigned to this check, with the finding about those fields.
 fn changed_resource_findings<'c>(
     check: &'c Check,
     context: &'c CheckContext<'_>,
@@ -130,6 +133,7 @@ fn is_secondary_difference(
         _ => false,
     };
     let pending = matches!(kept.found.condition, ResourceStatus::Pending { .. });
+    // Only an HTTPS listener has a TLS policy and a certificate, so a wrong protocol changes both.
     let follows_from_protocol = kept.resource.key.kind == Kind::Listener
         && matches!(field, "tls policy" | "certificate")
         && differs("protocol");
@@ -197,15 +201,16 @@ fn missing_finding(check: &Check, context: &CheckContext<'_>, resource: &Desired
     }
 }
 
+/// Reports the fields in which an existing resource differs from the desired one.
 fn changed_finding(check: &Check, kept: &MatchedResource<'_>, changes: &[&FieldDifference]) -> Finding {
     let key = &kept.resource.key;
     let fields: Vec<String> = changes.iter().map(|change| change.field.replace(' ', "-")).collect();
-    let item = format!("{key}/{}", fields.join("+"));
+    let fingerprint_item = format!("{key}/{}", fields.join("+"));
     Finding {
         because: vec![kept.found.id.clone()],
         desired: vec![key.clone()],
         severity: severity(check, key, changes),
-        ..check.finding(FindingSubject::kept(kept), &[item], &ResourceDefect::Differs { kept, changes })
+        ..check.finding(FindingSubject::kept(kept), &[fingerprint_item], &ResourceDefect::Differs { kept, changes })
     }
 }
 
@@ -213,12 +218,12 @@ fn changed_finding(check: &Check, kept: &MatchedResource<'_>, changes: &[&FieldD
 pub(super) fn state_finding(
     check: &Check,
     kept: &MatchedResource<'_>,
-    what: &str,
+    fingerprint_suffix: &str,
     defect: &ResourceDefect<'_>,
 ) -> Finding {
     let key = &kept.resource.key;
     let because = vec![kept.found.id.clone()];
-    Finding { because, ..check.finding(FindingSubject::kept(kept), &[format!("{key}/{what}")], defect) }
+    Finding { because, ..check.finding(FindingSubject::kept(kept), &[format!("{key}/{fingerprint_suffix}")], defect) }
 }
 
 fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> Severity {
@@ -235,6 +240,7 @@ fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> S
     }
 }
 
+/// Reports an unwanted resource. Volumes and parameters hold data, so they get their own text and a low severity.
 fn extra_finding(check: &Check, extra: &ExtraResource<'_>) -> Finding {
     let found = extra.found;
     let label = stable_label(extra);
@@ -265,7 +271,7 @@ fn stable_label(extra: &ExtraResource<'_>) -> String {
     candidates.into_iter().find(|label| !label.is_empty()).unwrap_or_else(|| found.id.clone())
 }
 
-/// The key of each found resource that is kept, by kind and id.
+/// Maps the kind and id of each observed resource that matches a desired one to the desired resource's key.
 pub(super) fn keys_by_id<'c>(context: &'c CheckContext<'_>) -> BTreeMap<(Kind, &'c str), &'c ResourceKey> {
     context
         .compared

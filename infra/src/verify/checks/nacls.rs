@@ -135,11 +135,13 @@ fn for_each_drifted_acl<F: IntoIterator<Item = Finding>>(
     findings
 }
 
+/// Reports ACLs that block requests of the intended flows, with one blocked packet as an example.
 fn check_blocked_requests(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |lookup, acl, direction| {
         let blocked = acl.wrongly_blocked(direction, &required_traffic(context.network, acl.side, direction).requests);
         let packet = familiar_witness(context.network, &blocked)?;
-        let finding = blocked_finding(check, context, acl, direction, packet, &format!("/{}", service_label(&packet)));
+        let fingerprint_suffix = format!("/{}", service_label(&packet));
+        let finding = blocked_finding(check, context, acl, direction, packet, &fingerprint_suffix);
         Some(Finding { desired: acl.repair_keys(lookup, direction, &blocked), ..finding })
     })
 }
@@ -206,11 +208,11 @@ fn blocked_finding(
         entry,
         flow: flow_reason(context, acl, &packet),
     };
-    let item = format!("{side}/{direction}{fingerprint_suffix}");
+    let fingerprint_item = format!("{side}/{direction}{fingerprint_suffix}");
     Finding {
         witness: Some(Witness::blocked(packet)),
         because: acl.deciding_ids(direction, &packet),
-        ..check.finding(FindingSubject::of(acl.found), &[item], &defect)
+        ..check.finding(FindingSubject::of(acl.found), &[fingerprint_item], &defect)
     }
 }
 
@@ -266,17 +268,18 @@ fn extra_traffic_finding(
     let matches_by_entry = acl.observed.effective_matches(direction);
     let responsible =
         matches_by_entry.iter().filter(|(entry, matched)| entry.allow && !matched.intersection(extra).is_empty());
-    let because: Vec<String> = responsible.map(|(entry, _)| entry.id.clone()).collect();
+    let responsible_ids: Vec<String> = responsible.map(|(entry, _)| entry.id.clone()).collect();
 
-    let defect = AclDefect::LetsPass { acl: &acl.found.id, side: acl.side, direction, packet, entries: &because };
+    let defect =
+        AclDefect::LetsPass { acl: &acl.found.id, side: acl.side, direction, packet, entries: &responsible_ids };
     let severity = if from_outside.is_empty() { check.severity } else { check.severity.max(Severity::High) };
     let fingerprint_item = format!("{}/{direction}/{}", acl.side, service_label(&packet));
     let finding = check.finding(FindingSubject::of(acl.found), &[fingerprint_item], &defect);
     Some(Finding {
         severity,
         witness: Some(Witness::passing(packet)),
-        desired: acl.changed_keys(lookup, &because),
-        because,
+        desired: acl.changed_keys(lookup, &responsible_ids),
+        because: responsible_ids,
         ..finding
     })
 }
@@ -299,23 +302,26 @@ fn world_to_nodes(context: &CheckContext<'_>, acl: &SubnetAcl<'_>, direction: Di
     PacketSet::of(&[to_port(TCP, ports.peer), to_port(UDP, ports.gossip), to_port(TCP, ports.api)])
 }
 
+/// Reports entries that decide no packet, because earlier entries match all of their traffic.
 fn check_shadowed_entries(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |_, acl, direction| {
         let desired = acl.desired.effective_matches(direction);
         // The desired ACL also has shadowed entries if an extra rule repeats traffic that is already allowed.
-        let is_shadowed_by_design =
-            |number: u16| desired.iter().any(|(entry, matched)| entry.number == number && matched.is_empty());
+        let is_shadowed_by_design = |number: u16| {
+            desired.iter().any(|(entry, decided_packets)| entry.number == number && decided_packets.is_empty())
+        };
         let shadowed = acl
             .observed
             .effective_matches(direction)
             .into_iter()
-            .filter(|(entry, matched)| matched.is_empty() && !is_shadowed_by_design(entry.number));
+            .filter(|(entry, decided_packets)| decided_packets.is_empty() && !is_shadowed_by_design(entry.number));
+
         let to_finding = |(entry, _): (&ResolvedAclEntry, PacketSet)| {
             let defect = AclDefect::Shadowed { entry: &entry.id };
-            let item = format!("{}/{direction}/{}", acl.side, entry.number);
+            let fingerprint_item = format!("{}/{direction}/{}", acl.side, entry.number);
             Finding {
                 because: vec![entry.id.clone()],
-                ..check.finding(FindingSubject::of(acl.found), &[item], &defect)
+                ..check.finding(FindingSubject::of(acl.found), &[fingerprint_item], &defect)
             }
         };
         shadowed.map(to_finding).collect::<Vec<_>>()
@@ -333,11 +339,11 @@ fn check_entry_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
             return None;
         }
 
-        let unwanted = entries.iter().filter(|entry| desired.iter().all(|desired| desired.number != entry.number));
-        let because = unwanted.map(|entry| entry.id.clone()).collect();
+        let unwanted = entries.iter().filter(|entry| desired.iter().all(|wanted| wanted.number != entry.number));
+        let unwanted_ids = unwanted.map(|entry| entry.id.clone()).collect();
         let defect = AclDefect::NearlyFull { acl: &acl.found.id, side: acl.side, direction, count };
         let finding = check.finding(FindingSubject::of(acl.found), &[format!("{}/{direction}", acl.side)], &defect);
-        Some(Finding { because, ..finding })
+        Some(Finding { because: unwanted_ids, ..finding })
     })
 }
 
@@ -368,6 +374,7 @@ fn check_acl_associations(check: &Check, context: &CheckContext<'_>) -> Vec<Find
     findings.collect()
 }
 
+/// Reports that `subnets` use `acl` instead of the ACL of their tier, `side`.
 fn wrong_acl_finding(
     check: &Check,
     context: &CheckContext<'_>,
@@ -393,8 +400,8 @@ fn wrong_acl_finding(
         lookup.by_id(Kind::NetworkAcl, acl).map_or_else(unnamed, FindingSubject::of)
     };
 
-    let desired = &context.network.name(&format!("acl-{side}"));
-    let defect = AclDefect::OtherList { subnets: &subnet_roles, side, acl, desired };
+    let own_name = &context.network.name(&format!("acl-{side}"));
+    let defect = AclDefect::OtherList { subnets: &subnet_roles, side, acl, desired: own_name };
     Finding {
         severity: if is_equivalent { Severity::Info } else { check.severity },
         witness,

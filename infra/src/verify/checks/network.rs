@@ -243,6 +243,7 @@ fn check_vpc_attributes(
     }]
 }
 
+/// Reports subnets that are missing or have the wrong CIDR block or zone, unless the whole VPC is missing.
 fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     if lookup.by_role(Kind::Vpc, "main").is_none() {
@@ -282,6 +283,7 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     findings
 }
 
+/// Reports the internet gateway if it is missing or not attached to the cluster's VPC.
 fn check_internet_gateway(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let Some(vpc) = lookup.by_role(Kind::Vpc, "main") else { return Vec::new() };
@@ -289,18 +291,25 @@ fn check_internet_gateway(check: &Check, context: &CheckContext<'_>) -> Vec<Find
 
     // The public routes lead through the gateway, so its repair includes them.
     let public_routes = lookup.repair_steps(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
-    let desired: Vec<_> =
+    let repair_keys: Vec<_> =
         std::iter::once(resource.key.clone()).chain(public_routes.map(|step| step.key.clone())).collect();
 
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::Missing { name: &resource.name };
-        return vec![Finding { desired, ..check.finding(FindingSubject::missing(resource), &["missing"], &defect) }];
+        return vec![Finding {
+            desired: repair_keys,
+            ..check.finding(FindingSubject::missing(resource), &["missing"], &defect)
+        }];
     };
     match &found.spec {
         Spec::InternetGateway(gateway) if gateway.vpc != Some(Reference::Id(vpc.id.clone())) => {
             let defect = NetworkDefect::Detached { name: &resource.name, id: &found.id };
             let because = vec![found.id.clone()];
-            vec![Finding { because, desired, ..check.finding(FindingSubject::of(found), &["detached"], &defect) }]
+            vec![Finding {
+                because,
+                desired: repair_keys,
+                ..check.finding(FindingSubject::of(found), &["detached"], &defect)
+            }]
         }
         _ => Vec::new(),
     }
@@ -312,6 +321,7 @@ fn check_nat_gateways(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
     zones.filter_map(|zone| check_zone_nat_gateway(check, context, &lookup, zone)).collect()
 }
 
+/// Reports the zone's NAT gateway if it is missing, has failed, or is outside the zone's public subnet.
 fn check_zone_nat_gateway(
     check: &Check,
     context: &CheckContext<'_>,
@@ -321,12 +331,12 @@ fn check_zone_nat_gateway(
     // The gateway cannot exist without its subnet, whose absence is reported separately.
     let subnet = lookup.by_role(Kind::Subnet, &zone.public_role())?;
     let resource = context.resource(Kind::NatGateway, zone.name.as_str())?;
-    let desired = nat_repair_keys(lookup, zone);
+    let repair_keys = nat_repair_keys(lookup, zone);
 
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::NoNat { zone: zone.name.as_str() };
         return Some(Finding {
-            desired,
+            desired: repair_keys,
             ..check.finding(FindingSubject::missing(resource), &[zone.name.as_str()], &defect)
         });
     };
@@ -341,7 +351,11 @@ fn check_zone_nat_gateway(
     };
 
     let because = vec![found.id.clone()];
-    Some(Finding { because, desired, ..check.finding(FindingSubject::of(found), &[zone.name.as_str()], &defect) })
+    Some(Finding {
+        because,
+        desired: repair_keys,
+        ..check.finding(FindingSubject::of(found), &[zone.name.as_str()], &defect)
+    })
 }
 
 /// Returns the keys to repair when a zone's NAT gateway is recreated: its Elastic IP, itself and its route.
@@ -378,15 +392,16 @@ fn check_elastic_ips(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
     findings
 }
 
+/// Reports subnets that give every new instance a public address. That matters less in a public subnet.
 fn check_public_addresses(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let mut findings = Vec::new();
-    for (side, zone, found) in existing_subnets(context.network, &lookup) {
+    for (tier, zone, found) in existing_subnets(context.network, &lookup) {
         if matches!(&found.spec, Spec::Subnet(subnet) if subnet.public_addresses) {
-            let role = side.subnet_role(zone);
+            let role = tier.subnet_role(zone);
             let defect = NetworkDefect::PublicAddresses { role: &role, id: &found.id };
             findings.push(Finding {
-                severity: if side == SubnetTier::Private { check.severity } else { Severity::Low },
+                severity: if tier == SubnetTier::Private { check.severity } else { Severity::Low },
                 because: vec![found.id.clone()],
                 desired: vec![ResourceKey::new(Kind::Subnet, role.clone())],
                 ..check.finding(FindingSubject::of(found), &[&role], &defect)
@@ -396,11 +411,12 @@ fn check_public_addresses(check: &Check, context: &CheckContext<'_>) -> Vec<Find
     findings
 }
 
+/// Reports subnets in the cluster's VPC that do not belong to the cluster.
 fn check_foreign_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let observed = context.snapshot.observed.by_id();
+    let cluster_resources = context.snapshot.observed.by_id();
     let neighbours = context.snapshot.surroundings.neighbours.iter().flat_map(|neighbours| &neighbours.subnets);
-    let others = neighbours.filter(|(id, _)| !observed.contains_key(id.as_str()));
-    others
+    let foreign_subnets = neighbours.filter(|(id, _)| !cluster_resources.contains_key(id.as_str()));
+    foreign_subnets
         .map(|(id, block)| {
             let defect = NetworkDefect::UnmanagedSubnet { id, block: *block };
             let subject = FindingSubject { kind: Some(Kind::Subnet), id: id.clone(), name: String::new() };
@@ -409,9 +425,11 @@ fn check_foreign_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Findi
         .collect()
 }
 
+/// Reports the S3 gateway endpoint if it is missing, serves another service, or is detached from a route table.
 fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let Some(resource) = context.resource(Kind::GatewayEndpoint, "s3") else { return Vec::new() };
+    // The endpoint cannot exist without the VPC, whose absence is reported instead.
     if lookup.by_role(Kind::Vpc, "main").is_none() {
         return Vec::new();
     }
@@ -462,6 +480,7 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
     }]
 }
 
+/// Reports drift in the interface endpoints, and missing or unwanted rules in their security group.
 fn check_interface_endpoints(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let mut findings = super::drift::check_drift(check, context);
     let lookup = ResourceIndex::of(context);
@@ -469,7 +488,7 @@ fn check_interface_endpoints(check: &Check, context: &CheckContext<'_>) -> Vec<F
 
     // The security group checks cover only nodes, lb and monitoring, so the endpoints' group is checked here.
     for step in context.drift.steps.iter().filter(|step| step.kind() == Kind::SecurityGroupRule) {
-        let (because, desired) = match &step.action {
+        let (unwanted_ids, missing_keys) = match &step.action {
             // A rule is missing. A desired rule refers to its group by role.
             StepAction::Create { resource }
                 if resource.spec.parent().is_some_and(|parent| referenced_id(parent) == ENDPOINTS_ROLE) =>
@@ -485,7 +504,11 @@ fn check_interface_endpoints(check: &Check, context: &CheckContext<'_>) -> Vec<F
             _ => continue,
         };
         let defect = NetworkDefect::EndpointRule { rule: &step.name, why: &step.because };
-        findings.push(Finding { because, desired, ..check.finding(FindingSubject::of(group), &[&step.name], &defect) });
+        findings.push(Finding {
+            because: unwanted_ids,
+            desired: missing_keys,
+            ..check.finding(FindingSubject::of(group), &[&step.name], &defect)
+        });
     }
     findings
 }

@@ -106,9 +106,16 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
     }
 }
 
+/// Reports each forbidden flow of which some packet passes end to end.
 fn check_unintended_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let rows = forbidden_rows(context);
-    let passing: Vec<_> = rows.iter().filter_map(|row| Some((row, row.passes?))).collect();
+    let forbidden_flows = forbidden_rows(context);
+    let passing: Vec<_> = forbidden_flows
+        .iter()
+        .filter_map(|row| {
+            let passing_packet = row.passes?;
+            Some((row, passing_packet))
+        })
+        .collect();
     // A finding about security group rules already explains why forbidden packets pass.
     if passing.is_empty() || has_findings_in(context, &[Topic::SgRules]) {
         return Vec::new();

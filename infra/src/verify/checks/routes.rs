@@ -81,6 +81,7 @@ fn check_each_route(
     findings
 }
 
+/// Reports the defect of one route, with a packet that takes the route as its witness.
 fn route_finding(
     check: &Check,
     lookup: &ResourceIndex<'_>,
@@ -90,21 +91,22 @@ fn route_finding(
     defect: &NetworkDefect<'_>,
 ) -> Finding {
     let packet = evaluator.witness(&route.packets);
-    let role = format!("{}/{}", routes.key.role, route.destination);
+    let route_role = format!("{}/{}", routes.key.role, route.destination);
 
     // The finding names the route that the plan repairs: this one, or else the default route, whose absence a more
     // specific route can hide.
-    let this_route = ResourceKey::new(Kind::Route, role.clone());
+    let this_route = ResourceKey::new(Kind::Route, route_role.clone());
     let default_route = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
     let route_to_repair = [this_route, default_route].into_iter().find(|key| lookup.repair_step(key).is_some());
     Finding {
         witness: packet.map(|packet| Witness::of(packet, can_target_forward(lookup, route))),
         because: vec![route.id.clone()],
         desired: Vec::from_iter(route_to_repair),
-        ..check.finding(FindingSubject::of(routes.found), &[role], defect)
+        ..check.finding(FindingSubject::of(routes.found), &[route_role], defect)
     }
 }
 
+/// Reports subnets in which some packets have no route. The repair is to create the default route.
 pub(super) fn check_default_routes(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let mut findings = Vec::new();
@@ -112,11 +114,11 @@ pub(super) fn check_default_routes(check: &Check, context: &CheckContext<'_>) ->
         let evaluator = RouteEvaluator { context, lookup: &lookup, side: routes.side, zone: routes.zone };
         let Some(packet) = evaluator.witness(&evaluator.unrouted_packets(&routes.routing)) else { continue };
         let defect = NetworkDefect::NoRoute { subnet: &routes.key.role, packet };
-        let key = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
+        let default_route = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
         findings.push(Finding {
             witness: Some(Witness::blocked(packet)),
             because: vec![routes.found.id.clone()],
-            desired: vec![key],
+            desired: vec![default_route],
             ..check.finding(FindingSubject::of(routes.found), &[&routes.key.role], &defect)
         });
     }
@@ -153,6 +155,8 @@ pub(super) fn check_table_associations(check: &Check, context: &CheckContext<'_>
         .collect()
 }
 
+/// Reports that `subnets` use `used_table` instead of their own table, which has the role `own_role`. Returns `None` if
+/// no such table is desired or there are no subnets.
 fn wrong_table_finding(
     check: &Check,
     context: &CheckContext<'_>,

@@ -98,22 +98,22 @@ fn check_manager_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
         }
     }
 
-    let shared_finding = |resources: &[&MatchedResource<'_>], label: &str, defect: &ResourceDefect<'_>| {
+    let finding_if_any = |resources: &[&MatchedResource<'_>], fingerprint_suffix: &str, defect: &ResourceDefect<'_>| {
         let first = resources.first()?;
-        let item = format!("{}/{label}", context.network.cluster());
+        let fingerprint_item = format!("{}/{fingerprint_suffix}", context.network.cluster());
         let because = resources.iter().map(|kept| kept.found.id.clone()).collect();
-        Some(Finding { because, ..check.finding(FindingSubject::kept(first), &[item], defect) })
+        Some(Finding { because, ..check.finding(FindingSubject::kept(first), &[fingerprint_item], defect) })
     };
     let total = context.compared.kept.len();
 
     let managers = other_managers.into_iter().collect();
     let defect = ResourceDefect::OtherManagers { count: managed_by_others.len(), total, managers };
-    let mut findings = Vec::from_iter(shared_finding(&managed_by_others, "writers", &defect));
+    let mut findings = Vec::from_iter(finding_if_any(&managed_by_others, "writers", &defect));
 
     let defect = ResourceDefect::NoManager { count: untagged.len(), total };
-    if let Some(finding) = shared_finding(&untagged, "no-writer", &defect) {
-        let desired = untagged.iter().map(|kept| kept.resource.key.clone()).collect();
-        findings.push(Finding { desired, severity: Severity::Low, ..finding });
+    if let Some(finding) = finding_if_any(&untagged, "no-writer", &defect) {
+        let repair_keys = untagged.iter().map(|kept| kept.resource.key.clone()).collect();
+        findings.push(Finding { desired: repair_keys, severity: Severity::Low, ..finding });
     }
     findings
 }

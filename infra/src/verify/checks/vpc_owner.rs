@@ -45,18 +45,29 @@ pub(in crate::verify) const fn is_network_topic(topic: Topic) -> bool {
 
 /// Whether the check is about something that this cluster has.
 pub(in crate::verify) fn is_check_applicable(check: &Check, network: &Network) -> bool {
-    match check.topic {
-        Topic::FlowLogs => network.has_flow_log(),
-        _ if network.vpc_id().is_none() || is_vpc_owner_check(check) => true,
-        // The default security group, and other instances in the subnets, are the owner's business too.
-        topic => !is_network_topic(topic) && !["KV-SG-011", "KV-EC2-011"].contains(&check.id),
+    const DEFAULT_GROUP_CHECK: &str = "KV-SG-011";
+    const FOREIGN_INSTANCES_CHECK: &str = "KV-EC2-011";
+
+    if matches!(check.topic, Topic::FlowLogs) {
+        return network.has_flow_log();
     }
+    let cluster_owns_vpc = network.vpc_id().is_none();
+    if cluster_owns_vpc || is_vpc_owner_check(check) {
+        return true;
+    }
+
+    // The owner of an existing VPC is responsible for its network, its default group and its other instances.
+    let is_left_to_owner =
+        is_network_topic(check.topic) || [DEFAULT_GROUP_CHECK, FOREIGN_INSTANCES_CHECK].contains(&check.id);
+    !is_left_to_owner
 }
 
+/// Reports the owner's routes and ACLs that block the cluster's traffic or lead where it cannot be traced.
 fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let obstacles = find_traffic_obstacles(context.network, &context.snapshot.observed.found).into_iter();
     let finding = |obstacle: TrafficObstacle| {
-        let subject = FindingSubject { kind: None, id: obstacle.by.clone(), name: String::new() };
+        let route_or_acl_id = obstacle.by.clone();
+        let subject = FindingSubject { kind: None, id: route_or_acl_id, name: String::new() };
         let witness = if obstacle.is_blocked { obstacle.packet.map(Witness::blocked) } else { None };
         Finding { witness, ..check.finding(subject, &[obstacle.flow.replace(' ', "-")], &obstacle) }
     };

@@ -81,7 +81,7 @@ pub(in crate::verify) enum GroupDefect<'a> {
 pub(in crate::verify) struct IntendedTraffic<'a> {
     pub network: &'a Network,
     /// The intended rules that overlap the finding's ports.
-    pub rows: Vec<&'a TrafficRule>,
+    pub rules: Vec<&'a TrafficRule>,
     /// The reason of the matching `denied` row in cluster.yaml, if any.
     pub denied: Option<&'a str>,
 }
@@ -90,7 +90,7 @@ pub(in crate::verify) struct IntendedTraffic<'a> {
 #[derive(Debug)]
 pub(in crate::verify) struct RulesToRevoke<'a> {
     pub ids: &'a [String],
-    pub first: &'a [ResourceKey],
+    pub replacements: &'a [ResourceKey],
 }
 
 impl Defect for GroupDefect<'_> {
@@ -117,7 +117,7 @@ impl Defect for GroupDefect<'_> {
             Self::OpenToInternet { rules, .. }
             | Self::OpenFrom { rules, .. }
             | Self::OpenTo { rules, .. }
-            | Self::Dormant { rules, .. } => match rules.first {
+            | Self::Dormant { rules, .. } => match rules.replacements {
                 [] => format!("revoke {}", join_with_commas(rules.ids)),
                 replacements => {
                     format!(
@@ -140,12 +140,13 @@ impl Defect for GroupDefect<'_> {
 }
 
 impl IntendedTraffic<'_> {
+    /// Describes what should be allowed on `ports`, and adds the reason if cluster.yaml denies the reported traffic.
     fn describe(&self, ports: &RuleTraffic, direction: Direction) -> String {
-        let rows: Vec<String> = self.rows.iter().map(|row| describe(self.network, row)).collect();
-        let allowed = if rows.is_empty() {
+        let descriptions: Vec<String> = self.rules.iter().map(|rule| describe(self.network, rule)).collect();
+        let allowed = if descriptions.is_empty() {
             format!("{ports} {} nobody", direction_preposition(direction))
         } else {
-            format!("only {}", rows.join("; "))
+            format!("only {}", descriptions.join("; "))
         };
         match self.denied {
             Some(reason) => format!("{allowed}; cluster.yaml denies it: {reason}"),

@@ -98,10 +98,11 @@ fn truncate(text: &str) -> String {
     format!("{start}…")
 }
 
-fn describe_missing(desired: &DesiredResource, instead: Option<&Spec>) -> String {
+/// Describes a missing resource. If a `substitute` exists in its place, names the field in which the two differ.
+fn describe_missing(desired: &DesiredResource, substitute: Option<&Spec>) -> String {
     let noun = desired.key.kind.noun();
     let name = &desired.name;
-    let (field, found, desired) = match (instead, &desired.spec) {
+    let (field, actual, expected) = match (substitute, &desired.spec) {
         (Some(Spec::Listener(found)), Spec::Listener(desired)) => ("port", found.port.into(), desired.port.into()),
         (Some(Spec::TargetRegistration(found)), Spec::TargetRegistration(desired)) => {
             ("port", found.port.into(), desired.port.into())
@@ -111,7 +112,7 @@ fn describe_missing(desired: &DesiredResource, instead: Option<&Spec>) -> String
         }
         _ => return format!("{noun} {name} does not exist"),
     };
-    format!("{noun} {name}: {field} is {found}, desired {desired}")
+    format!("{noun} {name}: {field} is {actual}, desired {expected}")
 }
 
 #[cfg(test)]

@@ -134,6 +134,7 @@ async fn send(
     upload.finish(bucket).await
 }
 
+/// Uploads the object, replacing any existing one. A failed upload is aborted, because S3 bills for its parts.
 async fn put(
     clients: &AwsClients,
     bucket: &str,

@@ -76,6 +76,7 @@ impl Upload {
         while !bytes.is_empty() {
             let part_size = part_bytes(self.parts.len());
             let room = part_size - self.buffer.len();
+            // A full part is sent only when more bytes follow, so that `finish` never has an empty last part.
             if room == 0 {
                 self.send_part(objects).await?;
                 continue;
@@ -89,6 +90,7 @@ impl Upload {
         Ok(())
     }
 
+    /// Sends the buffer as the next part and empties it. The first call starts the multipart upload.
     async fn send_part(&mut self, objects: &BucketClient) -> Result<(), CloudFailure> {
         let BucketClient { clients, bucket } = objects;
         if self.parts.len() == MAX_PARTS {
@@ -106,16 +108,18 @@ impl Upload {
                 Some(created.upload_id.ok_or_else(|| incomplete_response(PUT, "upload id", FailureClass::Transient))?);
         }
 
-        let number = i32::try_from(self.parts.len() + 1).unwrap_or(i32::MAX);
-        let sum = checksum(&self.buffer);
+        let part_number = i32::try_from(self.parts.len() + 1).unwrap_or(i32::MAX);
+        let sha256 = checksum(&self.buffer);
         let send = || {
             let part = clients.s3.upload_part().bucket(bucket).key(&self.key).set_upload_id(self.id.clone());
-            let part = part.part_number(number).checksum_sha256(&sum).body(ByteStream::from(self.buffer.clone()));
+            let part =
+                part.part_number(part_number).checksum_sha256(&sha256).body(ByteStream::from(self.buffer.clone()));
             part.customize().config_override(transfer_config()).send()
         };
         let etag = clients.call_idempotent(PUT, send).await?.e_tag;
 
-        self.parts.push(CompletedPart::builder().part_number(number).set_e_tag(etag).checksum_sha256(sum).build());
+        self.parts
+            .push(CompletedPart::builder().part_number(part_number).set_e_tag(etag).checksum_sha256(sha256).build());
         self.buffer.clear();
         Ok(())
     }
@@ -155,7 +159,8 @@ impl Upload {
         }
     }
 
-    /// Checks whether a refused upload had already succeeded, which happens when a retry follows a lost response.
+    /// Returns `Ok` if a refused upload had already succeeded, which happens when a retry follows a lost response.
+    /// Otherwise returns `refusal`, classed as `Exists` if another upload is known to have written the key.
     async fn check_already_uploaded(&self, objects: &BucketClient, refusal: CloudFailure) -> Result<(), CloudFailure> {
         let head = || objects.clients.s3.head_object().bucket(&objects.bucket).key(&self.key).send();
         match objects.clients.read(GET, head).await {

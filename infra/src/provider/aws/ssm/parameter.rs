@@ -117,6 +117,7 @@ pub(crate) async fn observe(
         } else {
             read_tags(clients, name).await?
         };
+        // `tags` is `None` if the parameter was deleted after the listing, and it is then left out.
         Ok::<_, CloudFailure>(tags.map(|tags| to_observed(name, parameter, tags)))
     });
     Ok(try_join_all(reads).await?.into_iter().flatten().collect())
@@ -153,7 +154,7 @@ fn has_more_tags(resource: &DesiredResource, common: &Tags) -> bool {
     resource.tags.keys().any(|tag| !common.contains_key(tag) && !PER_PARAMETER_TAGS.contains(&tag.as_str()))
 }
 
-/// Returns the tags that all desired parameters share; empty if there are no parameters.
+/// Returns the tags that all desired parameters share, except `PER_PARAMETER_TAGS`; empty if there are no parameters.
 fn common_tags<'a>(mut desired: impl Iterator<Item = &'a DesiredResource>) -> Tags {
     let mut common = desired.next().map(|first| first.tags.clone()).unwrap_or_default();
     common.retain(|key, _| !PER_PARAMETER_TAGS.contains(&key.as_str()));
@@ -228,20 +229,23 @@ async fn overwrite(clients: &AwsClients, name: &str, value: &str) -> Result<(), 
     clients.call(PUT, CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
-/// Writes the continuation parameters in reverse order. `tags` are those of the first parameter.
+/// Writes all `values` but the first as continuation parameters. Each refers to the next, so they are written from last
+/// to first. `tags` are those of the first parameter, which the caller writes.
 async fn put_continuations(
     clients: &AwsClients,
-    first: &str,
+    first_name: &str,
     values: &[String],
     tags: &Tags,
 ) -> Result<(), CloudFailure> {
     for (index, value) in values.iter().enumerate().skip(1).rev() {
-        let name = part_name(first, index);
+        let name = part_name(first_name, index);
         let mut tags = tags.clone();
         // Only the first parameter records which engine manages the list.
         tags.remove(MANAGED_BY);
         let role = name.rsplit('/').next().unwrap_or_default();
-        tags.extend([("Name", name.as_str()), (ROLE_TAG, role)].map(|(tag, text)| (tag.to_owned(), text.to_owned())));
+        tags.insert("Name".to_owned(), name.clone());
+        tags.insert(ROLE_TAG.to_owned(), role.to_owned());
+
         // SSM accepts tags only when creating, so try that first and then fall back to overwriting.
         match put_new(clients, &name, ParameterType::SecureString, value, &tags).await {
             Err(failure) if failure.class == FailureClass::Exists => overwrite(clients, &name, value).await?,

@@ -139,19 +139,26 @@ impl AwsClients {
         command.map(str::to_owned).ok_or_else(|| incomplete_response(SEND, "command id", FailureClass::Unknown))
     }
 
+    /// Waits for a sent command on all instances, and returns each instance's id with its output.
     async fn await_all(
         &self,
-        command: &str,
+        command_id: &str,
         instances: &[String],
         script: SsmScript<'_>,
     ) -> Vec<(String, Result<String, ScriptError>)> {
         let results = instances
             .iter()
-            .map(|instance| async move { (instance.clone(), self.await_command(command, instance, script).await) });
+            .map(|instance| async move { (instance.clone(), self.await_command(command_id, instance, script).await) });
         join_all(results).await
     }
 
-    async fn await_command(&self, command: &str, instance: &str, script: SsmScript<'_>) -> Result<String, ScriptError> {
+    /// Polls a sent command at growing intervals until it ends on the instance, and returns the script's output.
+    async fn await_command(
+        &self,
+        command_id: &str,
+        instance: &str,
+        script: SsmScript<'_>,
+    ) -> Result<String, ScriptError> {
         // SSM enforces the delivery timeout and the script's limit itself. This later timeout is only a fallback.
         let fallback_timeout = DELIVERY_TIMEOUT * 2 + script.limit;
         let is_read_only = !script.changes;
@@ -161,8 +168,10 @@ impl AwsClients {
         loop {
             pause(poll_interval).await;
             let spent = self.elapsed().saturating_sub(began);
-            match self.poll_command(command, instance, script.limit).await? {
+            match self.poll_command(command_id, instance, script.limit).await? {
                 CommandStatus::Finished(result) => return result,
+                // A healthy agent starts a script within a second. Giving up early is safe only for a read-only script,
+                // because the script may still run later.
                 CommandStatus::Pending if is_read_only && spent > READ_ONLY_START_TIMEOUT => {
                     return Err(ScriptError::NoAgent { state: format!("silent for {} s", spent.as_secs()) });
                 }
@@ -223,9 +232,14 @@ fn status_of(response: &GetCommandInvocationOutput, limit: Duration) -> CommandS
 
 /// Returns the end of the script's standard error, without the agent's own message.
 fn failure_message(response: &GetCommandInvocationOutput, details: &str) -> String {
+    const AGENT_MESSAGE_PREFIX: &str = "failed to run";
+
     let stderr = response.standard_error_content().unwrap_or_default();
-    let lines: Vec<&str> =
-        stderr.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("failed to run")).collect();
+    let lines: Vec<&str> = stderr
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with(AGENT_MESSAGE_PREFIX))
+        .collect();
     let text = lines.join("; ");
     if text.is_empty() {
         return format!("the command on the instance ended with {} ({details})", response.response_code());

@@ -98,14 +98,16 @@ async fn all_interfaces(clients: &AwsClients, vpcs: &[String]) -> Result<Vec<Int
     Ok(all)
 }
 
+/// Converts an interface to a member of its groups, which is identified by its instance if it has one.
 fn to_group_member(interface: Interface) -> GroupMember {
-    let is_global = |address: &std::net::IpAddr| matches!(address, std::net::IpAddr::V6(v6) if !v6.is_unique_local());
+    let is_public_ipv6 =
+        |address: &std::net::IpAddr| matches!(address, std::net::IpAddr::V6(v6) if !v6.is_unique_local());
     GroupMember {
         place: interface.instance.unwrap_or(interface.id),
         groups: Some(interface.groups),
         subnet: Some(interface.subnet),
         has_public_ipv4: Some(interface.public.is_some()),
-        has_public_ipv6: Some(interface.addresses.iter().any(is_global)),
+        has_public_ipv6: Some(interface.addresses.iter().any(is_public_ipv6)),
         addresses: interface.addresses,
     }
 }

@@ -30,6 +30,7 @@ pub(super) async fn list_in_vpcs(clients: &AwsClients, vpcs: &[String]) -> Resul
     all.iter().map(convert).collect()
 }
 
+/// Converts EC2's description. Returns `None` if it lacks the id or subnet, or has a malformed private or IPv6 address.
 fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
     let private = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
     // A response may omit the primary address from the address list, so it is read from its own field too.

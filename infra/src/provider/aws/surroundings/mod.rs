@@ -64,9 +64,10 @@ pub async fn take_snapshot(
 /// # Errors
 /// See [`take_snapshot`].
 pub async fn read_surroundings(clients: &AwsClients, observed: &ObservedCluster) -> Result<Surroundings, CloudFailure> {
-    if let Some(unseen) = observed.unseen.iter().find(|unseen| unseen.kinds.contains(&Kind::Vpc)) {
-        return Ok(all_unreadable(&unseen.action, &unseen.reason));
+    if let Some(vpc_denial) = observed.unseen.iter().find(|unseen| unseen.kinds.contains(&Kind::Vpc)) {
+        return Ok(all_unreadable(&vpc_denial.action, &vpc_denial.reason));
     }
+
     let vpc_ids: Vec<String> = observed.of(Kind::Vpc).map(|vpc| vpc.id.clone()).collect();
     let (interfaces, (groups, lists), neighbours, health) = join4(
         interfaces::list_in_vpcs(clients, &vpc_ids),

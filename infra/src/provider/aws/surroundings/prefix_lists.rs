@@ -42,14 +42,14 @@ pub(super) fn referenced_lists(observed: &ObservedCluster, groups: Option<&Forei
     lists
 }
 
-/// Returns the CIDR blocks of each managed prefix list.
+/// Returns the CIDR blocks of each managed prefix list that exists.
 pub(super) async fn read_entries(
     clients: &AwsClients,
     ids: BTreeSet<String>,
 ) -> Result<BTreeMap<String, Vec<IpNet>>, CloudFailure> {
-    let all = ids.into_iter().map(|id| async move { Ok((read_blocks(clients, &id).await?, id)) });
-    let all = try_join_all(all).await?;
-    Ok(all.into_iter().filter_map(|(blocks, id)| Some((id, blocks?))).collect())
+    let reads = ids.into_iter().map(|id| async move { Ok((read_blocks(clients, &id).await?, id)) });
+    let lists = try_join_all(reads).await?;
+    Ok(lists.into_iter().filter_map(|(blocks, id)| Some((id, blocks?))).collect())
 }
 
 /// The blocks of a list; none if it does not exist.

@@ -20,16 +20,17 @@ pub(super) const DIRECTIONS: [Direction; 2] = [Direction::In, Direction::Out];
 pub(super) struct GroupAnalysis<'a> {
     pub(super) context: &'a CheckContext<'a>,
     pub(super) groups: ResolvedGroups<'a>,
-    pub(super) units: Vec<AttachedGroups<'a>>,
+    /// Each set of security groups that are attached to the same interfaces.
+    pub(super) group_sets: Vec<AttachedGroups<'a>>,
     desired_ids: BTreeSet<&'a str>,
 }
 
 impl<'a> GroupAnalysis<'a> {
     pub(super) fn of(context: &'a CheckContext<'a>) -> Self {
         let groups = ResolvedGroups::of(context.network, context.snapshot, context.drift);
-        let units = groups.units(context.desired);
+        let group_sets = groups.units(context.desired);
         let desired_ids = context.drift.ids.iter().map(|(_, id)| id.as_str()).collect();
-        Self { context, groups, units, desired_ids }
+        Self { context, groups, group_sets, desired_ids }
     }
 
     /// Whether the observed resource with this id matches a desired resource.
@@ -37,21 +38,27 @@ impl<'a> GroupAnalysis<'a> {
         self.desired_ids.contains(id)
     }
 
-    /// All rules of a unit's groups, each with its group.
-    pub(super) fn rules(&self, unit: &AttachedGroups<'a>, direction: Direction) -> Vec<(ClusterGroup, &GroupRule<'a>)> {
+    /// Returns all rules of the attached groups, each with its group.
+    pub(super) fn rules(
+        &self,
+        attached: &AttachedGroups<'a>,
+        direction: Direction,
+    ) -> Vec<(ClusterGroup, &GroupRule<'a>)> {
         let rules_of_group = |&(group, id): &(ClusterGroup, &'a str)| {
             let rules = self.groups.rules_of(&[id], direction).into_iter();
             rules.map(move |rule| (group, rule))
         };
-        unit.ids.iter().flat_map(rules_of_group).collect()
+        attached.ids.iter().flat_map(rules_of_group).collect()
     }
 
-    /// Returns the intended traffic of a unit. `denied` rows are not subtracted: anything that no rule allows is
+    /// Returns the intended traffic of the groups. `denied` rows are not subtracted: anything that no rule allows is
     /// denied.
-    pub(super) fn intended(&self, unit: &AttachedGroups<'a>, direction: Direction) -> PacketSet {
-        let locals = unit.local_addresses();
-        let rows = self.groups.intended_rules(&unit.groups, direction);
-        PacketSet::of(&rows.iter().map(|row| row.form.block(direction, &locals)).collect::<Vec<_>>())
+    pub(super) fn intended(&self, attached: &AttachedGroups<'a>, direction: Direction) -> PacketSet {
+        let member_addresses = attached.local_addresses();
+        let intended_rules = self.groups.intended_rules(&attached.groups, direction);
+        PacketSet::of(
+            &intended_rules.iter().map(|rule| rule.form.block(direction, &member_addresses)).collect::<Vec<_>>(),
+        )
     }
 
     /// Describes a security group as the subject of a finding.
@@ -62,7 +69,7 @@ impl<'a> GroupAnalysis<'a> {
     }
 
     /// Returns the key of the desired resource that implements this intended rule.
-    pub(super) fn key(&self, intended: &TrafficRule) -> Option<ResourceKey> {
+    pub(super) fn desired_key(&self, intended: &TrafficRule) -> Option<ResourceKey> {
         let protocol = match intended.packets {
             // AWS writes "all protocols" as -1.
             ProtocolPorts::All => "-1",
@@ -135,7 +142,8 @@ impl<'a> GroupAnalysis<'a> {
 
 /// Describes a rule's peer for fingerprints, without cloud ids.
 pub(super) fn peer_label(rule: &GroupRule<'_>) -> String {
-    match (&rule.peer, &rule.rule.peer) {
+    let peer_as_written = &rule.rule.peer;
+    match (&rule.peer, peer_as_written) {
         (RulePeerKind::Own(group), _) => group.role().to_owned(),
         (RulePeerKind::Foreign(name), _) => format!("group {name}"),
         (RulePeerKind::Gone, _) => "a group that does not exist".to_owned(),

@@ -85,7 +85,7 @@ pub(super) fn is_reported(context: &CheckContext<'_>, rule: &str) -> bool {
 fn all_findings(context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut by_finding: BTreeMap<FindingKey, ExtraRules<'_>> = BTreeMap::new();
-    for attached in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
             collect_extra_rules(&analysis, attached, direction, &mut by_finding);
         }
@@ -101,11 +101,12 @@ fn collect_extra_rules<'a>(
     by_finding: &mut BTreeMap<FindingKey, ExtraRules<'a>>,
 ) {
     let intended = analysis.intended(attached, direction);
-    let locals = attached.local_addresses();
+    let member_addresses = attached.local_addresses();
     let mut rules = Vec::new();
     for (group, rule) in analysis.rules(attached, direction) {
+        // `unreadable_rule_findings` reports a rule whose traffic is unknown.
         let Ok(traffic) = &rule.form else { continue };
-        let unintended = traffic.packets(direction, &locals).difference(&intended);
+        let unintended = traffic.packets(direction, &member_addresses).difference(&intended);
         if !unintended.is_empty() {
             rules.push((group, rule, traffic, unintended));
         }
@@ -114,7 +115,7 @@ fn collect_extra_rules<'a>(
     // Narrow rules may together open a port to the internet, so such ports are found before any rule is classified.
     let extra_traffic: Vec<&RuleTraffic> = rules.iter().map(|(_, _, traffic, _)| *traffic).collect();
     let intended_traffic: Vec<RuleTraffic> =
-        analysis.groups.intended_rules(&attached.groups, direction).into_iter().map(|row| row.form).collect();
+        analysis.groups.intended_rules(&attached.groups, direction).into_iter().map(|rule| rule.form).collect();
     let internet_ports =
         if direction == Direction::In { world::open_ports(&extra_traffic, &intended_traffic) } else { Vec::new() };
 
@@ -139,13 +140,15 @@ fn collect_extra_rules<'a>(
     }
 }
 
+/// Returns the first class that fits the rule, judging by its peer, then by its protocols, and then by its ports.
 fn classify(
     rule: &GroupRule<'_>,
     traffic: &RuleTraffic,
     unintended: &PacketSet,
     admits_internet: bool,
 ) -> ExtraRuleClass {
-    match (&rule.peer, &rule.rule.peer) {
+    let peer_as_written = &rule.rule.peer;
+    match (&rule.peer, peer_as_written) {
         (RulePeerKind::List, _) => return ExtraRuleClass::List,
         (RulePeerKind::Foreign(_), _) => return ExtraRuleClass::Foreign,
         (_, Peer::Cidr(_)) if traffic.remotes.iter().all(|remote| remote.addr().is_ipv6()) => {
@@ -181,23 +184,25 @@ fn administration_packets() -> PacketSet {
     PacketSet::of(&ADMINISTRATION_PORTS.map(block))
 }
 
+/// Builds the one finding for extra rules that have the same class, group, direction, ports and peer.
 fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Finding {
     let ExtraRules { group, direction, attached, admits_internet, traffic: ref ports, ref peer, .. } = *extra;
     let mut fingerprint_item = format!("{group}/{direction}/{}", ports.ports_label());
+    // Rules that open a port to the internet keep one fingerprint, however their sources are split.
     if !admits_internet {
         fingerprint_item.push_str(&format!("/{peer}"));
     }
 
     let allowed = allowed_packets(extra);
     let unintended = allowed.difference(&analysis.intended(attached, direction));
-    let reported = if class == ExtraRuleClass::Administration {
+    let reported_packets = if class == ExtraRuleClass::Administration {
         unintended.intersection(&administration_packets())
     } else {
         unintended
     };
 
     // Traffic that a `denied` row of cluster.yaml forbids is at least of high severity.
-    let denied = denial_reason(analysis, extra, &reported);
+    let denied = denial_reason(analysis, extra, &reported_packets);
     let severity = severity(check, analysis, class, extra);
     let severity = if denied.is_some() { severity.max(Severity::High) } else { severity };
 
@@ -207,9 +212,9 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
 
     let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
     let on_same_ports = intended_rules.into_iter().filter(|intended| intended.form.overlaps_ports(ports));
-    let rows = on_same_ports.map(|intended| intended.rule).collect();
-    let intent = IntendedTraffic { network: analysis.context.network, rows, denied };
-    let rules = RulesToRevoke { ids: &rule_ids, first: &replacements };
+    let rules_on_same_ports = on_same_ports.map(|intended| intended.rule).collect();
+    let intent = IntendedTraffic { network: analysis.context.network, rules: rules_on_same_ports, denied };
+    let rules = RulesToRevoke { ids: &rule_ids, replacements: &replacements };
     let defect = match direction {
         Direction::In if admits_internet => {
             let blocks = extra.rules.iter().map(|(rule, _)| peer_label(rule)).collect();
@@ -220,13 +225,14 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
     };
 
     let finding = check.finding(analysis.subject(group), &[fingerprint_item], &defect);
-    let witness = analysis.sample_packet(attached, direction, &reported).map(Witness::passing);
+    let witness = analysis.sample_packet(attached, direction, &reported_packets).map(Witness::passing);
     Finding { severity, witness, because: rule_ids, desired: replacements, ..finding }
 }
 
 fn severity(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Severity {
+    let member_addresses = &extra.attached.samples;
     let has_ipv6 = !analysis.context.snapshot.surroundings.vpc_ipv6.is_empty()
-        || extra.attached.samples.iter().any(std::net::IpAddr::is_ipv6);
+        || member_addresses.iter().any(std::net::IpAddr::is_ipv6);
     match class {
         // An IPv6 rule exposes nothing until the VPC or a member gets an IPv6 address.
         ExtraRuleClass::Ipv6 if !has_ipv6 => Severity::Medium,
@@ -237,9 +243,9 @@ fn severity(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, 
 
 /// Returns all packets that the extra rules allow, intended or not.
 fn allowed_packets(extra: &ExtraRules<'_>) -> PacketSet {
-    let locals = extra.attached.local_addresses();
+    let member_addresses = extra.attached.local_addresses();
     let blocks: Vec<PacketBlock> =
-        extra.rules.iter().map(|(_, traffic)| traffic.block(extra.direction, &locals)).collect();
+        extra.rules.iter().map(|(_, traffic)| traffic.block(extra.direction, &member_addresses)).collect();
     PacketSet::of(&blocks)
 }
 
@@ -259,13 +265,16 @@ pub(super) fn masked_missing_rules(
     direction: Direction,
     allowed: &PacketSet,
 ) -> Vec<ResourceKey> {
-    let locals = attached.local_addresses();
+    let member_addresses = attached.local_addresses();
     let intended_rules = analysis.groups.intended_rules(groups, direction);
     let masked = intended_rules.iter().filter(|intended| {
-        let packets = intended.form.packets(direction, &locals);
+        let packets = intended.form.packets(direction, &member_addresses);
         !packets.intersection(allowed).is_empty()
     });
-    masked.filter_map(|intended| analysis.key(intended.rule)).filter(|key| analysis.will_be_created(key)).collect()
+    masked
+        .filter_map(|intended| analysis.desired_key(intended.rule))
+        .filter(|key| analysis.will_be_created(key))
+        .collect()
 }
 
 /// Returns the findings about prefix lists, and about unreadable rules, whose traffic is unknown.
@@ -275,17 +284,18 @@ pub(super) fn check_prefix_lists(check: &Check, context: &CheckContext<'_>) -> V
     all
 }
 
+/// Reports each rule whose traffic could not be determined, such as one that names an unreadable prefix list.
 fn unreadable_rule_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for attached in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
             for (group, rule) in analysis.rules(attached, direction) {
                 let Err(reason) = &rule.form else { continue };
-                let item = format!("{group}/{direction}/{}/unreadable", rule.rule.protocol);
+                let fingerprint_item = format!("{group}/{direction}/{}/unreadable", rule.rule.protocol);
                 let finding = check.finding(
                     analysis.subject(group),
-                    &[item],
+                    &[fingerprint_item],
                     &GroupDefect::Unreadable { group, direction, reason },
                 );
                 findings.push(Finding { because: vec![rule.id.to_owned()], ..finding });

@@ -26,8 +26,8 @@ const NEARLY_FULL_RULES: usize = 54;
 pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let is_default = |spec: &Spec| matches!(spec, Spec::SecurityGroup(group) if group.default);
     let Some(desired) = context.desired.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
-    let id = context.drift.ids.iter().find(|(key, _)| *key == desired.key).map(|(_, id)| id.clone());
-    let Some(id) = id else {
+    let managed_id = context.drift.ids.iter().find(|(key, _)| *key == desired.key).map(|(_, id)| id.clone());
+    let Some(id) = managed_id else {
         // A Terraform file may omit the default group, but AWS creates it anyway, with rules.
         let steps = &context.drift.steps;
         let creates_vpc =
@@ -46,17 +46,18 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
         _ => false,
     };
     let rules = context.snapshot.observed.of(Kind::SecurityGroupRule).filter(|found| is_rule_of_group(&found.spec));
-    let because: Vec<String> = rules.map(|found| found.id.clone()).collect();
-    if because.is_empty() {
+    let rule_ids: Vec<String> = rules.map(|found| found.id.clone()).collect();
+    if rule_ids.is_empty() {
         return Vec::new();
     }
 
     // The group exists, so `missing` supplies only its kind and name.
     let subject = FindingSubject { id, ..FindingSubject::missing(desired) };
-    let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &because });
-    vec![Finding { because, ..finding }]
+    let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &rule_ids });
+    vec![Finding { because: rule_ids, ..finding }]
 }
 
+/// Reports the desired groups that do not exist, which are those that the plan would create.
 pub(super) fn check_missing_groups(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     // No group can exist without the VPC, whose absence is reported instead.
@@ -78,22 +79,25 @@ pub(super) fn check_missing_groups(check: &Check, context: &CheckContext<'_>) ->
     groups.map(finding).collect()
 }
 
+/// Reports groups with the cluster's tag that neither match nor duplicate a desired group.
 pub(super) fn check_orphaned_groups(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let observed = &context.snapshot.observed;
     let cluster_groups =
         observed.of(Kind::SecurityGroup).filter(|found| found.cluster() == Some(observed.cluster.as_str()));
-    let roles: Vec<&str> = context
+    let desired_roles: Vec<&str> = context
         .desired
         .iter()
         .filter(|resource| resource.key.kind == Kind::SecurityGroup)
         .map(|resource| resource.key.role.as_str())
         .collect();
+
     let orphans = cluster_groups.filter(|found| {
         let is_default = matches!(&found.spec, Spec::SecurityGroup(group) if group.default);
-        let is_kept = context.drift.ids.iter().any(|(_, id)| *id == found.id);
-        let is_duplicate = found.role().is_some_and(|role| roles.contains(&role));
-        !is_default && !is_kept && !is_duplicate
+        let matches_desired = context.drift.ids.iter().any(|(_, id)| *id == found.id);
+        let is_duplicate = found.role().is_some_and(|role| desired_roles.contains(&role));
+        !is_default && !matches_desired && !is_duplicate
     });
+
     let finding = |found: &ObservedResource| {
         let role = found.role().unwrap_or("without a role");
         let defect = GroupDefect::Orphan { group: found, role };
@@ -106,7 +110,7 @@ pub(super) fn check_orphaned_groups(check: &Check, context: &CheckContext<'_>) -
 pub(super) fn check_rule_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for (group, id) in analysis.units.iter().flat_map(|attached| attached.ids.iter().copied()) {
+    for (group, id) in analysis.group_sets.iter().flat_map(|attached| attached.ids.iter().copied()) {
         for direction in DIRECTIONS {
             let count = analysis.groups.rules_of(&[id], direction).len();
             if count < NEARLY_FULL_RULES {
@@ -120,17 +124,17 @@ pub(super) fn check_rule_quota(check: &Check, context: &CheckContext<'_>) -> Vec
     findings
 }
 
+/// Reports rules whose peer is a security group that no longer exists.
 pub(super) fn check_stale_references(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for attached in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
             let rules = analysis.rules(attached, direction).into_iter();
             for (group, rule) in rules.filter(|(_, rule)| rule.peer == RulePeerKind::Gone) {
-                let ports = &rule.ports_label();
+                let fingerprint_item = format!("{group}/{direction}/{}", rule.ports_label());
                 let defect = GroupDefect::PeerIsGone { group, ports: &rule.describe_ports(), rule: rule.id };
-                let finding =
-                    check.finding(analysis.subject(group), &[format!("{group}/{direction}/{ports}")], &defect);
+                let finding = check.finding(analysis.subject(group), &[fingerprint_item], &defect);
                 findings.push(Finding { because: vec![rule.id.to_owned()], ..finding });
             }
         }
@@ -138,10 +142,11 @@ pub(super) fn check_stale_references(check: &Check, context: &CheckContext<'_>) 
     findings
 }
 
+/// Reports rules that can be revoked because other rules allow the same traffic.
 pub(super) fn check_redundant_rules(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings = Vec::new();
-    for attached in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
             for (group, rule) in find_redundant_rules(&analysis, attached, direction) {
                 // The check that evaluates each group in isolation may already blame this rule.
@@ -151,12 +156,11 @@ pub(super) fn check_redundant_rules(check: &Check, context: &CheckContext<'_>) -
                     continue;
                 }
 
-                let ports = &rule.ports_label();
                 let peer = &peer_label(rule);
+                let fingerprint_item = format!("{group}/{direction}/{}/{peer}", rule.ports_label());
                 let defect =
                     GroupDefect::Redundant { group, direction, ports: &rule.describe_ports(), peer, rule: rule.id };
-                let finding =
-                    check.finding(analysis.subject(group), &[format!("{group}/{direction}/{ports}/{peer}")], &defect);
+                let finding = check.finding(analysis.subject(group), &[fingerprint_item], &defect);
                 findings.push(Finding { because: vec![rule.id.to_owned()], ..finding });
             }
         }
@@ -171,33 +175,34 @@ fn find_redundant_rules<'j, 'a>(
     attached: &AttachedGroups<'a>,
     direction: Direction,
 ) -> Vec<(ClusterGroup, &'j GroupRule<'a>)> {
-    let locals = attached.local_addresses();
+    let member_addresses = attached.local_addresses();
     let intended = analysis.intended(attached, direction);
-    let rules = analysis.rules(attached, direction).into_iter().filter_map(|(group, rule)| {
+    let readable_rules = analysis.rules(attached, direction).into_iter().filter_map(|(group, rule)| {
         let traffic = rule.form.as_ref().ok()?;
         Some((group, rule, traffic))
     });
 
-    let (candidates, always_kept): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, traffic)| {
-        !analysis.is_desired(rule.id) && traffic.packets(direction, &locals).difference(&intended).is_empty()
+    let (candidates, always_kept): (Vec<_>, Vec<_>) = readable_rules.partition(|(_, rule, traffic)| {
+        !analysis.is_desired(rule.id) && traffic.packets(direction, &member_addresses).difference(&intended).is_empty()
     });
     let kept_blocks: Vec<PacketBlock> =
-        always_kept.iter().map(|(_, _, traffic)| traffic.block(direction, &locals)).collect();
+        always_kept.iter().map(|(_, _, traffic)| traffic.block(direction, &member_addresses)).collect();
     let mut allowed_by_kept = PacketSet::of(&kept_blocks);
 
     // Each rule is compared with those kept so far and with all later ones, so one of two equal rules is kept.
-    let packets: Vec<PacketSet> =
-        candidates.iter().map(|(_, _, traffic)| traffic.packets(direction, &locals)).collect();
-    let later_unions = suffix_unions(&packets);
+    let candidate_packets: Vec<PacketSet> =
+        candidates.iter().map(|(_, _, traffic)| traffic.packets(direction, &member_addresses)).collect();
+    let allowed_after_candidate = suffix_unions(&candidate_packets);
     let mut redundant = Vec::new();
     for (index, (group, rule, _)) in candidates.into_iter().enumerate() {
-        let rule_packets = &packets[index];
-        let allowed_later = &later_unions[index];
+        let rule_packets = &candidate_packets[index];
+        let allowed_later = &allowed_after_candidate[index];
         // A rule that allows no packets would pass the test below, although it repeats no other rule.
         if rule_packets.is_empty() {
             continue;
         }
-        if rule_packets.difference(&allowed_by_kept).difference(allowed_later).is_empty() {
+        let allowed_only_by_rule = rule_packets.difference(&allowed_by_kept).difference(allowed_later);
+        if allowed_only_by_rule.is_empty() {
             redundant.push((group, rule));
         } else {
             allowed_by_kept = allowed_by_kept.union(rule_packets);
@@ -220,7 +225,7 @@ fn suffix_unions(packets: &[PacketSet]) -> Vec<PacketSet> {
 pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut findings: BTreeMap<String, Finding> = BTreeMap::new();
-    for attached in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
             let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
             let is_per_address =
@@ -239,11 +244,12 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
             }
 
             // A rule that is also redundant is left to `check_redundant_rules`.
-            let redundant: Vec<&str> =
+            let redundant_ids: Vec<&str> =
                 find_redundant_rules(&analysis, attached, direction).iter().map(|(_, rule)| rule.id).collect();
-            for (group, rule, traffic) in
-                per_address_rules.into_iter().filter(|(_, rule, _)| !redundant.contains(&rule.id))
-            {
+            per_address_rules.retain(|(_, rule, _)| !redundant_ids.contains(&rule.id));
+
+            // The rules of one group for the same ports share a finding, which lists their ids.
+            for (group, rule, traffic) in per_address_rules {
                 let fingerprint_item = format!("{group}/{direction}/{}", traffic.ports_label());
                 let defect = GroupDefect::SingleAddresses { group, ports: traffic };
                 let finding = findings

@@ -22,15 +22,17 @@ pub(super) fn has_finding(context: &CheckContext<'_>, which: impl Fn(&Finding) -
     context.memo.alone.get_or_init(|| all_findings(&super::GROUP_IN_ISOLATION, context)).iter().any(which)
 }
 
+/// Reports the missing and the extra rules that will affect traffic once an instance has only one of its groups.
 fn all_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
+    // This view gives each group an imaginary member that has no other group.
     let with_future_members =
         ResolvedGroups::with_scope(MemberScope::WithFuture, context.network, context.snapshot, context.drift);
     let mut findings = Vec::new();
-    for unit in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
-            findings.extend(find_masked_missing_rules(check, &analysis, unit, direction));
-            findings.extend(find_dormant_extra_rules(check, &analysis, &with_future_members, unit, direction));
+            findings.extend(find_masked_missing_rules(check, &analysis, attached, direction));
+            findings.extend(find_dormant_extra_rules(check, &analysis, &with_future_members, attached, direction));
         }
     }
     findings
@@ -40,30 +42,34 @@ fn all_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
 fn find_masked_missing_rules(
     check: &Check,
     analysis: &GroupAnalysis<'_>,
-    unit: &AttachedGroups<'_>,
+    attached: &AttachedGroups<'_>,
     direction: Direction,
 ) -> Vec<Finding> {
-    let blocked_by_all_groups = blocked_rules(analysis, unit, direction);
-    let locals = unit.local_addresses();
+    let blocked_by_all_groups = blocked_rules(analysis, attached, direction);
+    let member_addresses = attached.local_addresses();
     let mut findings = Vec::new();
-    for (group, id) in &unit.ids {
+    for (group, id) in &attached.ids {
         let rules = analysis.groups.rules_of(&[*id], direction);
         // An unreadable rule might allow anything, so no rule is known to be missing.
         if rules.iter().any(|rule| rule.form.is_err()) {
             continue;
         }
 
-        let admitted = analysis.groups.admitted(&[*id], direction, &locals);
-        for row in analysis.groups.intended_rules(&[*group], direction) {
-            let passes = row.form.packets(direction, &locals).difference(&admitted).is_empty();
-            // Traffic that the groups block even together is reported by `missing`.
-            if passes || blocked_by_all_groups.iter().any(|(other, _)| std::ptr::eq(other.rule, row.rule)) {
+        let admitted = analysis.groups.admitted(&[*id], direction, &member_addresses);
+        for intended in analysis.groups.intended_rules(&[*group], direction) {
+            let is_allowed_by_own_group =
+                intended.form.packets(direction, &member_addresses).difference(&admitted).is_empty();
+            if is_allowed_by_own_group {
+                continue;
+            }
+            // The `missing` module reports traffic that no other group allows either.
+            if blocked_by_all_groups.iter().any(|(blocked, _)| std::ptr::eq(blocked.rule, intended.rule)) {
                 continue;
             }
 
-            let Some(key) = analysis.key(row.rule) else { continue };
+            let Some(key) = analysis.desired_key(intended.rule) else { continue };
             let missing = std::slice::from_ref(&key);
-            let defect = GroupDefect::ByOtherGroup { network: analysis.context.network, row: row.rule, missing };
+            let defect = GroupDefect::ByOtherGroup { network: analysis.context.network, row: intended.rule, missing };
             let finding = check.finding(analysis.subject(*group), &[&key.role], &defect);
             findings.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], ..finding });
         }
@@ -77,38 +83,40 @@ fn find_dormant_extra_rules(
     check: &Check,
     analysis: &GroupAnalysis<'_>,
     with_future_members: &ResolvedGroups<'_>,
-    unit: &AttachedGroups<'_>,
+    attached: &AttachedGroups<'_>,
     direction: Direction,
 ) -> Vec<Finding> {
-    let locals = unit.local_addresses();
+    let member_addresses = attached.local_addresses();
     let mut findings = Vec::new();
-    for (group, id) in &unit.ids {
+    for (group, id) in &attached.ids {
         // Two groups with the same members would look alike as peers. `with_future_members` tells them apart by giving
         // each an imaginary member that has only that group.
-        let rows = with_future_members.intended_rules(&[*group], direction);
-        let intended = PacketSet::of(&rows.iter().map(|row| row.form.block(direction, &locals)).collect::<Vec<_>>());
+        let intended_rules = with_future_members.intended_rules(&[*group], direction);
+        let intended_blocks: Vec<_> =
+            intended_rules.iter().map(|rule| rule.form.block(direction, &member_addresses)).collect();
+        let intended = PacketSet::of(&intended_blocks);
 
         for rule in with_future_members.rules_of(&[*id], direction) {
-            let Ok(form) = &rule.form else { continue };
-            let extra = form.packets(direction, &locals).difference(&intended);
-            if extra.is_empty() || extra::is_reported(analysis.context, rule.id) {
+            let Ok(traffic) = &rule.form else { continue };
+            let allowed = traffic.packets(direction, &member_addresses);
+            let unintended = allowed.difference(&intended);
+            if unintended.is_empty() || extra::is_reported(analysis.context, rule.id) {
                 continue;
             }
 
             let group = *group;
             let peer = &peer_label(rule);
-            let because = vec![rule.id.to_owned()];
+            let rule_ids = vec![rule.id.to_owned()];
             // Missing rules whose traffic depends on this one must be authorised before it is revoked.
-            let desired =
-                extra::masked_missing_rules(analysis, unit, &[group], direction, &form.packets(direction, &locals));
-            let rules = RulesToRevoke { ids: &because, first: &desired };
-            let defect = GroupDefect::Dormant { group, direction, ports: form, peer, rules };
+            let replacements = extra::masked_missing_rules(analysis, attached, &[group], direction, &allowed);
+            let rules = RulesToRevoke { ids: &rule_ids, replacements: &replacements };
+            let defect = GroupDefect::Dormant { group, direction, ports: traffic, peer, rules };
             let finding = check.finding(
                 analysis.subject(group),
-                &[format!("{group}/{direction}/{}/{peer}", form.ports_label())],
+                &[format!("{group}/{direction}/{}/{peer}", traffic.ports_label())],
                 &defect,
             );
-            findings.push(Finding { because, desired, ..finding });
+            findings.push(Finding { because: rule_ids, desired: replacements, ..finding });
         }
     }
 

@@ -19,7 +19,7 @@ struct AttachmentDiff {
     key: ResourceKey,
     resource: FindingSubject,
     /// The id of the interface or instance.
-    at: String,
+    attached_to: String,
     /// The ids of desired groups that are not attached.
     lacking: Vec<String>,
     /// The ids of attached groups that are not desired.
@@ -32,16 +32,16 @@ fn attachment_diffs(context: &CheckContext<'_>) -> Vec<AttachmentDiff> {
     let mut diffs = Vec::new();
     for resource in context.desired {
         let Spec::Instance(instance) = &resource.spec else { continue };
-        let Some(id) = id_of(&resource.key) else { continue };
+        let Some(instance_id) = id_of(&resource.key) else { continue };
         let desired: BTreeSet<&str> = instance.groups.iter().filter_map(|group| id_of(group.key()?)).collect();
-        for (at, attached) in attached_groups(context, id) {
+        for (attached_to, actual) in attached_groups(context, instance_id) {
             let kind = Some(Kind::Instance);
             diffs.push(AttachmentDiff {
                 key: resource.key.clone(),
-                resource: FindingSubject { kind, id: id.to_owned(), name: resource.name.clone() },
-                at: at.to_owned(),
-                lacking: desired.difference(&attached).map(|id| (*id).to_owned()).collect(),
-                unwanted: attached.difference(&desired).map(|id| (*id).to_owned()).collect(),
+                resource: FindingSubject { kind, id: instance_id.to_owned(), name: resource.name.clone() },
+                attached_to: attached_to.to_owned(),
+                lacking: desired.difference(&actual).map(|id| (*id).to_owned()).collect(),
+                unwanted: actual.difference(&desired).map(|id| (*id).to_owned()).collect(),
             });
         }
     }
@@ -49,25 +49,26 @@ fn attachment_diffs(context: &CheckContext<'_>) -> Vec<AttachmentDiff> {
 }
 
 /// Returns the id and the groups of each interface of an instance, or the instance's own if none was observed.
-fn attached_groups<'a>(context: &'a CheckContext<'_>, id: &'a str) -> Vec<(&'a str, BTreeSet<&'a str>)> {
+fn attached_groups<'a>(context: &'a CheckContext<'_>, instance_id: &'a str) -> Vec<(&'a str, BTreeSet<&'a str>)> {
     let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
-    let interfaces = interfaces.filter(|interface| interface.instance.as_deref() == Some(id));
+    let interfaces = interfaces.filter(|interface| interface.instance.as_deref() == Some(instance_id));
     let by_interface: Vec<_> = interfaces
         .map(|interface| (interface.id.as_str(), interface.groups.iter().map(String::as_str).collect()))
         .collect();
     if !by_interface.is_empty() {
         return by_interface;
     }
-    let found = context.snapshot.observed.of(Kind::Instance).find(|instance| instance.id == id);
+
+    let found = context.snapshot.observed.of(Kind::Instance).find(|instance| instance.id == instance_id);
     let groups = found.and_then(|found| match &found.spec {
         Spec::Instance(instance) => Some(&instance.groups),
         _ => None,
     });
-    let ids = groups.into_iter().flatten().filter_map(|group| match group {
+    let group_ids = groups.into_iter().flatten().filter_map(|group| match group {
         Reference::Id(id) => Some(id.as_str()),
         Reference::Key(_) => None,
     });
-    vec![(id, ids.collect())]
+    vec![(instance_id, group_ids.collect())]
 }
 
 /// Returns a group's name, or its id if it has none.
@@ -87,6 +88,7 @@ pub(super) fn check_missing_attachments(check: &Check, context: &CheckContext<'_
     )
 }
 
+/// Reports instances that have a security group which is not desired for them.
 pub(super) fn check_extra_attachments(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     attachment_findings(
         check,
@@ -96,33 +98,35 @@ pub(super) fn check_extra_attachments(check: &Check, context: &CheckContext<'_>)
     )
 }
 
-/// Returns one finding per interface with wrong groups. `groups` selects either the missing or the unwanted ones, and
-/// `defect` describes them, given the names of the instance and of those groups.
+/// Returns one finding per interface with wrong groups. `wrong_groups` selects either the missing or the unwanted ones,
+/// and `defect` describes them, given the names of the instance and of those groups.
 fn attachment_findings(
     check: &Check,
     context: &CheckContext<'_>,
-    groups: fn(&AttachmentDiff) -> &Vec<String>,
+    wrong_groups: fn(&AttachmentDiff) -> &Vec<String>,
     defect: for<'a> fn(&'a str, &'a [String]) -> GroupDefect<'a>,
 ) -> Vec<Finding> {
-    let diffs = attachment_diffs(context).into_iter().filter(|diff| !groups(diff).is_empty());
+    let diffs = attachment_diffs(context).into_iter().filter(|diff| !wrong_groups(diff).is_empty());
     let finding = |diff: AttachmentDiff| {
-        let named: Vec<String> = groups(&diff).iter().map(|id| group_name_or_id(context, id)).collect();
-        let item = format!("{}/{}", diff.key.role, named.join(","));
-        let finding = check.finding(diff.resource.clone(), &[item], &defect(&diff.resource.name, &named));
-        Finding { because: vec![diff.at], desired: vec![diff.key], ..finding }
+        let group_names: Vec<String> = wrong_groups(&diff).iter().map(|id| group_name_or_id(context, id)).collect();
+        let fingerprint_item = format!("{}/{}", diff.key.role, group_names.join(","));
+        let finding =
+            check.finding(diff.resource.clone(), &[fingerprint_item], &defect(&diff.resource.name, &group_names));
+        Finding { because: vec![diff.attached_to], desired: vec![diff.key], ..finding }
     };
     diffs.map(finding).collect()
 }
 
+/// Reports interfaces outside the cluster that use one of the cluster's security groups.
 pub(super) fn check_foreign_interfaces(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
     let mut findings = Vec::new();
     for interface in interfaces.filter(|interface| !is_cluster_interface(context, interface)) {
-        let attached = ClusterGroup::ALL.into_iter().filter(|group| {
-            analysis.groups.id(*group).is_some_and(|id| interface.groups.iter().any(|attached| attached == id))
+        let used_groups = ClusterGroup::ALL.into_iter().filter(|group| {
+            analysis.groups.id(*group).is_some_and(|id| interface.groups.iter().any(|attached_id| attached_id == id))
         });
-        for group in attached {
+        for group in used_groups {
             let address = interface.addresses.first().map(ToString::to_string).unwrap_or_default();
             let defect = GroupDefect::GuardsUnmanaged { group, interface, address: &address };
             let finding = check.finding(analysis.subject(group), &[format!("{group}/{address}")], &defect);

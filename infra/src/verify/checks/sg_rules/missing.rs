@@ -27,10 +27,10 @@ enum MissingRuleClass {
 /// An intended rule whose traffic is at least partly blocked.
 struct MissingRule<'a> {
     class: MissingRuleClass,
-    row: IntendedRule<'a>,
+    intended: IntendedRule<'a>,
     /// Equivalent intended rules of other groups on the same interfaces.
-    same: Vec<IntendedRule<'a>>,
-    unit: &'a AttachedGroups<'a>,
+    equivalents: Vec<IntendedRule<'a>>,
+    attached: &'a AttachedGroups<'a>,
     direction: Direction,
     /// The blocked packets.
     packets: PacketSet,
@@ -56,120 +56,139 @@ pub(super) fn findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
 fn all_findings(context: &CheckContext<'_>) -> Vec<Finding> {
     let analysis = GroupAnalysis::of(context);
     let mut missing_rules = Vec::new();
-    for unit in &analysis.units {
+    for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
-            collect_missing_rules(&analysis, unit, direction, &mut missing_rules);
+            collect_missing_rules(&analysis, attached, direction, &mut missing_rules);
         }
     }
     missing_rules.iter().map(|missing| finding(missing.class.check(), &analysis, missing)).collect()
 }
 
+/// Classifies the intended rules whose traffic the attached groups block, and appends them to `missing_rules`.
 fn collect_missing_rules<'a>(
     analysis: &GroupAnalysis<'a>,
-    unit: &'a AttachedGroups<'a>,
+    attached: &'a AttachedGroups<'a>,
     direction: Direction,
     missing_rules: &mut Vec<MissingRule<'a>>,
 ) {
-    let blocked = blocked_rules(analysis, unit, direction);
-    let first_of_unit = missing_rules.len();
+    let blocked = blocked_rules(analysis, attached, direction);
+    let first_appended = missing_rules.len();
 
-    for (row, packets) in &blocked {
+    for (intended, packets) in &blocked {
         // Two groups on one interface may have the same intended rule. Either would allow the traffic.
-        if let Some(equivalent) = missing_rules[first_of_unit..].iter_mut().find(|other| other.row.form == row.form) {
-            equivalent.same.push(row.clone());
+        let appended = &mut missing_rules[first_appended..];
+        if let Some(with_same_traffic) = appended.iter_mut().find(|other| other.intended.form == intended.form) {
+            with_same_traffic.equivalents.push(intended.clone());
             continue;
         }
 
         // Two cases have checks of their own: the sender blocks what the receiver is meant to accept, or gossip is
         // blocked while replication works.
-        let expected_by_peers = packets.intersection(&admitted_by_peers(analysis, unit));
+        let expected_by_peers = packets.intersection(&admitted_by_peers(analysis, attached));
         let (class, packets) = if direction == Direction::Out && !expected_by_peers.is_empty() {
             (MissingRuleClass::OneWay, expected_by_peers)
-        } else if is_gossip(analysis, row) && !blocked.iter().any(|(other, _)| is_replication(analysis, other)) {
+        } else if is_gossip(analysis, intended) && !blocked.iter().any(|(other, _)| is_replication(analysis, other)) {
             (MissingRuleClass::Gossip, packets.clone())
         } else {
             (MissingRuleClass::Required, packets.clone())
         };
-        missing_rules.push(MissingRule { class, row: row.clone(), same: Vec::new(), unit, direction, packets });
+        missing_rules.push(MissingRule {
+            class,
+            intended: intended.clone(),
+            equivalents: Vec::new(),
+            attached,
+            direction,
+            packets,
+        });
     }
 }
 
 /// Returns each intended rule that is at least partly blocked, with the blocked packets.
 pub(super) fn blocked_rules<'a>(
     analysis: &GroupAnalysis<'a>,
-    unit: &AttachedGroups<'a>,
+    attached: &AttachedGroups<'a>,
     direction: Direction,
 ) -> Vec<(IntendedRule<'a>, PacketSet)> {
-    let locals = unit.local_addresses();
-    let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
+    let member_addresses = attached.local_addresses();
+    let ids: Vec<&str> = attached.ids.iter().map(|(_, id)| *id).collect();
     let has_unreadable_rule = analysis.groups.rules_of(&ids, direction).iter().any(|rule| rule.form.is_err());
     if has_unreadable_rule {
         return Vec::new();
     }
-    let admitted = analysis.groups.admitted(&ids, direction, &locals);
-    let rows = analysis.groups.intended_rules(&unit.groups, direction).into_iter();
-    // A group that does not exist has one finding, rather than one for each of its rules.
-    let rows = rows.filter(|row| analysis.groups.id(row.rule.group).is_some());
-    let blocked = rows.map(|row| {
-        let packets = row.form.packets(direction, &locals).difference(&admitted);
-        (row, packets)
-    });
-    blocked.filter(|(_, packets)| !packets.is_empty()).collect()
+
+    let admitted = analysis.groups.admitted(&ids, direction, &member_addresses);
+    let mut blocked = Vec::new();
+    for intended in analysis.groups.intended_rules(&attached.groups, direction) {
+        // A group that does not exist has one finding, rather than one for each of its rules.
+        if analysis.groups.id(intended.rule.group).is_none() {
+            continue;
+        }
+        let blocked_packets = intended.form.packets(direction, &member_addresses).difference(&admitted);
+        if !blocked_packets.is_empty() {
+            blocked.push((intended, blocked_packets));
+        }
+    }
+    blocked
 }
 
 /// Whether the absence of this desired rule blocks any traffic.
 pub(super) fn absence_blocks_traffic(analysis: &GroupAnalysis<'_>, key: &ResourceKey) -> bool {
-    analysis.units.iter().any(|unit| {
+    analysis.group_sets.iter().any(|attached| {
         DIRECTIONS.into_iter().any(|direction| {
-            let blocked = blocked_rules(analysis, unit, direction);
-            blocked.iter().any(|(row, _)| analysis.key(row.rule).as_ref() == Some(key))
+            let blocked = blocked_rules(analysis, attached, direction);
+            blocked.iter().any(|(intended, _)| analysis.desired_key(intended.rule).as_ref() == Some(key))
         })
     })
 }
 
-/// Returns the packets from this unit that some unit is intended to accept.
-fn admitted_by_peers(analysis: &GroupAnalysis<'_>, unit: &AttachedGroups<'_>) -> PacketSet {
-    let locals = unit.local_addresses();
-    let from_unit = PacketSet::of(&[packets::PacketBlock::between(locals, all_addresses())]);
-    let accepted_per_unit = analysis.units.iter().map(|receiver| {
-        let destinations: Vec<_> = receiver.samples.iter().copied().map(ipnet::IpNet::from).collect();
-        let rows = analysis.groups.intended_rules(&receiver.groups, Direction::In);
-        rows.iter().fold(PacketSet::none(), |total, row| total.union(&row.form.packets(Direction::In, &destinations)))
-    });
-    accepted_per_unit.fold(PacketSet::none(), |total, accepted| total.union(&accepted)).intersection(&from_unit)
+/// Returns the packets from the members of `sender` that any receiver's intended inbound rules accept.
+fn admitted_by_peers(analysis: &GroupAnalysis<'_>, sender: &AttachedGroups<'_>) -> PacketSet {
+    let mut accepted = PacketSet::none();
+    for receiver in &analysis.group_sets {
+        let receiver_addresses: Vec<_> = receiver.samples.iter().copied().map(ipnet::IpNet::from).collect();
+        for intended in analysis.groups.intended_rules(&receiver.groups, Direction::In) {
+            accepted = accepted.union(&intended.form.packets(Direction::In, &receiver_addresses));
+        }
+    }
+
+    let from_sender = PacketSet::of(&[packets::PacketBlock::between(sender.local_addresses(), all_addresses())]);
+    accepted.intersection(&from_sender)
 }
 
 const fn covers(range: PortRange, port: u16) -> bool {
     range.from <= port as i32 && port as i32 <= range.to
 }
 
-fn is_gossip(analysis: &GroupAnalysis<'_>, row: &IntendedRule<'_>) -> bool {
+fn is_gossip(analysis: &GroupAnalysis<'_>, intended: &IntendedRule<'_>) -> bool {
     let port = analysis.context.network.ports().gossip;
-    row.rule.group == ClusterGroup::Nodes
-        && row.rule.direction == Direction::In
-        && matches!(row.rule.packets, ProtocolPorts::Udp(range) if covers(range, port))
+    intended.rule.group == ClusterGroup::Nodes
+        && intended.rule.direction == Direction::In
+        && matches!(intended.rule.packets, ProtocolPorts::Udp(range) if covers(range, port))
 }
 
-fn is_replication(analysis: &GroupAnalysis<'_>, row: &IntendedRule<'_>) -> bool {
+fn is_replication(analysis: &GroupAnalysis<'_>, intended: &IntendedRule<'_>) -> bool {
     let port = analysis.context.network.ports().peer;
-    row.rule.group == ClusterGroup::Nodes
-        && matches!(row.rule.packets, ProtocolPorts::Tcp(range) if covers(range, port))
+    intended.rule.group == ClusterGroup::Nodes
+        && matches!(intended.rule.packets, ProtocolPorts::Tcp(range) if covers(range, port))
 }
 
+/// Reports a missing rule. Its repair creates the rule and its equivalents in the other attached groups.
 fn finding(check: &Check, analysis: &GroupAnalysis<'_>, missing: &MissingRule<'_>) -> Finding {
-    let row = missing.row.rule;
-    let equivalent_rows = std::iter::once(&missing.row).chain(&missing.same);
-    let desired: Vec<ResourceKey> = equivalent_rows.filter_map(|row| analysis.key(row.rule)).collect();
-    let fallback_item = || format!("{}/{}/{}", row.group, missing.direction, missing.row.form.ports_label());
-    let item = desired.first().map_or_else(fallback_item, |key| key.role.clone());
-    let defect = GroupDefect::Blocked { network: analysis.context.network, row, missing: &desired };
-    let finding = check.finding(analysis.subject(row.group), &[item], &defect);
+    let rule = missing.intended.rule;
+    let rules_to_create = std::iter::once(&missing.intended).chain(&missing.equivalents);
+    let repair_keys: Vec<ResourceKey> =
+        rules_to_create.filter_map(|intended| analysis.desired_key(intended.rule)).collect();
+    let fallback_item = || format!("{}/{}/{}", rule.group, missing.direction, missing.intended.form.ports_label());
+    let fingerprint_item = repair_keys.first().map_or_else(fallback_item, |key| key.role.clone());
+
+    let defect = GroupDefect::Blocked { network: analysis.context.network, row: rule, missing: &repair_keys };
+    let finding = check.finding(analysis.subject(rule.group), &[fingerprint_item], &defect);
     Finding {
         // Clusters from earlier releases lack the path MTU rule and still work.
-        severity: if row.packets == ProtocolPorts::TOO_LARGE { Severity::Low } else { check.severity },
-        witness: analysis.sample_packet(missing.unit, missing.direction, &missing.packets).map(Witness::blocked),
-        because: missing.unit.ids.iter().map(|(_, id)| (*id).to_owned()).collect(),
-        desired,
+        severity: if rule.packets == ProtocolPorts::TOO_LARGE { Severity::Low } else { check.severity },
+        witness: analysis.sample_packet(missing.attached, missing.direction, &missing.packets).map(Witness::blocked),
+        because: missing.attached.ids.iter().map(|(_, id)| (*id).to_owned()).collect(),
+        desired: repair_keys,
         ..finding
     }
 }

@@ -16,20 +16,24 @@ pub(super) type ProtocolPort = (u8, u16);
 /// Returns the protocols and ports at which the extra rules admit the internet. Only boundaries need testing, because
 /// unintended access can grow only where an extra rule starts or an intended one ends.
 pub(super) fn open_ports(extra: &[&RuleTraffic], intended: &[RuleTraffic]) -> Vec<ProtocolPort> {
-    if !is_internet(&extra.iter().flat_map(|form| ipv4_remotes(form)).collect::<Vec<_>>(), &[]) {
+    // If all sources together do not amount to the internet, those of a single port cannot either.
+    let all_sources: Vec<_> = extra.iter().flat_map(|rule| ipv4_remotes(rule)).collect();
+    if !is_internet(&all_sources, &[]) {
         return Vec::new();
     }
 
     let after_intended = intended.iter().filter_map(|rule| rule.ports.end().checked_add(1));
-    let ports: BTreeSet<u16> = extra.iter().map(|rule| *rule.ports.start()).chain(after_intended).collect();
+    let boundary_ports: BTreeSet<u16> = extra.iter().map(|rule| *rule.ports.start()).chain(after_intended).collect();
     let after_intended = intended.iter().filter_map(|rule| rule.protocols.end().checked_add(1));
-    let protocols: BTreeSet<u8> = extra.iter().map(|rule| *rule.protocols.start()).chain(after_intended).collect();
+    let boundary_protocols: BTreeSet<u8> =
+        extra.iter().map(|rule| *rule.protocols.start()).chain(after_intended).collect();
 
     let mut open = Vec::new();
-    for protocol in protocols {
-        let extra: Vec<&&RuleTraffic> = extra.iter().filter(|rule| rule.protocols.contains(&protocol)).collect();
-        for &port in &ports {
-            if is_open(&extra, intended, (protocol, port)) {
+    for protocol in boundary_protocols {
+        let extra_for_protocol: Vec<&&RuleTraffic> =
+            extra.iter().filter(|rule| rule.protocols.contains(&protocol)).collect();
+        for &port in &boundary_ports {
+            if is_open(&extra_for_protocol, intended, (protocol, port)) {
                 open.push((protocol, port));
             }
         }

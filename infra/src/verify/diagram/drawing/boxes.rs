@@ -77,20 +77,24 @@ pub(super) fn draw_areas(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
 }
 
 pub(super) fn draw_cards(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
-    let mut draw = |part: &Option<Part>, rect, icon| part.iter().for_each(|part| draw_card(canvas, part, rect, icon));
-    draw(&scene.internet, layout.internet, GLOBE);
-    draw(&scene.networks, layout.networks, HOSTS);
-    draw(&scene.vpc_clients, layout.vpc_clients, HOSTS);
-    draw(&scene.vpc_hosts, layout.vpc_hosts, HOSTS);
-    draw(&scene.internet_gateway, layout.internet_gateway, GATEWAY);
-    draw(&scene.balancer, layout.balancer, BALANCER);
-    draw(&scene.services, layout.services, ENDPOINT);
-    for (zone, place) in scene.zones.iter().zip(&layout.zones) {
-        draw(&zone.gateway, place.gateway, if scene.has_endpoints { ENDPOINT } else { NAT });
+    let mut draw_if_present = |part: &Option<Part>, rect, icon| {
+        if let Some(part) = part {
+            draw_card(canvas, part, rect, icon);
+        }
+    };
+    draw_if_present(&scene.internet, layout.internet, GLOBE);
+    draw_if_present(&scene.networks, layout.networks, HOSTS);
+    draw_if_present(&scene.vpc_clients, layout.vpc_clients, HOSTS);
+    draw_if_present(&scene.vpc_hosts, layout.vpc_hosts, HOSTS);
+    draw_if_present(&scene.internet_gateway, layout.internet_gateway, GATEWAY);
+    draw_if_present(&scene.balancer, layout.balancer, BALANCER);
+    draw_if_present(&scene.services, layout.services, ENDPOINT);
+    for (zone, zone_layout) in scene.zones.iter().zip(&layout.zones) {
+        draw_if_present(&zone.gateway, zone_layout.gateway, if scene.has_endpoints { ENDPOINT } else { NAT });
     }
 
-    for (zone, place) in scene.zones.iter().zip(&layout.zones) {
-        for (node, rect) in shown_nodes(&zone.nodes, place.nodes.len()).iter().zip(&place.nodes) {
+    for (zone, zone_layout) in scene.zones.iter().zip(&layout.zones) {
+        for (node, rect) in shown_nodes(&zone.nodes, zone_layout.nodes.len()).iter().zip(&zone_layout.nodes) {
             draw_card(canvas, node, *rect, NODE);
         }
     }
@@ -100,6 +104,7 @@ pub(super) fn draw_cards(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
 fn shown_nodes(nodes: &[Part], room: usize) -> Vec<Part> {
     let mut shown = nodes.to_vec();
     if nodes.len() > room {
+        // A node with a finding has a greater tone than one without.
         shown.sort_by_key(|node| std::cmp::Reverse(node.tone));
         shown.truncate(room.saturating_sub(1));
         shown.push(Part { title: format!("{} more", nodes.len() - shown.len()), ..Part::default() });

@@ -69,24 +69,24 @@ fn draw_legend(canvas: &mut Canvas, scene: &Scene, start: Point) {
     const ENTRY_GAP: i32 = 17;
 
     let labels = || scene.wires.values().flat_map(|wire| &wire.labels);
-    let has = |tone| labels().any(|label| label.tone == tone);
+    let has_tone = |tone| labels().any(|label| label.tone == tone);
     let solid = |class| Stroke { class, offset: 0, is_dropped: false };
-    let dropping = labels().filter(|label| label.is_dropped).map(|label| label.tone).max();
+    let worst_dropped_tone = labels().filter(|label| label.is_dropped).map(|label| label.tone).max();
 
     let mut entries = Vec::new();
-    if has(Tone::Normal) {
+    if has_tone(Tone::Normal) {
         entries.push(("admitted traffic", solid("normal")));
     }
     if scene.wires.keys().any(|link| link.is_outbound()) {
         entries.push(("outbound traffic", solid("outbound")));
     }
-    if has(Tone::Bad) {
+    if has_tone(Tone::Bad) {
         entries.push(("path of a finding", solid("bad")));
     }
-    if has(Tone::Warning) {
+    if has_tone(Tone::Warning) {
         entries.push(("not as specified", solid("warning")));
     }
-    if let Some(tone) = dropping {
+    if let Some(tone) = worst_dropped_tone {
         entries.push(("dropped on the way", Stroke { is_dropped: true, ..solid(tone.class()) }));
     }
 
@@ -124,6 +124,7 @@ fn draw_finding(canvas: &mut Canvas, finding: &ListedFinding, start: Point, widt
 /// Wraps a text between words, and returns its last baseline.
 fn draw_paragraph(canvas: &mut Canvas, mut place: TextBox<'_>, text: &str) -> i32 {
     let mut rest = text;
+    // The loop draws all lines but the last, which takes the rest of the text and is shortened if necessary.
     for _ in 1..MAX_LINES {
         let fitting = place.font.fitting_start(rest, place.width);
         if fitting.len() == rest.len() {
