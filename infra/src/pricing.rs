@@ -197,6 +197,7 @@ enum Price {
 fn price(spec: &Spec) -> Price {
     match spec {
         Spec::NatGateway(_) => Price::Hourly(NAT_GATEWAY_HOURLY),
+        // An endpoint is billed once for each of its subnets.
         Spec::InterfaceEndpoint(endpoint) => Price::Hourly(endpoint.subnets.iter().map(|_| ENDPOINT_HOURLY).sum()),
         Spec::ElasticIp(_) => Price::Hourly(PUBLIC_ADDRESS_HOURLY),
         // An internet-facing load balancer has one public address in each subnet.
@@ -210,10 +211,10 @@ fn price(spec: &Spec) -> Price {
         }
         Spec::Volume(volume) => Price::Unknown(format!("{} of type {}", Kind::Volume.noun(), volume.volume_type)),
         Spec::Instance(instance) => {
-            INSTANCE_HOURLY.iter().find(|(size, _)| *size == instance.instance_type).map_or_else(
-                || Price::Unknown(format!("instance of type {}", instance.instance_type)),
-                |(_, price)| Price::Hourly(*price),
-            )
+            match INSTANCE_HOURLY.iter().find(|(instance_type, _)| *instance_type == instance.instance_type) {
+                Some((_, hourly)) => Price::Hourly(*hourly),
+                None => Price::Unknown(format!("instance of type {}", instance.instance_type)),
+            }
         }
         // An alarm that watches an AWS resource uses a metric that AWS publishes for free.
         Spec::Alarm(alarm) if alarm.watched.is_some() => Price::Hourly(ALARM_MONTHLY / HOURS_A_MONTH),

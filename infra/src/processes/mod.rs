@@ -136,32 +136,26 @@ impl ProcessPlan {
         let mut steps = Vec::new();
         let mut blockers = Vec::new();
         for node in desired.nodes() {
-            let decided = match observation.nodes.get(&node.name) {
-                None => Err(ProcessBlocker::NotSeen {
-                    node: node.name.clone(),
-                    why: "its state was not collected".to_owned(),
-                }),
+            let (action, because) = match observation.nodes.get(&node.name) {
+                None => {
+                    let why = "its state was not collected".to_owned();
+                    blockers.push(ProcessBlocker::NotSeen { node: node.name.clone(), why });
+                    continue;
+                }
                 Some(ObservedProcess::NotSeen { why }) => {
-                    Err(ProcessBlocker::NotSeen { node: node.name.clone(), why: why.clone() })
+                    blockers.push(ProcessBlocker::NotSeen { node: node.name.clone(), why: why.clone() });
+                    continue;
                 }
-                // Once the ring has been formed, the usual reason for an absent node, "never started", may be untrue.
+                // `choose_action` would say "it was never started", which may be untrue once the ring has been formed.
                 Some(ObservedProcess::Absent) if observation.formed => {
-                    Ok((ProcessAction::Start, "it has no data directory".to_owned()))
+                    (ProcessAction::Start, "it has no data directory".to_owned())
                 }
-                Some(observed) => Ok(choose_action(observed)),
+                Some(observed) => choose_action(observed),
             };
 
-            match decided {
-                Err(blocker) => blockers.push(blocker),
-                Ok((action, because)) => {
-                    let risk = if matches!(action, ProcessAction::Restart { .. }) {
-                        ProcessRisk::Disruptive
-                    } else {
-                        ProcessRisk::Safe
-                    };
-                    steps.push(ProcessStep { node: node.name.clone(), zone: node.zone.clone(), action, because, risk });
-                }
-            }
+            let is_restart = matches!(action, ProcessAction::Restart { .. });
+            let risk = if is_restart { ProcessRisk::Disruptive } else { ProcessRisk::Safe };
+            steps.push(ProcessStep { node: node.name.clone(), zone: node.zone.clone(), action, because, risk });
         }
 
         let unwanted = observation
@@ -204,6 +198,7 @@ fn choose_action(observed: &ObservedProcess) -> (ProcessAction, String) {
     }
 }
 
+/// Returns the action for a running node, and its reason. `drift` lists how the process differs from the desired one.
 fn choose_action_for_running(
     pid: u32,
     age: Duration,

@@ -8,25 +8,12 @@ use super::{ProcessAction, ProcessPlan, ProcessRisk};
 
 impl fmt::Display for ProcessPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count =
-            |is_counted: fn(&ProcessAction) -> bool| self.steps.iter().filter(|step| is_counted(&step.action)).count();
         if self.is_empty() {
             return write!(f, "NO CHANGES  {} nodes are up to date", self.steps.len());
         }
 
         if self.blockers.is_empty() {
-            let counts = [
-                (count(|action| *action == ProcessAction::Start), "to start"),
-                (count(|action| matches!(action, ProcessAction::Restart { .. })), "to restart one by one"),
-                (count(|action| matches!(action, ProcessAction::Adopt { .. })), "to adopt"),
-                (count(|action| *action == ProcessAction::Await), "to wait for"),
-            ];
-            let counted =
-                counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
-            let counted = counted.collect::<Vec<_>>().join(", ");
-            let ring = if self.forms_ring { "the ring will be formed" } else { "" };
-            let separator = if counted.is_empty() || ring.is_empty() { "" } else { "; " };
-            write!(f, "CHANGES  {counted}{separator}{ring}")?;
+            write!(f, "CHANGES  {}", summarize_changes(self))?;
         } else {
             write!(f, "BLOCKED  the plan cannot be applied, for {} reasons", self.blockers.len())?;
             for blocker in &self.blockers {
@@ -46,4 +33,27 @@ impl fmt::Display for ProcessPlan {
         }
         Ok(())
     }
+}
+
+/// Summarises what the plan changes, for example `2 to start, 1 to adopt; the ring will be formed`.
+fn summarize_changes(plan: &ProcessPlan) -> String {
+    let count_steps =
+        |is_counted: fn(&ProcessAction) -> bool| plan.steps.iter().filter(|step| is_counted(&step.action)).count();
+    let counts = [
+        (count_steps(|action| *action == ProcessAction::Start), "to start"),
+        (count_steps(|action| matches!(action, ProcessAction::Restart { .. })), "to restart one by one"),
+        (count_steps(|action| matches!(action, ProcessAction::Adopt { .. })), "to adopt"),
+        (count_steps(|action| *action == ProcessAction::Await), "to wait for"),
+    ];
+    let nonzero_counts = counts.into_iter().filter(|(count, _)| *count > 0);
+    let phrases: Vec<String> = nonzero_counts.map(|(count, label)| format!("{count} {label}")).collect();
+
+    let mut clauses = Vec::new();
+    if !phrases.is_empty() {
+        clauses.push(phrases.join(", "));
+    }
+    if plan.forms_ring {
+        clauses.push("the ring will be formed".to_owned());
+    }
+    clauses.join("; ")
 }

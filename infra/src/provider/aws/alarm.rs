@@ -37,8 +37,8 @@ pub(super) async fn observe(
     let alarms = list(clients, scope.cluster).await?;
     let mut all = Vec::new();
     for batch in alarms.chunks(CONCURRENT_READS) {
-        let tags = try_join_all(batch.iter().map(|alarm| read_tags(clients, alarm))).await?;
-        for (alarm, tags) in batch.iter().zip(tags) {
+        let tags_per_alarm = try_join_all(batch.iter().map(|alarm| read_tags(clients, alarm))).await?;
+        for (alarm, tags) in batch.iter().zip(tags_per_alarm) {
             // The tags are `None` if the alarm was deleted after it was listed.
             let Some(tags) = tags else { continue };
             all.push(to_observed(alarm, tags));
@@ -66,14 +66,14 @@ async fn read_tags(clients: &AwsClients, alarm: &MetricAlarm) -> Result<Option<T
 }
 
 fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
-    let text = |text: Option<&str>| text.unwrap_or_default().to_owned();
-    let count = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
+    let text_or_empty = |field: Option<&str>| field.unwrap_or_default().to_owned();
+    let count_or_zero = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
 
     // A dimension that names an AWS resource becomes a reference to it. The others are kept as text.
     let mut watched = None;
     let mut dimensions = BTreeSet::new();
     for (name, value) in alarm.dimensions().iter().filter_map(|dimension| dimension.name().zip(dimension.value())) {
-        match RESOURCE_DIMENSIONS.into_iter().find(|(_, known)| *known == name) {
+        match RESOURCE_DIMENSIONS.into_iter().find(|(_, dimension_name)| *dimension_name == name) {
             Some((kind, _)) => watched = Some((kind, Reference::Id(watched_id(alarm, kind, value)))),
             None => {
                 dimensions.insert(format!("{name}={value}"));
@@ -82,18 +82,19 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
     }
 
     let rule = AlarmRule {
-        metric: text(alarm.metric_name()),
+        metric: text_or_empty(alarm.metric_name()),
         statistic: alarm.statistic().map(ToString::to_string).unwrap_or_default(),
         comparison: alarm.comparison_operator().map(ToString::to_string).unwrap_or_default(),
         // Parsing the float's text yields an integer only if it is a whole number, as all desired thresholds are.
         threshold: alarm.threshold.and_then(|threshold| threshold.to_string().parse().ok()),
-        period_seconds: count(alarm.period),
-        periods: count(alarm.evaluation_periods),
+        period_seconds: count_or_zero(alarm.period),
+        periods: count_or_zero(alarm.evaluation_periods),
+        // "missing" is the name of CloudWatch's default treatment.
         missing_data: alarm.treat_missing_data().unwrap_or("missing").to_owned(),
-        description: text(alarm.alarm_description()),
+        description: text_or_empty(alarm.alarm_description()),
     };
     let spec = Spec::Alarm(Alarm {
-        namespace: text(alarm.namespace()),
+        namespace: text_or_empty(alarm.namespace()),
         rule,
         watched,
         dimensions,
@@ -102,15 +103,18 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
         actions_enabled: alarm.actions_enabled.unwrap_or(true),
     });
 
-    let name = text(alarm.alarm_name());
+    let name = text_or_empty(alarm.alarm_name());
     ObservedResource { id: name.clone(), name, tags, spec, condition: ResourceStatus::Ready }
 }
 
-/// Converts a dimension's value to a resource id. A load balancer is in the alarm's own account and region.
+/// Returns the id of the resource that a dimension's `value` names. That is the value itself, except for a load
+/// balancer: its id is its ARN, and the value is only the end of that.
 fn watched_id(alarm: &MetricAlarm, kind: Kind, value: &str) -> String {
     match alarm.alarm_arn().and_then(|arn| arn.split_once(":alarm:")) {
         Some((arn_prefix, _)) if kind == Kind::LoadBalancer => {
-            format!("{}{LOAD_BALANCER_MARKER}{value}", arn_prefix.replace(":cloudwatch:", ":elasticloadbalancing:"))
+            // The prefix is `arn:PARTITION:cloudwatch:REGION:ACCOUNT`. The balancer's differs only in the service.
+            let balancer_prefix = arn_prefix.replace(":cloudwatch:", ":elasticloadbalancing:");
+            format!("{balancer_prefix}{LOAD_BALANCER_MARKER}{value}")
         }
         _ => value.to_owned(),
     }
@@ -127,24 +131,14 @@ pub(super) async fn create(cx: ResourceContext<'_>, spec: &Alarm, _token: &str) 
         .warm_up_period_duration_in_minutes(WARM_UP_MINUTES)
         .only_start_evaluating_after_warm_up_period_ends(true)
         .build();
-    put(cx, spec, spec.needs_warm_up().then_some(warm_up)).await?;
+    let warm_up_if_needed = if spec.needs_warm_up() { Some(warm_up) } else { None };
+    put(cx, spec, warm_up_if_needed).await?;
     Ok(cx.resource.name.clone())
 }
 
 /// Creates the alarm, or overwrites all its settings.
 async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfiguration>) -> Result<(), CloudFailure> {
-    let mut dimensions: Vec<(&str, &str)> = spec.dimensions.iter().filter_map(|pair| pair.split_once('=')).collect();
-    if let Some((kind, reference)) = &spec.watched {
-        let id = cx.resolve(PUT, reference)?;
-        // CloudWatch identifies a load balancer by the end of its ARN, and any other resource by its whole id.
-        let value = id.split_once(LOAD_BALANCER_MARKER).map_or(id, |(_, suffix)| suffix);
-        if let Some((_, name)) = RESOURCE_DIMENSIONS.iter().find(|(known, _)| known == kind) {
-            dimensions.push((*name, value));
-        }
-    }
-    let dimensions: Vec<Dimension> =
-        dimensions.into_iter().map(|(name, value)| Dimension::builder().name(name).value(value).build()).collect();
-
+    let dimensions = metric_dimensions(cx, spec)?;
     let rule = &spec.rule;
     let call = cx
         .clients
@@ -169,6 +163,20 @@ async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfig
     cx.clients.call(PUT, CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
+/// Returns the spec's `NAME=VALUE` dimensions, plus one for the AWS resource that the alarm watches, if any.
+fn metric_dimensions(cx: ResourceContext<'_>, spec: &Alarm) -> Result<Vec<Dimension>, CloudFailure> {
+    let mut pairs: Vec<(&str, &str)> = spec.dimensions.iter().filter_map(|pair| pair.split_once('=')).collect();
+    if let Some((watched_kind, reference)) = &spec.watched {
+        let id = cx.resolve(PUT, reference)?;
+        // CloudWatch identifies a load balancer by the end of its ARN, and any other resource by its whole id.
+        let value = id.split_once(LOAD_BALANCER_MARKER).map_or(id, |(_, suffix)| suffix);
+        if let Some((_, name)) = RESOURCE_DIMENSIONS.iter().find(|(kind, _)| kind == watched_kind) {
+            pairs.push((*name, value));
+        }
+    }
+    Ok(pairs.into_iter().map(|(name, value)| Dimension::builder().name(name).value(value).build()).collect())
+}
+
 pub(super) async fn find(cx: ResourceContext<'_>, _spec: &Alarm) -> Result<Vec<String>, CloudFailure> {
     let Some(alarm) = find_by_name(cx.clients, &cx.resource.name).await? else { return Ok(Vec::new()) };
     let is_owned = read_tags(cx.clients, &alarm).await?.is_some_and(|tags| has_identity_tags(&tags, cx.resource));
@@ -181,7 +189,8 @@ pub(super) async fn configure(
     spec: &Alarm,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    let settings_differ = changes.unwrap_or_default().iter().any(|change| !change.field.starts_with("tag "));
+    let is_tag = |change: &FieldDifference| change.field.starts_with("tag ");
+    let settings_differ = changes.unwrap_or_default().iter().any(|change| !is_tag(change));
     if settings_differ {
         // Only a new alarm gets a warm-up period.
         let warm_up = None;

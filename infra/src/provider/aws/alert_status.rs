@@ -98,8 +98,10 @@ fn may_match(patterns: &Value, name_prefix: &str) -> bool {
     })
 }
 
+/// Returns whether a topic's policy has an `Allow` statement that may let CloudWatch publish.
 fn may_admit_cloudwatch(policy: &Value) -> bool {
     items(&policy["Statement"]).iter().any(|statement| {
+        // A principal is either a bare `"*"`, or an object with patterns under `AWS` or `Service`.
         let principal = &statement["Principal"];
         let principals = [principal, &principal["AWS"], &principal["Service"]];
         statement["Effect"] == "Allow"

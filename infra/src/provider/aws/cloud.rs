@@ -113,9 +113,9 @@ impl Aws {
     /// See [`Aws::renew_parameter`].
     #[doc(hidden)]
     pub async fn reimport_certificate(&self, desired: &[DesiredResource]) -> Result<(), CloudFailure> {
-        let imported =
-            desired.iter().find(|resource| resource.key.kind == Kind::Certificate && resource.key.role == "lb");
-        let Some(resource) = imported else { return Ok(()) };
+        let is_balancer_certificate =
+            |resource: &&DesiredResource| resource.key.kind == Kind::Certificate && resource.key.role == "lb";
+        let Some(resource) = desired.iter().find(is_balancer_certificate) else { return Ok(()) };
 
         // This made-up difference tells `configure` that the certificate expires soon, which makes it reimport.
         let changes = [FieldDifference {
@@ -190,6 +190,9 @@ impl Aws {
     ) -> Result<ObservedCluster, CloudFailure> {
         let scope = ObservationScope::new(cluster, desired).with_former_roles(self.clients.region());
         let mut observed = ObservedCluster { cluster: cluster.to_owned(), ..ObservedCluster::default() };
+
+        // If alerts are off, topics and alarms can only be leftovers. Their queries are set aside, and run only if the
+        // bucket's tag shows that the cluster once had alerts.
         let is_desired = |kind: &Kind| scope.desired_of_kind(*kind).next().is_some();
         let is_for_unwanted_alerts = |query: &ObservationQuery<'_>| match query.kinds {
             [kind @ (Kind::Topic | Kind::Alarm)] => !is_desired(kind),
@@ -248,6 +251,8 @@ impl<'a> ObservationQuery<'a> {
 }
 
 impl Cloud for Aws {
+    /// Observes the cluster, and retries while a listed resource refers to one that EC2's eventually consistent
+    /// listings omit. Kinds that are still incomplete after the last attempt are reported in `unseen`.
     async fn observe(&self, cluster: &str, desired: &[DesiredResource]) -> Result<ObservedCluster, CloudFailure> {
         let mut attempts = 1;
         loop {

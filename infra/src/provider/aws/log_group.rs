@@ -112,6 +112,7 @@ pub(super) async fn configure(
     Ok(())
 }
 
+/// Sets how many days events are kept. `None` removes the limit, so they are kept forever.
 async fn set_retention(clients: &AwsClients, id: &str, days: Option<u32>) -> Result<(), CloudFailure> {
     match days.and_then(|days| i32::try_from(days).ok()) {
         Some(days) => {

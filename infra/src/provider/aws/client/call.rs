@@ -38,6 +38,7 @@ impl AwsClients {
     {
         call.await.map_err(|error| {
             let mut failure = from_sdk_error(action, effect, &error);
+            // The SDK ignores `mfa_serial`, so its own message does not name this likely cause.
             if failure.code == "credentials"
                 && let Some(profile) = &self.mfa_profile
             {
@@ -94,9 +95,11 @@ impl AwsClients {
         self.retry_on(&[FailureClass::Throttled, FailureClass::Transient], action, CallEffect::Idempotent, call).await
     }
 
+    /// Repeats `call` with exponential backoff while it fails with one of `retryable_classes`, for up to
+    /// [`MAX_ATTEMPTS`] attempts.
     async fn retry_on<O, E, F>(
         &self,
-        classes: &[FailureClass],
+        retryable_classes: &[FailureClass],
         action: &str,
         effect: CallEffect,
         call: impl Fn() -> F,
@@ -106,21 +109,21 @@ impl AwsClients {
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
         debug_assert!(
-            effect != CallEffect::Create || matches!(classes, [FailureClass::Throttled]),
+            effect != CallEffect::Create || matches!(retryable_classes, [FailureClass::Throttled]),
             "{action} is not idempotent, so it may be repeated only after throttling"
         );
-        let mut wait = FIRST_RETRY_DELAY;
-        let mut tries = 1;
+        let mut backoff = FIRST_RETRY_DELAY;
+        let mut attempts = 1;
 
         loop {
             match self.call(action, effect, call()).await {
-                Err(failure) if tries < MAX_ATTEMPTS && classes.contains(&failure.class) => {
+                Err(failure) if attempts < MAX_ATTEMPTS && retryable_classes.contains(&failure.class) => {
                     // Derive jitter from the call count, so that concurrent callers do not retry together.
                     let jitter_step = u32::try_from(self.log().count() % usize::from(JITTER_STEPS)).unwrap_or(0);
-                    let jitter = wait / u32::from(JITTER_STEPS) * jitter_step;
-                    pause(wait + jitter).await;
-                    wait *= 2;
-                    tries += 1;
+                    let jitter = backoff / u32::from(JITTER_STEPS) * jitter_step;
+                    pause(backoff + jitter).await;
+                    backoff *= 2;
+                    attempts += 1;
                 }
                 other => return other,
             }

@@ -125,12 +125,13 @@ impl AwsClients {
             .timeout_config(timeouts.clone());
         if let Some(profile) = &options.profile {
             // The profile's credential chain is built outside the loader, so it needs the same settings again.
-            let config = ProviderConfig::without_region()
+            let provider_config = ProviderConfig::without_region()
                 .with_region(Some(region))
                 .with_behavior_version(Some(BehaviorVersion::latest()))
                 .with_http_client(http)
                 .with_timeout_config(timeouts);
-            loader = loader.profile_name(profile).credentials_provider(profile_credentials(profile, &config).await);
+            let credentials = profile_credentials(profile, &provider_config).await;
+            loader = loader.profile_name(profile).credentials_provider(credentials);
         }
         if let Some(endpoint) = &options.endpoint {
             loader = loader.endpoint_url(endpoint);
@@ -138,7 +139,7 @@ impl AwsClients {
         let config = loader.load().await;
 
         // Path-style addressing is the only form that works with every endpoint.
-        let s3 = aws_sdk_s3::config::Builder::from(&config).force_path_style(true).build();
+        let s3_config = aws_sdk_s3::config::Builder::from(&config).force_path_style(true).build();
         Ok(Self {
             acm: aws_sdk_acm::Client::new(&config),
             cloudwatch: aws_sdk_cloudwatch::Client::new(&config),
@@ -148,7 +149,7 @@ impl AwsClients {
             logs: aws_sdk_cloudwatchlogs::Client::new(&config),
             quotas: aws_sdk_servicequotas::Client::new(&config),
             route53: aws_sdk_route53::Client::new(&config),
-            s3: aws_sdk_s3::Client::from_conf(s3),
+            s3: aws_sdk_s3::Client::from_conf(s3_config),
             secrets: aws_sdk_secretsmanager::Client::new(&config),
             ssm: aws_sdk_ssm::Client::new(&config),
             sns: aws_sdk_sns::Client::new(&config),
@@ -216,6 +217,7 @@ pub async fn configured_region() -> Option<String> {
 async fn profile_credentials(name: &str, config: &ProviderConfig) -> CredentialsProviderChain {
     let profile = ProfileFileCredentialsProvider::builder().configure(config).profile_name(name).build();
     let chain = CredentialsProviderChain::first_try("Profile", profile);
+    // A mistyped profile name must fail instead of falling back to this machine's role.
     if !profile_exists(name).await {
         return chain;
     }
@@ -230,15 +232,16 @@ async fn profile_exists(name: &str) -> bool {
     profiles.is_ok_and(|profiles| profiles.get_profile(name).is_some())
 }
 
-/// Follows `source_profile` to a role that needs an MFA code. The SDK ignores `mfa_serial`, so STS denies that role.
+/// Returns the name of the first profile whose role needs an MFA code, starting at `selected` and following each
+/// `source_profile`. The SDK ignores `mfa_serial`, so STS denies such a role.
 #[expect(clippy::default_trait_access, reason = "aws-config does not export these types")]
 async fn find_mfa_profile(selected: Option<String>) -> Option<String> {
-    // The defaults are the real file system, environment and profile files. The result only improves an error message,
-    // so a failure to load them is ignored.
-    let selected = selected.map(Into::into);
-    let profiles =
-        aws_config::profile::load(&Default::default(), &Default::default(), &Default::default(), selected).await;
-    let profiles = profiles.ok()?;
+    let file_system = Default::default();
+    let environment = Default::default();
+    let profile_files = Default::default();
+    let loaded = aws_config::profile::load(&file_system, &environment, &profile_files, selected.map(Into::into)).await;
+    // The result only improves an error message, so a failure to load the profiles is ignored.
+    let profiles = loaded.ok()?;
     let first = profiles.get_profile(profiles.selected_profile());
 
     // Profiles may refer to each other in a cycle, so the walk visits no more than there are.

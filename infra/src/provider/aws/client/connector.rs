@@ -148,18 +148,20 @@ fn uri_authority(uri: &str) -> &str {
 }
 
 /// Whether the environment names a proxy on another machine, through which even requests to loopback would leave.
-fn names_remote_proxy(variable: impl Fn(&str) -> Option<String>) -> bool {
+fn names_remote_proxy(read_variable: impl Fn(&str) -> Option<String>) -> bool {
     let names = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "all_proxy", "http_proxy", "https_proxy"];
-    names.into_iter().filter_map(variable).any(|proxy| {
-        let address = proxy.rsplit_once("://").map_or(proxy.as_str(), |(_, address)| address);
-        let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
-        !address.is_empty() && !is_loopback(&format!("http://{address}"))
+    names.into_iter().filter_map(read_variable).any(|proxy| {
+        // A proxy has the form `[SCHEME://][USER@]HOST[:PORT]`, and `is_loopback` expects a URI without a user.
+        let without_scheme = proxy.rsplit_once("://").map_or(proxy.as_str(), |(_, rest)| rest);
+        let host_and_port = without_scheme.rsplit_once('@').map_or(without_scheme, |(_, rest)| rest);
+        !host_and_port.is_empty() && !is_loopback(&format!("http://{host_and_port}"))
     })
 }
 
 #[doc(hidden)]
 #[must_use]
 pub fn is_loopback(uri: &str) -> bool {
+    // The authority is `HOST:PORT` or `[IPV6]:PORT`, and the port is optional.
     let authority = uri_authority(uri);
     let host = match authority.strip_prefix('[') {
         Some(ipv6_and_port) => ipv6_and_port.split(']').next().unwrap_or_default(),
@@ -175,10 +177,12 @@ pub fn is_loopback(uri: &str) -> bool {
 /// S3.
 fn action_name(request: &HttpRequest) -> String {
     if let Some(target) = request.headers().get("x-amz-target") {
+        // The header has the form `SERVICE.ACTION`.
         return target.rsplit('.').next().unwrap_or(target).to_owned();
     }
     let body = request.body().bytes().unwrap_or_default();
-    let form = std::str::from_utf8(&body[..body.len().min(ACTION_PREFIX_BYTES)]).unwrap_or_default();
+    let body_start = &body[..body.len().min(ACTION_PREFIX_BYTES)];
+    let form = std::str::from_utf8(body_start).unwrap_or_default();
     match form.strip_prefix("Action=") {
         Some(rest) => rest.split('&').next().unwrap_or(rest).to_owned(),
         None => {

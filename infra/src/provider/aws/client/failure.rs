@@ -64,13 +64,14 @@ where
             )
         }
         SdkError::TimeoutError(_) => failure("timeout", format_causes(error), effect.unknown_outcome_class()),
+        // The connector refused to send the request, as it does for a remote host when restricted to loopback.
         SdkError::DispatchFailure(dispatch) if dispatch.is_user() => {
             failure("refused", format_causes(error), FailureClass::Invalid)
         }
         SdkError::DispatchFailure(dispatch) if dispatch.is_io() || dispatch.is_timeout() => {
             failure("connection", format_causes(error), effect.unknown_outcome_class())
         }
-        // A missing profile, missing credentials or an expired session.
+        // Only the error's text reveals a missing profile, missing credentials or an expired session.
         _ if format_causes(error).to_lowercase().contains("credentials") => {
             failure("credentials", format_causes(error), FailureClass::Credentials)
         }
@@ -94,7 +95,8 @@ fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut next = error.source();
     while let Some(cause) = next {
         let text = cause.to_string();
-        if parts.last() != Some(&text) {
+        let repeats_previous_cause = parts.last() == Some(&text);
+        if !repeats_previous_cause {
             parts.push(text);
         }
         next = cause.source();

@@ -33,6 +33,7 @@ impl AwsClients {
         E: ProvideErrorMetadata + std::error::Error + 'static,
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
+        // Each page's `async move` block takes these references, so the closures remain for the next page.
         let call = &call;
         let split = &split;
         collect_pages(action, |token| async move {

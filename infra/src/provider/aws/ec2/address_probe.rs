@@ -42,10 +42,12 @@ pub async fn probe_addresses(
     // No interface is deleted until all exist, so that EC2 cannot pick an address twice.
     for subnet in subnets {
         match create_interface(clients, subnet, &group, &tags).await {
-            Ok(created) => {
-                addresses.extend(created.as_ref().and_then(private_address));
-                interfaces.extend(created);
+            Ok(Some(interface)) => {
+                addresses.extend(private_address(&interface));
+                interfaces.push(interface);
             }
+            // EC2 did not describe the interface. The count below reports the missing address.
+            Ok(None) => {}
             Err(failure) => {
                 creation_failure = Some(failure);
                 break;
@@ -54,12 +56,7 @@ pub async fn probe_addresses(
     }
 
     // A failed creation is reported only after this cleanup.
-    for id in interfaces.iter().filter_map(|interface| interface.network_interface_id()) {
-        let call = clients.ec2.delete_network_interface().network_interface_id(id);
-        let delete = || clients.call("ec2:DeleteNetworkInterface", CallEffect::Idempotent, call.clone().send());
-        none_if_not_found(with_retries(delete).await)?;
-    }
-    none_if_not_found(with_retries(|| security_group::delete(clients, &group)).await)?;
+    delete_interfaces_and_group(clients, &interfaces, &group).await?;
 
     if let Some(failure) = creation_failure {
         return Err(failure);
@@ -68,6 +65,21 @@ pub async fn probe_addresses(
         return Err(incomplete_response(CREATE, "address", FailureClass::Unknown));
     }
     Ok(addresses)
+}
+
+/// Deletes the temporary interfaces and then their security group. Any that is already gone counts as deleted.
+async fn delete_interfaces_and_group(
+    clients: &AwsClients,
+    interfaces: &[NetworkInterface],
+    group: &str,
+) -> Result<(), CloudFailure> {
+    for id in interfaces.iter().filter_map(|interface| interface.network_interface_id()) {
+        let call = clients.ec2.delete_network_interface().network_interface_id(id);
+        let delete = || clients.call("ec2:DeleteNetworkInterface", CallEffect::Idempotent, call.clone().send());
+        none_if_not_found(with_retries(delete).await)?;
+    }
+    none_if_not_found(with_retries(|| security_group::delete(clients, group)).await)?;
+    Ok(())
 }
 
 /// Creates a temporary interface. Returns `None` if EC2's response does not describe it.
@@ -134,11 +146,10 @@ fn classify_missing_group(failure: CloudFailure) -> CloudFailure {
 /// Repeats `call` while EC2 throttles it or has not caught up with an earlier change. The last of the
 /// [`MAX_ATTEMPTS`] attempts follows the loop, and its result is final.
 async fn with_retries<T, F: Future<Output = Result<T, CloudFailure>>>(call: impl Fn() -> F) -> Result<T, CloudFailure> {
+    let retryable = [FailureClass::NotYet, FailureClass::InUse, FailureClass::Throttled];
     for _ in 1..MAX_ATTEMPTS {
         match call().await {
-            Err(CloudFailure {
-                class: FailureClass::NotYet | FailureClass::InUse | FailureClass::Throttled, ..
-            }) => {
+            Err(failure) if retryable.contains(&failure.class) => {
                 pause(std::time::Duration::from_secs(1)).await;
             }
             other => return other,

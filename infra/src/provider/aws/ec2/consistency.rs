@@ -31,18 +31,18 @@ pub(crate) async fn find_unlisted(
         return Ok(Vec::new());
     }
 
-    let mut cluster_ids = filter_tagged(clients, cluster, &dangling).await?;
+    let mut owned_ids = filter_tagged(clients, cluster, &dangling).await?;
 
     // A VPC that kvctl created still belongs to the cluster if someone has removed its tag.
     let mut untagged_vpcs = Vec::new();
     for (kind, id) in &dangling {
-        if *kind == Kind::Vpc && !cluster_ids.contains(id) && is_own_vpc(id, found) {
+        if *kind == Kind::Vpc && !owned_ids.contains(id) && is_own_vpc(id, found) {
             untagged_vpcs.push(id.clone());
         }
     }
-    cluster_ids.extend(vpc::filter_existing_ids(clients, &untagged_vpcs).await?);
+    owned_ids.extend(vpc::filter_existing_ids(clients, &untagged_vpcs).await?);
 
-    let unlisted = dangling.into_iter().filter(|(_, id)| cluster_ids.contains(id));
+    let unlisted = dangling.into_iter().filter(|(_, id)| owned_ids.contains(id));
     Ok(unlisted.collect())
 }
 
@@ -111,13 +111,13 @@ const fn is_undeletable_while_in_use(kind: Kind) -> bool {
     matches!(kind, Kind::Vpc | Kind::Subnet | Kind::RouteTable | Kind::SecurityGroup | Kind::ElasticIp)
 }
 
-/// Returns the `ids` that have the cluster's tag. Empty if reading tags is denied.
+/// Returns the ids of the `resources` that have the cluster's tag. Empty if reading tags is denied.
 async fn filter_tagged(
     clients: &AwsClients,
     cluster: &str,
-    ids: &BTreeSet<UnlistedResource>,
+    resources: &BTreeSet<UnlistedResource>,
 ) -> Result<BTreeSet<String>, CloudFailure> {
-    let ids: Vec<String> = ids.iter().map(|(_, id)| id.clone()).collect();
+    let ids: Vec<String> = resources.iter().map(|(_, id)| id.clone()).collect();
     let mut tagged = BTreeSet::new();
     for chunk in ids.chunks(MAX_FILTER_VALUES) {
         let id_filter =

@@ -56,8 +56,8 @@ pub async fn vpc_layout(
     let clients = aws.clients();
     let in_vpc = [filter("vpc-id", id)];
     let Some(vpc) = vpc::list(clients, &in_vpc).await?.pop() else { return Ok(None) };
-    let is_own = from_ec2_tags(vpc.tags()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
-    if is_own {
+    let was_created_for_cluster = from_ec2_tags(vpc.tags()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
+    if was_created_for_cluster {
         return Ok(None);
     }
     let Some(cidr) = vpc.cidr_block().and_then(|cidr| cidr.parse().ok()) else { return Ok(None) };
@@ -127,11 +127,15 @@ fn node_addresses(observed: &ObservedCluster, cluster: &str) -> BTreeMap<String,
 }
 
 /// The addresses of all interfaces but the cluster's own, each with its interface.
-fn used_addresses(interfaces: &[NetworkInterface], own: &ObservedCluster, cluster: &str) -> BTreeMap<Ipv4Addr, String> {
+fn used_addresses(
+    interfaces: &[NetworkInterface],
+    observed: &ObservedCluster,
+    cluster: &str,
+) -> BTreeMap<Ipv4Addr, String> {
     let is_own = |interface: &NetworkInterface| {
         let instance = interface.attachment().and_then(|attachment| attachment.instance_id());
-        own.of(Kind::Instance).any(|found| Some(found.id.as_str()) == instance)
-            || from_ec2_tags(interface.tag_set()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster)
+        let is_on_own_instance = observed.of(Kind::Instance).any(|found| Some(found.id.as_str()) == instance);
+        is_on_own_instance || from_ec2_tags(interface.tag_set()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster)
     };
     let mut taken = BTreeMap::new();
     for interface in interfaces.iter().filter(|interface| !is_own(interface)) {
@@ -197,16 +201,7 @@ pub(crate) async fn observe_owner_resources(
     }
     all.extend(nat_gateway::list(clients, &in_vpc).await?.iter().filter_map(nat_gateway::to_observed));
 
-    let endpoints = gateway_endpoint::list(clients, &in_vpc).await?;
-    let endpoint_groups: BTreeSet<String> =
-        endpoints.iter().flat_map(VpcEndpoint::groups).filter_map(|group| group.group_id.clone()).collect();
-    all.extend(security_group_rule::observe(clients, &Vec::from_iter(endpoint_groups)).await?);
-    all.extend(
-        endpoints
-            .iter()
-            .filter_map(interface_endpoint::to_observed)
-            .filter(|found| found.condition == ResourceStatus::Ready),
-    );
+    all.extend(observe_endpoints(clients, id).await?);
 
     // The owner's tags, such as `ManagedBy`, could make these resources look like the cluster's own.
     for found in &mut all {
@@ -218,6 +213,19 @@ pub(crate) async fn observe_owner_resources(
     {
         observed_vpc.tags.insert(SHARED_TAG.to_owned(), String::new());
     }
+    Ok(all)
+}
+
+/// Returns the security group rules of the VPC's endpoints, followed by the interface endpoints that are ready.
+async fn observe_endpoints(clients: &AwsClients, vpc: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
+    // Despite its module, this listing includes endpoints of every type.
+    let endpoints = gateway_endpoint::list(clients, &[filter("vpc-id", vpc)]).await?;
+    let group_ids: BTreeSet<String> =
+        endpoints.iter().flat_map(VpcEndpoint::groups).filter_map(|group| group.group_id.clone()).collect();
+    let mut all = security_group_rule::observe(clients, &Vec::from_iter(group_ids)).await?;
+
+    let interface_endpoints = endpoints.iter().filter_map(interface_endpoint::to_observed);
+    all.extend(interface_endpoints.filter(|found| found.condition == ResourceStatus::Ready));
     Ok(all)
 }
 
@@ -247,11 +255,11 @@ async fn observe_routes(
     tables: &[RouteTable],
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let service = format!("com.amazonaws.{}.s3", clients.region());
-    let named = filter("prefix-list-name", &service);
-    let page = |token| clients.ec2.describe_prefix_lists().filters(named.clone()).set_next_token(token).send();
+    let name_filter = filter("prefix-list-name", &service);
+    let page = |token| clients.ec2.describe_prefix_lists().filters(name_filter.clone()).set_next_token(token).send();
     let lists =
         clients.pages("ec2:DescribePrefixLists", page, |response| (response.prefix_lists, response.next_token)).await?;
-    let s3_list = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
+    let s3_prefix_list = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
 
     let mut all = Vec::new();
     for table in tables {
@@ -259,14 +267,14 @@ async fn observe_routes(
         for route in table.routes() {
             let Some(destination) = route::route_destination(route) else { continue };
             let target = route::route_target(route);
-            if let Some(s3_list) = s3_list
-                && s3_list.prefix_list_id() == Some(destination)
+            if let Some(s3_prefix_list) = s3_prefix_list
+                && s3_prefix_list.prefix_list_id() == Some(destination)
                 && let RouteTarget::Other(target_id) = &target
                 && target_id.starts_with(ENDPOINT_ID_PREFIX)
             {
                 all.push(inferred_gateway_endpoint(target_id, vpc, &service));
-                // Packets are followed by address, so each block of the prefix list gets a route of its own.
-                all.extend(s3_list.cidrs().iter().map(|cidr| observed_route(table_id, cidr, target.clone())));
+                // The reachability check matches routes by address, so each of S3's CIDR blocks gets its own route.
+                all.extend(s3_prefix_list.cidrs().iter().map(|cidr| observed_route(table_id, cidr, target.clone())));
             } else {
                 all.push(observed_route(table_id, destination, target));
             }

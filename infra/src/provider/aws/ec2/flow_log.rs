@@ -45,19 +45,20 @@ async fn describe(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<SdkFlo
 }
 
 fn to_observed(log: &SdkFlowLog) -> Option<ObservedResource> {
-    let id = |reported: Option<&str>| Reference::Id(reported.unwrap_or_default().to_owned());
+    let to_reference = |reported: Option<&str>| Reference::Id(reported.unwrap_or_default().to_owned());
     let seconds = log.max_aggregation_interval().and_then(|seconds| u32::try_from(seconds).ok());
     let role_name = log.deliver_logs_permission_arn().and_then(|arn| arn.rsplit('/').next());
     let spec = FlowLog {
-        vpc: id(log.resource_id()),
-        log_group: id(log.log_group_name().or(log.log_destination().map(parse_log_group_name))),
-        role: id(role_name),
+        vpc: to_reference(log.resource_id()),
+        log_group: to_reference(log.log_group_name().or(log.log_destination().map(parse_log_group_name))),
+        role: to_reference(role_name),
         traffic: log.traffic_type().map_or("", TrafficType::as_str).to_owned(),
         aggregation_seconds: seconds.unwrap_or(DEFAULT_AGGREGATION_SECONDS),
     };
     Some(observed_with_tags(log.flow_log_id()?, log.tags(), Spec::FlowLog(spec), status_of(log)))
 }
 
+/// A delivery failure takes precedence over the log's own status. A log that reports no status counts as active.
 fn status_of(log: &SdkFlowLog) -> ResourceStatus {
     if log.deliver_logs_status() == Some("FAILED") {
         let reason = log.deliver_logs_error_message().unwrap_or("delivery of logs failed");
@@ -112,6 +113,7 @@ async fn planned_role_arn(clients: &AwsClients, role: &str) -> Result<String, Cl
         return Ok(arn);
     }
     let caller = clients.caller().await?;
+    // An ARN starts with `arn:PARTITION:`.
     let partition = caller.arn.split(':').nth(1).unwrap_or("aws");
     Ok(format!("arn:{partition}:iam::{}:role/{role}", caller.account))
 }

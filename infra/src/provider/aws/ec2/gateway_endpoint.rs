@@ -144,6 +144,7 @@ async fn repair_tables(clients: &AwsClients, id: &str, desired: &BTreeSet<String
         return Ok(());
     }
 
+    // `None` leaves a parameter out of the request.
     let none_if_empty = |tables: Vec<String>| if tables.is_empty() { None } else { Some(tables) };
     let call = clients
         .ec2

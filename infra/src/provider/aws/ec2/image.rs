@@ -36,16 +36,16 @@ pub async fn describe_image(clients: &AwsClients, image: &str) -> Result<Option<
 }
 
 /// Returns the image for an AMI id or public SSM parameter, if it exists.
-pub(crate) async fn look_up_image(clients: &AwsClients, image: &str) -> Result<Option<Image>, CloudFailure> {
-    let is_parameter_name = image.starts_with('/');
+pub(crate) async fn look_up_image(clients: &AwsClients, id_or_parameter: &str) -> Result<Option<Image>, CloudFailure> {
+    let is_parameter_name = id_or_parameter.starts_with('/');
     let id = if is_parameter_name {
         let action = "ssm:GetParameter";
-        let call = || clients.ssm.get_parameter().name(image).send();
+        let call = || clients.ssm.get_parameter().name(id_or_parameter).send();
         let Some(response) = none_if_not_found(clients.read(action, call).await)? else { return Ok(None) };
         let value = response.parameter.and_then(|parameter| parameter.value);
         value.ok_or_else(|| incomplete_response(action, "value", FailureClass::Invalid))?
     } else {
-        image.to_owned()
+        id_or_parameter.to_owned()
     };
 
     let response = clients.read("ec2:DescribeImages", || clients.ec2.describe_images().image_ids(&id).send()).await;

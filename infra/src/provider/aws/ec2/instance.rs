@@ -103,7 +103,7 @@ fn state_name(instance: &types::Instance) -> &str {
 
 fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
     let digest = instance.tags().iter().find(|tag| tag.key() == Some(USER_DATA_TAG)).and_then(|tag| tag.value());
-    let tokens = instance.metadata_options().and_then(|options| options.http_tokens());
+    let metadata_tokens = instance.metadata_options().and_then(|options| options.http_tokens());
     // A terminating instance may already have lost its subnet and address.
     let subnet = instance.subnet_id().unwrap_or("none");
     let address = match instance.private_ip_address() {
@@ -126,7 +126,7 @@ fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
         user_data: String::new(),
         started_with: None,
         kms_key: None,
-        metadata_tokens_required: tokens == Some(&HttpTokensState::Required),
+        metadata_tokens_required: metadata_tokens == Some(&HttpTokensState::Required),
         public_address: instance.public_ip_address().is_some_and(|address| !address.is_empty()),
         running: matches!(state_name(instance), "pending" | "running"),
     };
@@ -208,13 +208,13 @@ async fn repair_disk_tags(
 ) -> Result<(), CloudFailure> {
     let is_disk_tag =
         |change: &&FieldDifference| change.field.strip_prefix("tag ").is_some_and(|name| name != ROLE_TAG);
-    let changes: Vec<FieldDifference> = changes.unwrap_or_default().iter().filter(is_disk_tag).cloned().collect();
-    if changes.is_empty() {
+    let tag_changes: Vec<FieldDifference> = changes.unwrap_or_default().iter().filter(is_disk_tag).cloned().collect();
+    if tag_changes.is_empty() {
         return Ok(());
     }
     let instance = find_by_id(clients, id).await?;
     match instance.as_ref().and_then(root_disk) {
-        Some(disk) => repair_tags(clients, disk, resource, Some(&changes)).await,
+        Some(disk) => repair_tags(clients, disk, resource, Some(&tag_changes)).await,
         None => Ok(()),
     }
 }
@@ -243,10 +243,10 @@ async fn put_profile(clients: &AwsClients, id: &str, spec: &Instance, ids: &Reso
     let associations = clients
         .pages(describe_action, page, |response| (response.iam_instance_profile_associations, response.next_token))
         .await?;
-    let current =
+    let current_association =
         associations.into_iter().find(is_active_association).and_then(|association| association.association_id);
 
-    match (current, &spec.profile) {
+    match (current_association, &spec.profile) {
         (Some(association), Some(profile)) => {
             let action = "ec2:ReplaceIamInstanceProfileAssociation";
             let profile = profile_specification(resolve_reference(action, profile, ids)?);
@@ -279,17 +279,17 @@ pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<Resource
     find_by_id(clients, id).await?.map_or(Ok(ResourceStatus::Gone), |instance| polled_status(&instance))
 }
 
-/// Like `status_of`, but includes the reason if EC2 itself terminated the instance.
+/// Returns the status for the engine's polling. Fails with EC2's reason if EC2 itself has terminated the instance.
 fn polled_status(instance: &types::Instance) -> Result<ResourceStatus, CloudFailure> {
     match (status_of(instance), termination_reason(instance)) {
-        // Report it as pending, so that the engine keeps polling and gets the reason from the final state.
+        // EC2 is still shutting the instance down. `Pending` keeps the engine polling until the next arm applies.
         (ResourceStatus::Deleting { state }, Some(reason)) => {
             Ok(ResourceStatus::Pending { state: format!("{state}: {reason}") })
         }
         (ResourceStatus::Gone, Some(reason)) => {
             Err(CloudFailure::terminated(DESCRIBE, format!("EC2 terminated it: {reason}")))
         }
-        (condition, _) => Ok(condition),
+        (status, _) => Ok(status),
     }
 }
 

@@ -42,6 +42,7 @@ async fn read_root_disk_mapping(clients: &AwsClients, image: &str) -> Result<Opt
     Ok(response.images().first().and_then(encrypted_root_mapping))
 }
 
+/// Returns a mapping for an encrypted root volume of the image's own size, or `None` if the image names no root device.
 fn encrypted_root_mapping(image: &Image) -> Option<BlockDeviceMapping> {
     let name = image.root_device_name()?;
     let original = image.block_device_mappings().iter().find(|mapping| mapping.device_name() == Some(name));
@@ -91,12 +92,12 @@ pub(crate) async fn create_request(
     cx: ResourceContext<'_>,
     spec: &Instance,
 ) -> Result<RunInstancesFluentBuilder, CloudFailure> {
-    let profile = spec.profile.as_ref().map(|profile| cx.resolve(RUN, profile)).transpose()?;
-    let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
+    let profile_name = spec.profile.as_ref().map(|profile| cx.resolve(RUN, profile)).transpose()?;
+    let profile = profile_name.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
 
     let image = image_id(cx.clients, &spec.image).await?;
-    let mut root = read_root_disk_mapping(cx.clients, &image).await?;
-    if let Some(disk) = root.as_mut().and_then(|root| root.ebs.as_mut()) {
+    let mut root_mapping = read_root_disk_mapping(cx.clients, &image).await?;
+    if let Some(disk) = root_mapping.as_mut().and_then(|root_mapping| root_mapping.ebs.as_mut()) {
         disk.kms_key_id.clone_from(&spec.kms_key);
     }
 
@@ -119,7 +120,7 @@ pub(crate) async fn create_request(
         .network_interfaces(interface)
         .metadata_options(metadata)
         .set_iam_instance_profile(profile)
-        .set_block_device_mappings(root.map(|root| vec![root]))
+        .set_block_device_mappings(root_mapping.map(|root_mapping| vec![root_mapping]))
         .set_user_data(user_data)
         .set_tag_specifications(Some(launch_tag_specifications(cx.resource, spec))))
 }

@@ -100,29 +100,30 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     if ["subnets", "groups", "private dns"].iter().any(|field| field_differs(changes, field)) {
         let current = find_by_id(cx.clients, id).await?.ok_or_else(|| not_found(MODIFY, id))?;
-        // An empty difference is `None`, which leaves its parameter out of the request.
-        let difference = |ids: &[String], excluded: &[String]| {
-            let remaining: Vec<String> = ids.iter().filter(|id| !excluded.contains(id)).cloned().collect();
-            if remaining.is_empty() { None } else { Some(remaining) }
-        };
-        let subnets = resolve_all(cx, &spec.subnets)?;
-        let groups = resolve_all(cx, &spec.groups)?;
-        let attached = attached_group_ids(&current);
+        let desired_subnets = resolve_all(cx, &spec.subnets)?;
+        let desired_groups = resolve_all(cx, &spec.groups)?;
+        let current_groups = attached_group_ids(&current);
 
         let call = cx
             .clients
             .ec2
             .modify_vpc_endpoint()
             .vpc_endpoint_id(id)
-            .set_add_subnet_ids(difference(&subnets, current.subnet_ids()))
-            .set_remove_subnet_ids(difference(current.subnet_ids(), &subnets))
-            .set_add_security_group_ids(difference(&groups, &attached))
-            .set_remove_security_group_ids(difference(&attached, &groups))
+            .set_add_subnet_ids(ids_not_in(&desired_subnets, current.subnet_ids()))
+            .set_remove_subnet_ids(ids_not_in(current.subnet_ids(), &desired_subnets))
+            .set_add_security_group_ids(ids_not_in(&desired_groups, &current_groups))
+            .set_remove_security_group_ids(ids_not_in(&current_groups, &desired_groups))
             .set_private_dns_enabled(field_differs(changes, "private dns").then_some(spec.private_dns));
         cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await?;
     }
 
     repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+/// Returns the `ids` that are not in `others`. An empty result is `None`, which leaves a request's parameter out.
+fn ids_not_in(ids: &[String], others: &[String]) -> Option<Vec<String>> {
+    let remaining: Vec<String> = ids.iter().filter(|id| !others.contains(id)).cloned().collect();
+    if remaining.is_empty() { None } else { Some(remaining) }
 }
 
 pub(crate) fn may_create<'a>(

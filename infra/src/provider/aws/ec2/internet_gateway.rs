@@ -173,6 +173,8 @@ pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFa
     clients.call("ec2:DeleteInternetGateway", CallEffect::Idempotent, call).await.map(drop)
 }
 
+/// Returns the dry runs that check the permissions to create and attach a gateway. The gateway does not exist yet, so
+/// the attachment uses a placeholder id.
 pub(crate) fn may_create<'a>(cx: ResourceContext<'a>, spec: &InternetGateway) -> Result<Vec<DryRun<'a>>, CloudFailure> {
     let mut probes = vec![probe!(cx.clients, "ec2:CreateInternetGateway", create_request(cx))];
     if let Some(vpc) = &spec.vpc {

@@ -166,14 +166,20 @@ async fn delete_request(
     clients: &AwsClients,
     id: &str,
 ) -> Result<ReplaceNetworkAclAssociationFluentBuilder, CloudFailure> {
-    let current = find_by_subnet(clients, parse_subnet_id(id)).await?.filter(|current| !current.is_default);
-    let current = current.ok_or_else(|| not_found(REPLACE, id))?;
+    let current = match find_by_subnet(clients, parse_subnet_id(id)).await? {
+        Some(current) if !current.is_default => current,
+        _ => return Err(not_found(REPLACE, id)),
+    };
+
     let filters = [filter("vpc-id", current.vpc), filter("default", "true")];
-    let default = network_acl::describe(clients, &filters).await?.into_iter().find_map(|acl| acl.network_acl_id);
-    let default = default.ok_or_else(|| incomplete_response(DESCRIBE, "default ACL", FailureClass::Transient))?;
-    Ok(replace_request(clients, &current.association, &default))
+    let default_acl = network_acl::describe(clients, &filters).await?.into_iter().find_map(|acl| acl.network_acl_id);
+    let default_acl =
+        default_acl.ok_or_else(|| incomplete_response(DESCRIBE, "default ACL", FailureClass::Transient))?;
+    Ok(replace_request(clients, &current.association, &default_acl))
 }
 
+/// Returns the dry run that checks the permission to replace the subnet's association. The `lookup` form of `probe!`
+/// awaits `build_request` only when the dry run is sent.
 pub(crate) fn may_create<'a>(
     cx: ResourceContext<'a>,
     spec: &NetworkAclAssociation,

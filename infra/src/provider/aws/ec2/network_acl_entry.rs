@@ -106,7 +106,8 @@ fn parse_id(id: &str) -> Option<(&str, bool, i32)> {
         _ => return None,
     };
     let number = parts.next()?.parse().ok()?;
-    parts.next().is_none().then_some((acl, egress, number))
+    let has_extra_parts = parts.next().is_some();
+    if has_extra_parts { None } else { Some((acl, egress, number)) }
 }
 
 /// Sets the parameters that `CreateNetworkAclEntry` and `ReplaceNetworkAclEntry` share.
@@ -168,7 +169,8 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &NetworkAclEntry) -> Res
     Ok(if exists { vec![format_id(acl, spec)] } else { Vec::new() })
 }
 
-/// Replaces the whole ACL entry if it differs or was adopted.
+/// Replaces the whole ACL entry if it differs. `changes` is `None` if the entry existed before kvctl tried to create
+/// it; it may then have any settings, so it is replaced too.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     _id: &str,

@@ -26,15 +26,15 @@ const DELETE: &str = "ec2:DeleteRoute";
 /// The reported target of a route whose real target was deleted.
 const BLACKHOLE: &str = "blackhole";
 
-/// The routes of a table; none if the table has no id.
+/// Returns the table's deletable routes, or `None` if the table has no id.
 pub(crate) fn to_observed(table: &types::RouteTable) -> Option<Vec<ObservedResource>> {
-    let id = table.route_table_id()?;
+    let table_id = table.route_table_id()?;
     let convert = |route: &types::Route| {
         let destination = route_destination(route)?.to_owned();
         let target = deletable_target(route)?;
-        let name = format_id(id, &destination);
-        let spec = Route { table: Reference::Id(id.to_owned()), destination, target };
-        Some(observed_without_tags(name, Spec::Route(spec), ResourceStatus::Ready))
+        let route_id = format_id(table_id, &destination);
+        let spec = Route { table: Reference::Id(table_id.to_owned()), destination, target };
+        Some(observed_without_tags(route_id, Spec::Route(spec), ResourceStatus::Ready))
     };
     Some(table.routes().iter().filter_map(convert).collect())
 }
@@ -62,15 +62,15 @@ pub(crate) fn route_target(route: &types::Route) -> RouteTarget {
         return RouteTarget::Other(BLACKHOLE.to_owned());
     }
 
-    let id = |id: &str| Reference::Id(id.to_owned());
+    let to_reference = |gateway: &str| Reference::Id(gateway.to_owned());
     if let Some(gateway) = route.gateway_id().filter(|gateway| gateway.starts_with("igw-")) {
-        return RouteTarget::InternetGateway(id(gateway));
+        return RouteTarget::InternetGateway(to_reference(gateway));
     }
     if let Some(gateway) = route.nat_gateway_id() {
-        return RouteTarget::NatGateway(id(gateway));
+        return RouteTarget::NatGateway(to_reference(gateway));
     }
 
-    let others = [
+    let other_targets = [
         route.gateway_id(),
         route.instance_id(),
         route.network_interface_id(),
@@ -83,7 +83,7 @@ pub(crate) fn route_target(route: &types::Route) -> RouteTarget {
         route.odb_network_arn(),
     ];
     // A route without a target is a black hole, regardless of its state.
-    RouteTarget::Other(others.into_iter().flatten().next().unwrap_or(BLACKHOLE).to_owned())
+    RouteTarget::Other(other_targets.into_iter().flatten().next().unwrap_or(BLACKHOLE).to_owned())
 }
 
 fn format_id(table: &str, destination: &str) -> String {
@@ -131,6 +131,7 @@ fn target_params(action: &str, target: &RouteTarget, ids: &ResourceIds) -> Resul
         RouteTarget::NatGateway(id) => params.nat_gateway = Some(resolve_reference(action, id, ids)?.to_owned()),
         RouteTarget::Other(id) if id.starts_with("pcx-") => params.peering = Some(id.clone()),
         RouteTarget::Other(id) if id.starts_with("tgw-") => params.transit_gateway = Some(id.clone()),
+        // A virtual private gateway uses the same parameter as an internet gateway.
         RouteTarget::Other(id) if id.starts_with("vgw-") => params.gateway = Some(id.clone()),
         RouteTarget::Other(id) => {
             return Err(CloudFailure {

@@ -71,9 +71,9 @@ fn to_observed(table: &str, association: &types::RouteTableAssociation) -> Optio
 }
 
 fn status_of(association: &types::RouteTableAssociation) -> ResourceStatus {
-    let state = association.association_state();
-    let reason = || state.and_then(|state| state.status_message()).unwrap_or("failed").to_owned();
-    match state.and_then(|state| state.state()).map(RouteTableAssociationStateCode::as_str) {
+    let Some(reported) = association.association_state() else { return ResourceStatus::Ready };
+    let reason = || reported.status_message().unwrap_or("failed").to_owned();
+    match reported.state().map(RouteTableAssociationStateCode::as_str) {
         None | Some("associated") => ResourceStatus::Ready,
         Some("disassociated") => ResourceStatus::Gone,
         Some("disassociating") => ResourceStatus::Deleting { state: "disassociating".to_owned() },
@@ -135,7 +135,7 @@ pub(crate) async fn configure(
     spec: &RouteTableAssociation,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    // An adopted association existed before kvctl tried to create it, so it may be with any table.
+    // `changes` is `None` if the association existed before kvctl tried to create it. It may then be with any table.
     let is_adopted = changes.is_none();
     let may_have_wrong_table = is_adopted || field_differs(changes, "table");
     if !may_have_wrong_table {

@@ -112,8 +112,8 @@ pub(crate) async fn create(
     _token: &str,
 ) -> Result<String, CloudFailure> {
     if spec.default {
-        let mut known = find(cx, spec).await?;
-        return known.pop().ok_or_else(|| not_visible_yet(DESCRIBE, "the VPC's default group"));
+        let mut default_group_ids = find(cx, spec).await?;
+        return default_group_ids.pop().ok_or_else(|| not_visible_yet(DESCRIBE, "the VPC's default group"));
     }
     let call = create_request(cx, spec)?;
     let response = cx.clients.call(CREATE, CallEffect::Idempotent, call.send()).await?;
@@ -145,16 +145,21 @@ pub(crate) async fn configure(
     if spec.default {
         set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
-    let mut rules = security_group_rule::list_by_groups(cx.clients, &[id.to_owned()]).await?;
-    if rules.is_empty() {
+    revoke_initial_rules(cx.clients, id, spec).await
+}
+
+/// Revokes all rules of a default group, or the allow-all egress rule that AWS gives any other new group.
+async fn revoke_initial_rules(clients: &AwsClients, id: &str, spec: &SecurityGroup) -> Result<(), CloudFailure> {
+    let mut rules_to_revoke = security_group_rule::list_by_groups(clients, &[id.to_owned()]).await?;
+    if rules_to_revoke.is_empty() {
         // EC2 may not list a new group's rules yet, so the allow-all egress rule is revoked without its id.
-        return revoke_initial_egress(cx.clients, id).await;
+        return revoke_initial_egress(clients, id).await;
     }
-    // The default group loses all its rules. Any other group loses only the one that AWS added.
+
     if !spec.default {
-        rules.retain(is_initial_egress_rule);
+        rules_to_revoke.retain(is_initial_egress_rule);
     }
-    revoke(cx.clients, id, &rules).await
+    revoke(clients, id, &rules_to_revoke).await
 }
 
 /// Returns whether `rule` is the untagged allow-all egress rule that AWS adds to a new group.
@@ -175,15 +180,16 @@ async fn revoke_initial_egress(clients: &AwsClients, id: &str) -> Result<(), Clo
 }
 
 /// Revokes `rules`, ignoring those that no longer exist.
-async fn revoke(clients: &AwsClients, id: &str, rules: &[SecurityGroupRule]) -> Result<(), CloudFailure> {
-    for egress in [false, true] {
-        let ids: Vec<String> = rules
+async fn revoke(clients: &AwsClients, group_id: &str, rules: &[SecurityGroupRule]) -> Result<(), CloudFailure> {
+    // EC2 has one call for ingress rules and another for egress rules.
+    for is_egress in [false, true] {
+        let rule_ids: Vec<String> = rules
             .iter()
-            .filter(|rule| rule.is_egress().unwrap_or_default() == egress)
+            .filter(|rule| rule.is_egress().unwrap_or_default() == is_egress)
             .filter_map(|rule| rule.security_group_rule_id.clone())
             .collect();
-        if !ids.is_empty() {
-            none_if_not_found(security_group_rule::revoke(clients, id, egress, ids).await)?;
+        if !rule_ids.is_empty() {
+            none_if_not_found(security_group_rule::revoke(clients, group_id, is_egress, rule_ids).await)?;
         }
     }
     Ok(())

@@ -135,7 +135,7 @@ fn to_ip_permission(spec: &SecurityGroupRule) -> IpPermission {
         .set_from_port(spec.ports.map(|ports| ports.from))
         .set_to_port(spec.ports.map(|ports| ports.to));
     let with_peer = match &spec.peer {
-        Peer::Cidr(cidr) if cidr.contains(':') => {
+        Peer::Cidr(cidr) if is_ipv6(cidr) => {
             permission.ipv6_ranges(Ipv6Range::builder().cidr_ipv6(cidr).set_description(description).build())
         }
         Peer::Cidr(cidr) => permission.ip_ranges(IpRange::builder().cidr_ip(cidr).set_description(description).build()),
@@ -146,6 +146,10 @@ fn to_ip_permission(spec: &SecurityGroupRule) -> IpPermission {
             .prefix_list_ids(PrefixListId::builder().prefix_list_id(list).set_description(description).build()),
     };
     with_peer.build()
+}
+
+fn is_ipv6(cidr: &str) -> bool {
+    cidr.contains(':')
 }
 
 fn ingress_request(
@@ -174,7 +178,8 @@ pub(crate) async fn create(
     spec: &SecurityGroupRule,
     _token: &str,
 ) -> Result<String, CloudFailure> {
-    let rule = resolve_references(AUTHORIZE_IN, spec, cx.ids)?;
+    // The action only labels the error for an unknown reference, so `AUTHORIZE_IN` serves both directions.
+    let resolved_spec = resolve_references(AUTHORIZE_IN, spec, cx.ids)?;
     let (action, created_rules) = match spec.direction {
         Direction::In => {
             let call = ingress_request(cx, spec)?.send();
@@ -195,8 +200,8 @@ pub(crate) async fn create(
 
     // Some AWS-compatible endpoints drop the description of a rule that refers to a group.
     let stored_description = created.and_then(|created| created.description).unwrap_or_default();
-    if stored_description != rule.description {
-        set_description(cx.clients, &id, &rule).await?;
+    if stored_description != resolved_spec.description {
+        set_description(cx.clients, &id, &resolved_spec).await?;
     }
     Ok(id)
 }
@@ -218,7 +223,8 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &SecurityGroupRule) -> R
     Ok(same.filter_map(|rule| rule.security_group_rule_id).collect())
 }
 
-/// Repairs the rule's description and tags.
+/// Repairs the rule's description and tags. `changes` is `None` for an adopted rule, one that existed before kvctl
+/// tried to create it.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -259,7 +265,7 @@ fn modify_request(spec: &SecurityGroupRule) -> SecurityGroupRuleRequest {
         .to_port(spec.ports.map_or(-1, |ports| ports.to))
         .description(&spec.description);
     match &spec.peer {
-        Peer::Cidr(cidr) if cidr.contains(':') => request.cidr_ipv6(cidr),
+        Peer::Cidr(cidr) if is_ipv6(cidr) => request.cidr_ipv6(cidr),
         Peer::Cidr(cidr) => request.cidr_ipv4(cidr),
         Peer::Group(group) => request.referenced_group_id(group.to_string()),
         Peer::PrefixList(list) => request.prefix_list_id(list),

@@ -54,6 +54,7 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
+/// Converts a volume, or returns `None` if it lacks an id or a size. A missing zone or type is reported as "none".
 fn to_observed(volume: &types::Volume) -> Option<ObservedResource> {
     let spec = Volume {
         zone: volume.availability_zone().unwrap_or("none").to_owned(),

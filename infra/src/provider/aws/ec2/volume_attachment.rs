@@ -96,17 +96,17 @@ pub(crate) async fn create(
                 _ => Err(failure),
             }
         }
-        other => other.map(|()| format_id(volume, instance)),
+        Err(failure) => Err(failure),
+        Ok(()) => Ok(format_id(volume, instance)),
     }
 }
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &VolumeAttachment) -> Result<Vec<String>, CloudFailure> {
     let volume = cx.resolve(ATTACH, &spec.volume)?;
     let instance = cx.resolve(ATTACH, &spec.instance)?;
-    let attached = find_current_attachment(cx.clients, volume)
-        .await?
-        .is_some_and(|attached| attached.instance_id() == Some(instance));
-    Ok(if attached { vec![format_id(volume, instance)] } else { Vec::new() })
+    let current = find_current_attachment(cx.clients, volume).await?;
+    let is_attached = current.is_some_and(|attachment| attachment.instance_id() == Some(instance));
+    Ok(if is_attached { vec![format_id(volume, instance)] } else { Vec::new() })
 }
 
 /// Moves the volume to the desired instance. While it is detaching, this fails with [`FailureClass::InUse`], so that
@@ -122,16 +122,17 @@ pub(crate) async fn configure(
     }
 
     let (volume, _) = parse_id(ATTACH, id)?;
-    let instance = cx.resolve(ATTACH, &spec.instance)?;
+    let desired_instance = cx.resolve(ATTACH, &spec.instance)?;
     let Some(attached) = find_current_attachment(cx.clients, volume).await? else {
-        return attach(cx.clients, volume, instance, &spec.device).await;
+        return attach(cx.clients, volume, desired_instance, &spec.device).await;
     };
     let holder = attached.instance_id().unwrap_or("another instance");
-    if holder == instance {
+    if holder == desired_instance {
         return Ok(());
     }
 
-    if !matches!(status_of(&attached), ResourceStatus::Deleting { .. }) {
+    let is_already_detaching = matches!(status_of(&attached), ResourceStatus::Deleting { .. });
+    if !is_already_detaching {
         let call = cx.clients.ec2.detach_volume().volume_id(volume).instance_id(holder).send();
         cx.clients.call(DETACH, CallEffect::Idempotent, call).await?;
     }

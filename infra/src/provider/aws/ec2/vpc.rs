@@ -49,6 +49,7 @@ pub(crate) async fn filter_existing_ids(
     Ok(existing)
 }
 
+/// Reads one of the two DNS attributes: `name` is `EnableDnsSupport` or `EnableDnsHostnames`.
 async fn read_attribute(clients: &AwsClients, id: &str, name: &VpcAttributeName) -> Result<bool, CloudFailure> {
     let call = || clients.ec2.describe_vpc_attribute().vpc_id(id).attribute(name.clone()).send();
     let response = clients.read(ATTRIBUTE, call).await?;
@@ -67,7 +68,7 @@ pub(crate) async fn describe(clients: &AwsClients, vpc: &types::Vpc) -> Result<O
     let support = VpcAttributeName::EnableDnsSupport;
     let hostnames = VpcAttributeName::EnableDnsHostnames;
     match try_join(read_attribute(clients, id, &support), read_attribute(clients, id, &hostnames)).await {
-        Ok(dns) => to_observed(vpc, dns)
+        Ok(dns_attributes) => to_observed(vpc, dns_attributes)
             .map(Some)
             .ok_or_else(|| incomplete_response(DESCRIBE, "readable vpc", FailureClass::Transient)),
         Err(CloudFailure { class: FailureClass::Gone, .. }) => Ok(None),
@@ -143,6 +144,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Vpc) -> Result<Vec<Stri
 
 /// Returns the attributes to set, in a valid order: DNS hostnames require DNS support.
 fn attributes_to_set(spec: &Vpc, changes: Option<&[FieldDifference]>) -> Vec<(VpcAttributeName, bool)> {
+    // A VPC that was just created has no list of changes, and starts with AWS's defaults.
     let is_new = changes.is_none();
     let must_set = |field: &str, desired: bool, aws_default: bool| {
         if is_new { desired != aws_default } else { field_differs(changes, field) }
@@ -173,6 +175,7 @@ pub(crate) async fn configure(
         let call = cx.clients.ec2.modify_vpc_attribute().vpc_id(id);
         let call = match name {
             VpcAttributeName::EnableDnsSupport => call.enable_dns_support(value),
+            // `attributes_to_set` returns only the two DNS attributes.
             _ => call.enable_dns_hostnames(value),
         };
         cx.clients.call("ec2:ModifyVpcAttribute", CallEffect::Idempotent, call.send()).await?;

@@ -31,6 +31,8 @@ pub(crate) async fn find_record(
         call.start_record_name(&alias.name).max_items(MAX_RECORDS_READ).send()
     };
     let response = none_if_not_found(clients.read("route53:ListResourceRecordSets", call).await)?;
+
+    // The listing only starts at the name, so it also contains the records of later names.
     let mut records = response.into_iter().flat_map(|response| response.resource_record_sets);
     Ok(records.find(|record| {
         Alias::same_host(&record.name, &alias.name) && matches!(record.r#type, RrType::A | RrType::Cname)
@@ -83,7 +85,7 @@ pub(crate) async fn set(
     let arn = balancer.load_balancer_arn().unwrap_or_default().to_owned();
     let tags = read_tags(clients, std::slice::from_ref(&arn)).await?.remove(&arn).unwrap_or_default();
     let previous = Alias::of_tags(&tags);
-    let alias_changes = previous.as_ref() != desired;
+    let alias_differs = previous.as_ref() != desired;
 
     // This lookup fails if a foreign record has the new name. It comes first, so that the old record then survives.
     let desired_record_exists = match desired {
@@ -91,13 +93,13 @@ pub(crate) async fn set(
         None => false,
     };
 
-    if alias_changes
+    if alias_differs
         && let Some(previous) = &previous
         && let Some(record) = find_owned_record(clients, balancer, previous).await?
     {
         change_record(clients, previous, ChangeAction::Delete, record).await?;
     }
-    if alias_changes {
+    if alias_differs {
         set_or_remove_alias_tag(clients, &arn, desired).await?;
     }
     if let Some(alias) = desired

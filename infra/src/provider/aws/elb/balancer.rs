@@ -41,6 +41,7 @@ pub(crate) async fn observe(
         }
         children.extend(listeners);
     }
+    // Listeners and rules are listed without their tags. The target registrations that follow cannot have any.
     fill_in_tags(clients, &mut children).await?;
 
     let groups = target_group::observe(clients, scope).await?;

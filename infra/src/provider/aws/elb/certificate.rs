@@ -42,6 +42,7 @@ const ALL_KEY_ALGORITHMS: [KeyAlgorithm; 7] = [
 
 /// Returns the ARN and tags of each certificate that has the cluster's tag.
 async fn list_tagged(clients: &AwsClients, cluster: &str) -> Result<Vec<(String, Tags)>, CloudFailure> {
+    // Without this filter, ACM lists only certificates with RSA keys.
     let filter = Filters::builder().set_key_types(Some(ALL_KEY_ALGORITHMS.to_vec())).build();
     let page = |token| clients.acm.list_certificates().includes(filter.clone()).set_next_token(token).send();
     let all = clients.pages(LIST, page, |response| (response.certificate_summary_list, response.next_token)).await?;
@@ -112,6 +113,8 @@ pub(crate) async fn read_owner_and_dependents(
     Ok((tags.remove(CLUSTER_TAG), detail.in_use_by.unwrap_or_default()))
 }
 
+/// Returns the cluster's certificates. Each is matched by its role tag to a desired certificate, which tells the domain
+/// and the validation zone to look for.
 pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
@@ -124,9 +127,9 @@ pub(crate) async fn observe(
             .desired_of_kind(Kind::Certificate)
             .find(|resource| Some(&resource.key.role) == role)
             .and_then(desired_certificate);
-        let domain = desired.map(|desired| desired.domain.as_str());
+        let desired_domain = desired.map(|desired| desired.domain.as_str());
 
-        let mut found = to_observed(arn, tags, &detail, domain, unix_time_seconds());
+        let mut found = to_observed(arn, tags, &detail, desired_domain, unix_time_seconds());
         // The zone is reported only if it has ACM's validation record, so that a missing record shows as a difference.
         if let Some(zone) = desired.and_then(|desired| desired.validation_zone.as_ref())
             && certificate_validation::exists(clients, &detail, zone).await?
@@ -153,14 +156,18 @@ fn to_observed(
     desired_domain: Option<&str>,
     now: i64,
 ) -> ObservedResource {
-    // ACM may report any of the certificate's names as its domain, so check the alternative names too.
-    let covers = |domain: &&str| {
+    // ACM may report any of the certificate's names as its domain. The desired domain is preferred if it is one of
+    // them, so that the plan shows no false difference.
+    let is_covered = |domain: &&str| {
         detail.domain_name() == Some(*domain) || detail.subject_alternative_names().iter().any(|name| name == domain)
     };
-    let domain = desired_domain.filter(covers).or(detail.domain_name()).unwrap_or("none");
-    let ends_soon = !is_requested(detail) && expires_soon(detail, now);
+    let domain = desired_domain.filter(is_covered).or(detail.domain_name()).unwrap_or("none");
+
+    let is_renewed_by_acm = is_requested(detail);
+    let ends_soon = !is_renewed_by_acm && expires_soon(detail, now);
     let spec = Certificate { domain: domain.to_owned(), ends_soon, validation_zone: None };
     let name = tags.get("Name").cloned().unwrap_or_default();
+
     // `status_of` maps an expired imported certificate to `Pending`. It is reported as ready instead, so that the plan
     // reimports it rather than waiting for it.
     let condition = match status_of(detail) {
@@ -188,11 +195,12 @@ fn status_of(detail: &CertificateDetail) -> ResourceStatus {
     }
 }
 
-/// Imports a new certificate, or reimports the one at `arn`. ACM accepts tags only for a new one.
+/// Imports a new certificate, or reimports the one at `existing_arn`. ACM accepts tags only for a new one. Returns the
+/// ARN in ACM's response, if it has one.
 async fn import(
     clients: &AwsClients,
     domain: &str,
-    arn: Option<&str>,
+    existing_arn: Option<&str>,
     tags: Option<Vec<Tag>>,
     material: &dyn MaterialSource,
 ) -> Result<Option<String>, CloudFailure> {
@@ -201,15 +209,16 @@ async fn import(
     let call = clients
         .acm
         .import_certificate()
-        .set_certificate_arn(arn.map(str::to_owned))
+        .set_certificate_arn(existing_arn.map(str::to_owned))
         .certificate(Blob::new(pem.certificate_pem))
         .private_key(Blob::new(pem.key_pem.expose()))
         .set_certificate_chain(chain)
         .set_tags(tags);
-    let effect = if arn.is_some() { CallEffect::Idempotent } else { CallEffect::Create };
+    let effect = if existing_arn.is_some() { CallEffect::Idempotent } else { CallEffect::Create };
     Ok(clients.call(IMPORT, effect, call.send()).await?.certificate_arn)
 }
 
+/// Asks ACM to issue a certificate for `domain`, and returns its ARN.
 async fn request(cx: ResourceContext<'_>, domain: &str, token: &str) -> Result<String, CloudFailure> {
     let action = "acm:RequestCertificate";
     let call = cx
@@ -264,19 +273,20 @@ pub(crate) async fn configure(
         certificate_validation::write(cx.clients, detail.as_ref(), zone).await?;
     }
 
-    let mut tags = tags_to_repair(cx.resource, changes);
+    let mut tags_to_write = tags_to_repair(cx.resource, changes);
     if any_differs(changes, &["ends soon"]) {
-        import(cx.clients, &spec.domain, Some(id), None, material).await?;
         // A reimport cannot carry tags, and some AWS-compatible endpoints drop the old ones, so all are written again.
-        tags.clone_from(&cx.resource.tags);
+        let import_tags = None;
+        import(cx.clients, &spec.domain, Some(id), import_tags, material).await?;
+        tags_to_write.clone_from(&cx.resource.tags);
     }
-    if tags.is_empty() {
+    if tags_to_write.is_empty() {
         return Ok(());
     }
 
     let action = "acm:AddTagsToCertificate";
-    let tags = acm_tags(action, &tags)?;
-    let call = cx.clients.acm.add_tags_to_certificate().certificate_arn(id).set_tags(Some(tags)).send();
+    let tags_to_write = acm_tags(action, &tags_to_write)?;
+    let call = cx.clients.acm.add_tags_to_certificate().certificate_arn(id).set_tags(Some(tags_to_write)).send();
     cx.clients.call(action, CallEffect::Idempotent, call).await.map(drop)
 }
 

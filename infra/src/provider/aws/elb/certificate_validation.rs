@@ -26,8 +26,8 @@ pub(super) async fn exists(
     certificate: &CertificateDetail,
     zone: &str,
 ) -> Result<bool, CloudFailure> {
-    let Some((location, value)) = required_record(certificate, zone) else { return Ok(false) };
-    let Some(record) = find_record(clients, &location).await? else { return Ok(false) };
+    let Some((zone_and_name, value)) = required_record(certificate, zone) else { return Ok(false) };
+    let Some(record) = find_record(clients, &zone_and_name).await? else { return Ok(false) };
     Ok(record.resource_records().iter().any(|entry| Alias::same_host(entry.value(), value)))
 }
 
@@ -37,16 +37,16 @@ pub(super) async fn write(
     certificate: Option<&CertificateDetail>,
     zone: &str,
 ) -> Result<(), CloudFailure> {
-    let Some((location, value)) = certificate.and_then(|certificate| required_record(certificate, zone)) else {
+    let Some((zone_and_name, value)) = certificate.and_then(|certificate| required_record(certificate, zone)) else {
         return Err(not_visible_yet("acm:DescribeCertificate", "the certificate's validation record"));
     };
     let value = ResourceRecord::builder().value(value).build().map_err(build_failure)?;
     let record = ResourceRecordSet::builder()
-        .name(&location.name)
+        .name(&zone_and_name.name)
         .r#type(RrType::Cname)
         .ttl(TTL_SECONDS)
         .resource_records(value)
         .build()
         .map_err(build_failure)?;
-    change_record(clients, &location, ChangeAction::Upsert, record).await
+    change_record(clients, &zone_and_name, ChangeAction::Upsert, record).await
 }

@@ -35,6 +35,7 @@ pub(crate) async fn list(clients: &AwsClients, load_balancer: &str) -> Result<Ve
     convert_all(DESCRIBE, &list_by_load_balancer(clients, load_balancer).await?, to_observed)
 }
 
+/// Converts a listener. ELB lists it without tags, so `balancer::observe` fills in the tags and the name afterwards.
 fn to_observed(listener: &types::Listener) -> Option<ObservedResource> {
     let certificate = listener.certificates().iter().find_map(Certificate::certificate_arn);
     let spec = Listener {
@@ -106,7 +107,7 @@ pub(crate) async fn configure(
     spec: &Listener,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    // An adopted listener existed before kvctl tried to create it, so all its settings and tags are overwritten.
+    // `changes` is `None` if the listener existed before kvctl tried to create it. It may have any settings and tags.
     let is_adopted = changes.is_none();
     if is_adopted || any_differs(changes, &["protocol", "tls policy", "certificate", "default status"]) {
         let action = "elasticloadbalancing:ModifyListener";

@@ -39,6 +39,7 @@ pub(crate) async fn list(clients: &AwsClients, listener: &str) -> Result<Vec<Obs
         .collect()
 }
 
+/// Converts a rule, leaving its tags and name empty: `balancer::observe` reads those with a separate call.
 fn to_observed(rule: &types::Rule, listener: &str) -> Option<ObservedResource> {
     let spec = ListenerRule {
         listener: Reference::Id(listener.to_owned()),
@@ -129,7 +130,8 @@ pub(crate) async fn configure(
     spec: &ListenerRule,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
-    // An adopted rule already had this priority when kvctl tried to create one, so it may have any settings and tags.
+    // `changes` is `None` if a rule already had this priority when kvctl tried to create one. That rule is adopted,
+    // and all its settings and tags are overwritten.
     let is_adopted = changes.is_none();
     if is_adopted || any_differs(changes, &["paths", "target group"]) {
         let action = "elasticloadbalancing:ModifyRule";

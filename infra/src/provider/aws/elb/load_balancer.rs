@@ -54,12 +54,13 @@ pub(crate) async fn observe(
         for balancer in find_by_name(clients, name).await? {
             let unreadable = || incomplete_response(DESCRIBE, "readable load balancer", FailureClass::Transient);
             let arn = balancer.load_balancer_arn().ok_or_else(unreadable)?.to_owned();
-            let tags = read_tags(clients, std::slice::from_ref(&arn)).await?.remove(&arn).unwrap_or_default();
+            let mut tags_by_arn = read_tags(clients, std::slice::from_ref(&arn)).await?;
+            let tags = tags_by_arn.remove(&arn).unwrap_or_default();
+
             // A foreign load balancer matters only as a name conflict, so its attributes are not read.
-            let (attributes, alias) = match tags.contains_key(CLUSTER_TAG) {
-                true => (fetch_attributes(clients, &arn).await?, alias::observe(clients, &balancer, &tags).await?),
-                false => (DEFAULT_ATTRIBUTES, None),
-            };
+            let is_foreign = !tags.contains_key(CLUSTER_TAG);
+            let attributes = if is_foreign { DEFAULT_ATTRIBUTES } else { fetch_attributes(clients, &arn).await? };
+            let alias = if is_foreign { None } else { alias::observe(clients, &balancer, &tags).await? };
             all.push(to_observed(&balancer, attributes, alias, tags).ok_or_else(unreadable)?);
         }
     }

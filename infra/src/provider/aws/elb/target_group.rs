@@ -46,13 +46,13 @@ pub(crate) async fn observe(
     let has_cluster_name =
         |group: &types::TargetGroup| group.target_group_name().is_some_and(|name| names.contains(name));
     let is_in_cluster_vpc = |group: &types::TargetGroup| vpcs.iter().any(|vpc| group.vpc_id() == Some(vpc));
-    let groups: Vec<_> =
+    let candidates: Vec<_> =
         groups.into_iter().filter(|group| has_cluster_name(group) || is_in_cluster_vpc(group)).collect();
-    let arns: Vec<String> = groups.iter().filter_map(|group| group.target_group_arn.clone()).collect();
+    let arns: Vec<String> = candidates.iter().filter_map(|group| group.target_group_arn.clone()).collect();
     let mut tags_by_arn = read_tags(clients, &arns).await?;
 
     let mut all = Vec::new();
-    for group in &groups {
+    for group in &candidates {
         let unreadable = || incomplete_response(DESCRIBE, "readable target group", FailureClass::Transient);
         let arn = group.target_group_arn().ok_or_else(unreadable)?;
         let tags = tags_by_arn.remove(arn).unwrap_or_default();
@@ -90,17 +90,17 @@ async fn read_deregistration_delay(clients: &AwsClients, arn: &str) -> Result<u3
 
 fn to_observed(group: &types::TargetGroup, deregistration_delay_seconds: u32, tags: Tags) -> Option<ObservedResource> {
     // A missing number becomes 0, which is never desired and so shows as a difference.
-    let number = |number: Option<i32>| number.and_then(|number| u32::try_from(number).ok()).unwrap_or_default();
+    let number_or_zero = |field: Option<i32>| field.and_then(|signed| u32::try_from(signed).ok()).unwrap_or_default();
     let spec = TargetGroup {
         vpc: Reference::Id(group.vpc_id().unwrap_or("none").to_owned()),
         protocol: group.protocol().map_or("none", ProtocolEnum::as_str).to_owned(),
         port: group.port().and_then(|port| u16::try_from(port).ok()).unwrap_or_default(),
         health_probe: Some(format_health_probe(group)),
         health_path: group.health_check_path().unwrap_or_default().to_owned(),
-        health_interval_seconds: number(group.health_check_interval_seconds()),
-        health_timeout_seconds: number(group.health_check_timeout_seconds()),
-        healthy_after: number(group.healthy_threshold_count()),
-        unhealthy_after: number(group.unhealthy_threshold_count()),
+        health_interval_seconds: number_or_zero(group.health_check_interval_seconds()),
+        health_timeout_seconds: number_or_zero(group.health_check_timeout_seconds()),
+        healthy_after: number_or_zero(group.healthy_threshold_count()),
+        unhealthy_after: number_or_zero(group.unhealthy_threshold_count()),
         deregistration_delay_seconds,
     };
     Some(ObservedResource {

@@ -51,6 +51,7 @@ fn target(instance: &str, port: i32) -> TargetDescription {
 /// Makes [`read_target_health`] read every target of the group.
 const ALL_TARGETS: Option<Vec<TargetDescription>> = None;
 
+/// Returns the health of `targets`, or of all the group's targets for `None`. Empty if the group does not exist.
 async fn read_target_health(
     clients: &AwsClients,
     group: &str,
@@ -107,11 +108,12 @@ fn to_observed(
 fn status_of(health: Option<&TargetHealth>) -> ResourceStatus {
     let reason = health.and_then(TargetHealth::reason).map(TargetHealthReasonEnum::as_str);
     let state_name = health.and_then(TargetHealth::state).map_or("unknown", TargetHealthStateEnum::as_str);
-    let state = match (reason, health.and_then(TargetHealth::description)) {
-        (_, Some(description)) => format!("{state_name}: {description}"),
-        (Some(reason), None) => format!("{state_name}: {reason}"),
-        (None, None) => state_name.to_owned(),
+    let explanation = health.and_then(TargetHealth::description).or(reason);
+    let state = match explanation {
+        Some(explanation) => format!("{state_name}: {explanation}"),
+        None => state_name.to_owned(),
     };
+
     match (state_name, reason) {
         ("healthy", _) => ResourceStatus::Ready,
         ("draining", _) => ResourceStatus::Deleting { state },

@@ -22,13 +22,13 @@ pub(super) async fn list(
     let page = |token| {
         clients.ec2.describe_network_interfaces().filters(filter(filter_name, value)).set_next_token(token).send()
     };
-    let split = |response: aws_sdk_ec2::operation::describe_network_interfaces::DescribeNetworkInterfacesOutput| {
-        (response.network_interfaces, response.next_token)
-    };
-    clients.pages("ec2:DescribeNetworkInterfaces", page, split).await
+    clients
+        .pages("ec2:DescribeNetworkInterfaces", page, |response| (response.network_interfaces, response.next_token))
+        .await
 }
 
-/// Describes an interface that blocks a deletion.
+/// Describes an interface that blocks a deletion. Its owner is the instance that it is attached to, or else the
+/// resource that its description names after a known prefix.
 pub(super) fn to_holder(interface: &NetworkInterface) -> RawHolder {
     let state = interface.status().map_or("unknown", NetworkInterfaceStatus::as_str);
     let holder = RawHolder::new("network interface", interface.network_interface_id(), state);
@@ -69,11 +69,14 @@ fn without_trailing_id(rest: &str) -> &str {
 /// Describes an interface with an unknown owner by its type, requester and description.
 fn describe_unknown(interface: &NetworkInterface) -> String {
     let kind = interface.interface_type().map_or("interface", NetworkInterfaceType::as_str);
-    let creator = interface.requester_id().filter(|requester| !requester.is_empty());
-    let description = interface.description().filter(|description| !description.is_empty());
-    let creator = creator.map(|requester| format!("made by {requester}"));
-    let parts = [Some(kind.to_owned()), creator, description.map(str::to_owned)];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    let mut parts = vec![kind.to_owned()];
+    if let Some(requester) = interface.requester_id().filter(|requester| !requester.is_empty()) {
+        parts.push(format!("made by {requester}"));
+    }
+    if let Some(description) = interface.description().filter(|description| !description.is_empty()) {
+        parts.push(description.to_owned());
+    }
+    parts.join(", ")
 }
 
 #[cfg(test)]

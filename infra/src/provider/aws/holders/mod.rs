@@ -31,6 +31,7 @@ struct RawHolder {
 }
 
 impl RawHolder {
+    /// Creates a holder without a known owner. Messages call it by `noun` and `id`, as in `subnet subnet-1`.
     fn new(noun: &str, id: Option<&str>, state: &str) -> Self {
         let id = id.unwrap_or("unknown");
         Self {
@@ -88,10 +89,10 @@ fn mark_ownership(
 ) -> Vec<ResourceHolder> {
     let is_owned = |holder: &RawHolder| {
         let Some(cluster) = cluster else { return false };
-        let has_tag = |id: &String| cluster_by_id.get(id).is_some_and(|tag| tag == cluster);
+        let has_cluster_tag = |id: &String| cluster_by_id.get(id).is_some_and(|tag| tag == cluster);
         let belongs_to_own_balancer =
             holder.balancer.as_ref().is_some_and(|name| name.starts_with(&format!("{cluster}-")));
-        has_tag(&holder.id) || holder.owners.iter().any(has_tag) || belongs_to_own_balancer
+        has_cluster_tag(&holder.id) || holder.owners.iter().any(has_cluster_tag) || belongs_to_own_balancer
     };
     let mark = |holder: RawHolder| {
         let ours = is_owned(&holder);
@@ -100,27 +101,32 @@ fn mark_ownership(
     holders.into_iter().map(mark).collect()
 }
 
-/// Returns the cluster tag of each resource by id. If reading tags is denied, all holders count as foreign.
+/// Returns the cluster tag, by id, of the blocked resource, its holders and their owners. If reading tags is denied,
+/// the result is empty, so all holders count as foreign.
 async fn read_cluster_tags(
     clients: &AwsClients,
-    id: &str,
+    blocked_id: &str,
     holders: &[RawHolder],
 ) -> Result<BTreeMap<String, String>, CloudFailure> {
-    let mut ids: BTreeSet<&str> = BTreeSet::from([id]);
-    ids.extend(holders.iter().flat_map(|holder| holder.owners.iter().chain([&holder.id])).map(String::as_str));
-    let ids: Vec<String> = ids.into_iter().map(str::to_owned).collect();
-    let mut clusters = BTreeMap::new();
+    let mut distinct_ids: BTreeSet<&str> = BTreeSet::from([blocked_id]);
+    for holder in holders {
+        distinct_ids.insert(holder.id.as_str());
+        distinct_ids.extend(holder.owners.iter().map(String::as_str));
+    }
+
+    let ids: Vec<String> = distinct_ids.into_iter().map(str::to_owned).collect();
+    let mut cluster_by_id = BTreeMap::new();
     for chunk in ids.chunks(MAX_FILTER_VALUES) {
-        let resources = Filter::builder().name("resource-id").set_values(Some(chunk.to_vec())).build();
-        let filters = vec![filter("key", CLUSTER_TAG), resources];
+        let id_filter = Filter::builder().name("resource-id").set_values(Some(chunk.to_vec())).build();
+        let filters = vec![filter("key", CLUSTER_TAG), id_filter];
         let page = |token| clients.ec2.describe_tags().set_filters(Some(filters.clone())).set_next_token(token).send();
         match clients.pages("ec2:DescribeTags", page, |response| (response.tags, response.next_token)).await {
-            Ok(tags) => clusters.extend(tags.into_iter().filter_map(|tag| Some((tag.resource_id?, tag.value?)))),
+            Ok(tags) => cluster_by_id.extend(tags.into_iter().filter_map(|tag| Some((tag.resource_id?, tag.value?)))),
             Err(failure) if failure.class == FailureClass::Denied => {}
             Err(failure) => return Err(failure),
         }
     }
-    Ok(clusters)
+    Ok(cluster_by_id)
 }
 
 async fn find_interface_holders(
@@ -158,8 +164,8 @@ async fn security_group_holders(clients: &AwsClients, id: &str) -> Result<Vec<Ra
         ("ip-permission.group-id", "an incoming rule of security group"),
         ("egress.ip-permission.group-id", "an outgoing rule of security group"),
     ] {
-        let others = list_security_groups(clients, filter_name, id).await?;
-        let others = others.iter().filter(|group| group.group_id() != Some(id));
+        let referring_groups = list_security_groups(clients, filter_name, id).await?;
+        let others = referring_groups.iter().filter(|group| group.group_id() != Some(id));
         holders.extend(others.map(|group| RawHolder::new(noun, group.group_id(), "refers to it")));
     }
     Ok(holders)
@@ -182,7 +188,9 @@ async fn vpc_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, C
     let subnets = subnet::list(clients, &in_vpc()).await?;
     holders.extend(subnets.iter().map(|found| RawHolder::new("subnet", found.subnet_id(), "exists")));
 
-    let is_main = |table: &types::RouteTable| table.associations().iter().any(|link| link.main() == Some(true));
+    // The main route table, the default ACL and the default security group are deleted with the VPC.
+    let is_main =
+        |table: &types::RouteTable| table.associations().iter().any(|association| association.main() == Some(true));
     let tables = route_table::list(clients, &in_vpc()).await?;
     let tables = tables.iter().filter(|table| !is_main(table));
     holders.extend(tables.map(|found| RawHolder::new("route table", found.route_table_id(), "exists")));
@@ -200,13 +208,15 @@ async fn vpc_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, C
 /// Returns the interfaces with a public address in the gateway's VPC.
 async fn internet_gateway_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let gateways = internet_gateway::list(clients, &[filter("internet-gateway-id", id)]).await?;
-    let vpcs = gateways.iter().flat_map(types::InternetGateway::attachments).filter_map(|link| link.vpc_id());
+    let vpcs =
+        gateways.iter().flat_map(types::InternetGateway::attachments).filter_map(|attachment| attachment.vpc_id());
     let mut holders = Vec::new();
     for vpc in vpcs {
         let interfaces = interface::list(clients, "vpc-id", vpc).await?;
-        let public =
-            interfaces.iter().filter(|interface| interface.association().and_then(|link| link.public_ip()).is_some());
-        holders.extend(public.map(interface::to_holder));
+        let public_interfaces = interfaces
+            .iter()
+            .filter(|interface| interface.association().and_then(|association| association.public_ip()).is_some());
+        holders.extend(public_interfaces.map(interface::to_holder));
     }
     Ok(holders)
 }
@@ -227,6 +237,7 @@ async fn elastic_ip_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHol
     }
 }
 
+/// Returns the table's associations with subnets and gateways.
 async fn route_table_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
     let table = route_table::find_by_id(clients, id).await?;
     let associations = table.iter().flat_map(types::RouteTable::associations);
@@ -250,10 +261,13 @@ async fn volume_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>
     let page = |token| clients.ec2.describe_volumes().filters(filter("volume-id", id)).set_next_token(token).send();
     let volumes =
         clients.pages("ec2:DescribeVolumes", page, |response| (response.volumes, response.next_token)).await?;
-    let attachments = volumes.iter().flat_map(types::Volume::attachments);
-    let state =
-        |attachment: &types::VolumeAttachment| attachment.state().map_or("unknown", |state| state.as_str()).to_owned();
-    Ok(attachments.map(|attachment| RawHolder::new("instance", attachment.instance_id(), &state(attachment))).collect())
+
+    let mut holders = Vec::new();
+    for attachment in volumes.iter().flat_map(types::Volume::attachments) {
+        let state = attachment.state().map_or("unknown", |state| state.as_str());
+        holders.push(RawHolder::new("instance", attachment.instance_id(), state));
+    }
+    Ok(holders)
 }
 
 #[cfg(test)]

@@ -85,9 +85,13 @@ pub(crate) async fn configure(
         let desired = spec.role.as_ref().map(|role| cx.resolve(ADD_ROLE, role)).transpose()?;
         let profile = find_by_name(cx.clients, id).await?.ok_or_else(|| not_found(ADD_ROLE, id))?;
         let current: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
-        remove_roles(cx.clients, id, current.iter().copied().filter(|role| Some(*role) != desired)).await?;
+        let undesired = current.iter().copied().filter(|role| Some(*role) != desired);
+        remove_roles(cx.clients, id, undesired).await?;
+
         // Adding a role twice fails with a quota error, so add it only if it is missing.
-        if let Some(role) = desired.filter(|role| !current.contains(role)) {
+        if let Some(role) = desired
+            && !current.contains(&role)
+        {
             let call = cx.clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
             cx.clients.call(ADD_ROLE, CallEffect::Idempotent, call.send()).await?;
         }

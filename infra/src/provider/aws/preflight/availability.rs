@@ -55,6 +55,7 @@ async fn check_zones(clients: &AwsClients, desired: &BTreeSet<String>) -> Prefli
     }
 }
 
+/// Reports each desired zone as missing, unavailable or usable. A zone without a state counts as available.
 fn evaluate_zones(desired: &BTreeSet<String>, existing: &[AvailabilityZone]) -> PreflightReport {
     let names: BTreeSet<&str> = existing.iter().filter_map(AvailabilityZone::zone_name).collect();
     let names = names.into_iter().collect::<Vec<_>>().join(", ");
@@ -122,11 +123,11 @@ async fn zones_offering_instance_type(
         let call = clients.ec2.describe_instance_type_offerings().location_type(LocationType::AvailabilityZone);
         call.filters(filter.clone()).set_next_token(token).send()
     };
-    let split =
-        |response: aws_sdk_ec2::operation::describe_instance_type_offerings::DescribeInstanceTypeOfferingsOutput| {
+    let offers = clients
+        .pages("ec2:DescribeInstanceTypeOfferings", page, |response| {
             (response.instance_type_offerings, response.next_token)
-        };
-    let offers = clients.pages("ec2:DescribeInstanceTypeOfferings", page, split).await?;
+        })
+        .await?;
     Ok(offers.into_iter().filter_map(|offer| offer.location).collect())
 }
 
@@ -200,7 +201,8 @@ async fn check_certificates(clients: &AwsClients, desired: &BTreeSet<String>) ->
 
 /// A certificate that exists but reports no status counts as issued.
 fn evaluate_certificate(arn: &str, certificate: Option<&CertificateDetail>) -> PreflightReport {
-    match certificate.map(|certificate| certificate.status().map_or("ISSUED", CertificateStatus::as_str)) {
+    let status_if_found = certificate.map(|found| found.status().map_or("ISSUED", CertificateStatus::as_str));
+    match status_if_found {
         Some("ISSUED") => PreflightReport::default(),
         Some(status) => PreflightReport::problem(
             PreflightTopic::Missing,

@@ -38,26 +38,20 @@ pub struct ExistingReferences<'a> {
 type Obstacle = (bool, String);
 
 /// Checks the existing resources. It never fails: a check that cannot be completed is a warning.
-pub async fn preflight_existing(clients: &AwsClients, named: &ExistingReferences<'_>) -> PreflightReport {
+pub async fn preflight_existing(clients: &AwsClients, references: &ExistingReferences<'_>) -> PreflightReport {
     let mut report = PreflightReport::default();
-    let mut add =
-        |what: &str, result: Result<PreflightReport, CloudFailure>| {
-            report.add(result.unwrap_or_else(|failure| {
-                PreflightReport::inconclusive(&format!("whether {what} can be used"), &failure)
-            }));
-        };
-    if let Some(name) = named.instance_profile {
-        add(name, check_instance_profile(clients, name).await);
+    if let Some(name) = references.instance_profile {
+        report.add_or_warn(name, check_instance_profile(clients, name).await);
     }
-    if let Some(name) = named.flow_log_role {
-        add(name, check_flow_log_role(clients, name).await);
+    if let Some(name) = references.flow_log_role {
+        report.add_or_warn(name, check_flow_log_role(clients, name).await);
     }
-    if let Some(id) = named.vpc {
-        add(id, check_vpc(clients, named, id).await);
+    if let Some(id) = references.vpc {
+        report.add_or_warn(id, check_vpc(clients, references, id).await);
     }
     // An image parameter's architecture was already checked by name, when the specification was validated.
-    if named.image.starts_with("ami-") {
-        add(named.image, check_architecture(clients, named).await);
+    if references.image.starts_with("ami-") {
+        report.add_or_warn(references.image, check_architecture(clients, references).await);
     }
     report
 }
@@ -66,29 +60,28 @@ pub async fn preflight_existing(clients: &AwsClients, named: &ExistingReferences
 /// the flow log.
 async fn check_vpc(
     clients: &AwsClients,
-    named: &ExistingReferences<'_>,
+    references: &ExistingReferences<'_>,
     id: &str,
 ) -> Result<PreflightReport, CloudFailure> {
     let owner_resources = crate::provider::aws::ec2::existing_vpc::observe_owner_resources(clients, id).await?;
     let mut report = PreflightReport::default();
-    let obstacles = (named.obstacles)(&owner_resources);
+    let find_obstacles = &references.obstacles;
+    let obstacles = find_obstacles(&owner_resources);
     if obstacles.is_empty() {
         report.add(PreflightReport::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
     }
 
     for (certainly_blocks_traffic, obstacle) in obstacles {
-        report.add(match certainly_blocks_traffic {
-            true => PreflightReport::problem(
-                PreflightTopic::Missing,
-                obstacle,
-                "ask the VPC's owner to allow this traffic, or use other subnets",
-            ),
-            false => PreflightReport::warning(format!("not proven: {obstacle}")),
-        });
+        if certainly_blocks_traffic {
+            let fix = "ask the VPC's owner to allow this traffic, or use other subnets";
+            report.add(PreflightReport::problem(PreflightTopic::Missing, obstacle, fix));
+        } else {
+            report.add(PreflightReport::warning(format!("not proven: {obstacle}")));
+        }
     }
 
     let belongs_to_other_account = owner_resources.iter().any(|found| found.tags.contains_key(SHARED_TAG));
-    if named.has_flow_log && belongs_to_other_account {
+    if references.has_flow_log && belongs_to_other_account {
         report.add(PreflightReport::problem(
             PreflightTopic::Missing,
             format!("only the owner of {id} can create its flow log"),
@@ -134,18 +127,18 @@ fn check_trust(what: &str, role: Option<&Role>, service: &str, purpose: &str) ->
 
 async fn check_architecture(
     clients: &AwsClients,
-    named: &ExistingReferences<'_>,
+    references: &ExistingReferences<'_>,
 ) -> Result<PreflightReport, CloudFailure> {
-    let needed = if named.is_arm { ArchitectureValues::Arm64 } else { ArchitectureValues::X8664 };
-    let image = look_up_image(clients, named.image).await?;
+    let needed = if references.is_arm { ArchitectureValues::Arm64 } else { ArchitectureValues::X8664 };
+    let image = look_up_image(clients, references.image).await?;
     Ok(match image.and_then(|image| image.architecture) {
         Some(actual) if actual != needed => PreflightReport::problem(
             PreflightTopic::Missing,
             format!(
                 "image {} is for {}, but {} needs {}",
-                named.image,
+                references.image,
                 actual.as_str(),
-                named.instance_type,
+                references.instance_type,
                 needed.as_str()
             ),
             "set another image in cluster.yaml, or remove `image` to use the default",

@@ -76,6 +76,14 @@ impl PreflightReport {
         Self::warning(format!("could not determine {question} ({failure})"))
     }
 
+    /// Adds the report of a check of `subject`, or a warning if that check could not be completed.
+    fn add_or_warn(&mut self, subject: &str, checked: Result<Self, CloudFailure>) {
+        match checked {
+            Ok(report) => self.add(report),
+            Err(failure) => self.add(Self::inconclusive(&format!("whether {subject} can be used"), &failure)),
+        }
+    }
+
     /// Merges another preflight report into this one.
     pub fn add(&mut self, other: Self) {
         self.problems.extend(other.problems);

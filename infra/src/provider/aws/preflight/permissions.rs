@@ -29,19 +29,20 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
     for (action, dry_run) in on_existing.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
         dry_run_by_action.entry(action).or_insert(dry_run);
     }
-    for unmarked in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
-        let (action, dry_run) = mark_uses_placeholder(unmarked);
+    for action_and_dry_run in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
+        let (action, dry_run) = mark_uses_placeholder(action_and_dry_run);
         dry_run_by_action.entry(action).or_insert(dry_run);
     }
 
-    let mut unsent = dry_run_by_action.into_iter().map(|(action, dry_run)| async move { (action, dry_run.await) });
-    let Some(first) = unsent.next() else { return PreflightReport::default() };
-    // Send the first one alone, so that an endpoint that ignores the dry-run flag executes at most one call.
-    let (first_action, first_verdict) = first.await;
+    let mut unsent = dry_run_by_action.into_iter();
+    let Some((first_action, first_dry_run)) = unsent.next() else { return PreflightReport::default() };
+    // The first dry run is sent alone, so that an endpoint that ignores the dry-run flag executes at most one call.
+    let first_verdict = first_dry_run.await;
     let supports_dry_runs = first_verdict != DryRunResult::Executed;
     let mut verdicts = vec![(first_action, first_verdict)];
     if supports_dry_runs {
-        verdicts.extend(join_all(unsent).await);
+        let remaining = unsent.map(|(action, dry_run)| async move { (action, dry_run.await) });
+        verdicts.extend(join_all(remaining).await);
     }
 
     summarize(&verdicts)
@@ -76,6 +77,7 @@ fn step_dry_runs<'a>(clients: &'a AwsClients, step: &'a PlanStep, ids: &'a Resou
         StepAction::Update { id, changes, resource }
             if changes.iter().any(|change| change.field.starts_with("tag ")) =>
         {
+            // Only EC2 has dry runs, so the tagging of other services' resources is not checked.
             match tag_request(clients, id, resource, Some(changes)) {
                 Some(call) if is_ec2_id(step.kind(), id) => vec![probe!(clients, "ec2:CreateTags", call)],
                 _ => Vec::new(),

@@ -81,32 +81,32 @@ async fn check_gateways(clients: &AwsClients, needs: &PlanRequirements) -> Prefl
         return PreflightReport::default();
     }
 
-    let (existing, zones, limit) = tokio::join!(
+    let (gateway_subnets, zone_by_subnet, limit) = tokio::join!(
         existing_gateway_subnets(clients),
         zones_of_subnets(clients),
         read_quota(clients, &NAT_GATEWAY_QUOTA)
     );
-    let (existing, zones) = match (existing, zones) {
-        (Ok(existing), Ok(zones)) => (existing, zones),
+    let (gateway_subnets, zone_by_subnet) = match (gateway_subnets, zone_by_subnet) {
+        (Ok(gateway_subnets), Ok(zone_by_subnet)) => (gateway_subnets, zone_by_subnet),
         (Err(failure), _) | (_, Err(failure)) => {
             return PreflightReport::inconclusive("how many NAT gateways there are", &failure);
         }
     };
     let mut report = PreflightReport::default();
-    for (zone, needed) in count_by_zone(&needs.gateways, &zones) {
-        let used = existing.iter().filter(|subnet| zones.get(*subnet) == Some(&zone)).count();
+    for (zone, needed) in count_by_zone(&needs.gateways, &zone_by_subnet) {
+        let used = gateway_subnets.iter().filter(|subnet| zone_by_subnet.get(*subnet) == Some(&zone)).count();
         report.add(evaluate_quota(&NAT_GATEWAY_QUOTA, &format!(" in {zone}"), needed, Ok(used), limit.clone()));
     }
     report
 }
 
-/// Counts `places` by zone, skipping subnets whose zone is unknown.
-fn count_by_zone(places: &[PlannedLocation], zones: &BTreeMap<String, String>) -> BTreeMap<String, usize> {
+/// Counts `locations` by zone, skipping subnets whose zone is unknown.
+fn count_by_zone(locations: &[PlannedLocation], zone_by_subnet: &BTreeMap<String, String>) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
-    for place in places {
-        let zone = match place {
+    for location in locations {
+        let zone = match location {
             PlannedLocation::Zone(zone) => Some(zone),
-            PlannedLocation::Subnet(id) => zones.get(id),
+            PlannedLocation::Subnet(id) => zone_by_subnet.get(id),
         };
         if let Some(zone) = zone {
             *counts.entry(zone.clone()).or_default() += 1;
@@ -171,7 +171,9 @@ pub(super) fn evaluate_quota(
     limit: Result<usize, CloudFailure>,
 ) -> PreflightReport {
     let singular = quota.noun.strip_suffix('s').unwrap_or(quota.noun);
-    let noun = format!("{}{zone_suffix}", if needed == 1 { singular } else { quota.noun });
+    let inflected = if needed == 1 { singular } else { quota.noun };
+    let noun = format!("{inflected}{zone_suffix}");
+
     match (used, limit) {
         (Ok(used), Ok(limit)) if used + needed > limit => PreflightReport::problem(
             PreflightTopic::Quota,

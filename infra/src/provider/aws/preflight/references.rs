@@ -19,6 +19,7 @@ pub(super) enum ExternalReference<'a> {
     Group(&'a str),
 }
 
+/// Returns the DNS alias or external security group that `step` starts to use. Only an alias can change in an update.
 pub(super) fn external_reference(step: &PlanStep) -> Option<ExternalReference<'_>> {
     let resource = match &step.action {
         StepAction::Create { resource } => resource,
@@ -31,6 +32,7 @@ pub(super) fn external_reference(step: &PlanStep) -> Option<ExternalReference<'_
         Spec::LoadBalancer(LoadBalancer { alias: Some(alias), .. }) => {
             Some(ExternalReference::Alias { alias, balancer: &resource.name })
         }
+        // The cluster's own groups are referred to by key, so a literal id names an external one.
         Spec::SecurityGroupRule(SecurityGroupRule { peer: Peer::Group(Reference::Id(id)), .. }) => {
             Some(ExternalReference::Group(id))
         }
@@ -40,31 +42,27 @@ pub(super) fn external_reference(step: &PlanStep) -> Option<ExternalReference<'_
 
 pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let mut report = PreflightReport::default();
+    // kvctl's own VPC has an id in the plan once it exists. Until then, it has only the step that creates it.
     let managed_vpc = plan.ids.iter().find(|(key, _)| key.kind == Kind::Vpc).map(|(_, id)| id.as_str());
     let kvctl_manages_vpc = managed_vpc.is_some() || plan.steps.iter().any(|step| step.kind() == Kind::Vpc);
 
     for step in &plan.steps {
-        let (what, response) = match external_reference(step) {
-            Some(ExternalReference::Alias { alias, balancer }) => {
-                (alias.name.as_str(), check_alias(clients, alias, balancer).await)
+        let Some(reference) = external_reference(step) else { continue };
+        match reference {
+            ExternalReference::Alias { alias, balancer } => {
+                report.add_or_warn(&alias.name, check_alias(clients, alias, balancer).await);
             }
-            Some(ExternalReference::Group(id)) if kvctl_manages_vpc => {
-                (id, check_peer_group(clients, id, managed_vpc).await)
+            ExternalReference::Group(id) if kvctl_manages_vpc => {
+                report.add_or_warn(id, check_peer_group(clients, id, managed_vpc).await);
             }
             // In a VPC that the user supplied, the group may belong to another account, so the check is left to EC2.
-            Some(ExternalReference::Group(_)) => continue,
-            None => continue,
-        };
-
-        report.add(
-            response.unwrap_or_else(|failure| {
-                PreflightReport::inconclusive(&format!("whether {what} can be used"), &failure)
-            }),
-        );
+            ExternalReference::Group(_) => {}
+        }
     }
     report
 }
 
+/// Checks that the hosted zone exists and covers the alias's name, and that no record of that name points elsewhere.
 async fn check_alias(clients: &AwsClients, alias: &Alias, balancer: &str) -> Result<PreflightReport, CloudFailure> {
     let Alias { zone, name } = alias;
     let call = || clients.route53.get_hosted_zone().id(zone).send();
@@ -84,9 +82,9 @@ async fn check_alias(clients: &AwsClients, alias: &Alias, balancer: &str) -> Res
         ));
     }
 
-    let host = load_balancer::read_dns_name(clients, balancer).await?;
+    let balancer_host = load_balancer::read_dns_name(clients, balancer).await?;
     Ok(match alias::find_record(clients, alias).await? {
-        Some(record) if !alias::points_to(&record, host.as_deref()) => PreflightReport::problem(
+        Some(record) if !alias::points_to(&record, balancer_host.as_deref()) => PreflightReport::problem(
             PreflightTopic::Missing,
             alias::name_conflict_message(alias, &record),
             "delete that record, choose another domain, or remove hosted_zone and manage the DNS record yourself",
@@ -107,7 +105,7 @@ async fn check_peer_group(
     cluster_vpc: Option<&str>,
 ) -> Result<PreflightReport, CloudFailure> {
     let groups = security_group::describe(clients, &[Filter::builder().name("group-id").values(id).build()]).await?;
-    let (what, fix) = match groups.first().and_then(|group| group.vpc_id()) {
+    let (problem, fix) = match groups.first().and_then(|group| group.vpc_id()) {
         Some(vpc) if Some(vpc) == cluster_vpc => return Ok(PreflightReport::default()),
         Some(vpc) => (
             format!("security group {id} is in {vpc}, not in the cluster's network"),
@@ -115,7 +113,7 @@ async fn check_peer_group(
         ),
         None => (format!("there is no security group {id}"), "correct the rule's peer in cluster.yaml"),
     };
-    Ok(PreflightReport::problem(PreflightTopic::Missing, what, fix))
+    Ok(PreflightReport::problem(PreflightTopic::Missing, problem, fix))
 }
 
 #[cfg(test)]

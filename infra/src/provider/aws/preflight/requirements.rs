@@ -81,8 +81,9 @@ impl PlanRequirements {
             }
             Spec::NatGateway(gateway) => self.gateways.extend(subnet_location(plan, &gateway.subnet)),
             Spec::Instance(instance) => {
-                let place = subnet_location(plan, &instance.subnet);
-                self.instances.extend(place.map(|place| (instance.instance_type.clone(), place)));
+                if let Some(location) = subnet_location(plan, &instance.subnet) {
+                    self.instances.insert((instance.instance_type.clone(), location));
+                }
                 self.images.insert(instance.image.clone());
                 *self.created_instances.entry(instance.instance_type.clone()).or_default() += 1;
             }

@@ -17,20 +17,15 @@ pub async fn preflight_services(clients: &AwsClients, plan: &Plan, zones: &[&str
     let mut report = PreflightReport::default();
     for step in &plan.steps {
         let (StepAction::Create { resource } | StepAction::Update { resource, .. }) = &step.action else { continue };
-        let (what, result) = match &resource.spec {
+        match &resource.spec {
             Spec::InterfaceEndpoint(spec) => {
-                (&spec.service, check_endpoint_service(clients, &spec.service, zones).await)
+                report.add_or_warn(&spec.service, check_endpoint_service(clients, &spec.service, zones).await);
             }
             Spec::Certificate(Certificate { validation_zone: Some(zone), .. }) => {
-                (zone, check_public_zone(clients, zone).await)
+                report.add_or_warn(zone, check_public_zone(clients, zone).await);
             }
-            _ => continue,
-        };
-        report.add(
-            result.unwrap_or_else(|failure| {
-                PreflightReport::inconclusive(&format!("whether {what} can be used"), &failure)
-            }),
-        );
+            _ => {}
+        }
     }
     report
 }

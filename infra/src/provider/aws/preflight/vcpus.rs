@@ -62,15 +62,15 @@ fn total_vcpus(instances: &CountByType, vcpus_per_type: &CountByType) -> usize {
 /// Counts the region's instances that the quota applies to. Spot instances have a separate quota.
 async fn count_running(clients: &AwsClients) -> Result<CountByType, CloudFailure> {
     let states = Filter::builder().name("instance-state-name").values("pending").values("running").build();
-    let mut count = CountByType::new();
+    let mut count_by_type = CountByType::new();
     for instance in instance::list(clients, &[states]).await? {
         if instance.instance_lifecycle() != Some(&InstanceLifecycleType::Spot)
-            && let Some(kind) = instance.instance_type()
+            && let Some(instance_type) = instance.instance_type()
         {
-            *count.entry(kind.as_str().to_owned()).or_default() += 1;
+            *count_by_type.entry(instance_type.as_str().to_owned()).or_default() += 1;
         }
     }
-    Ok(filter_standard_families(&count))
+    Ok(filter_standard_families(&count_by_type))
 }
 
 /// Returns the number of vCPUs of each instance type.

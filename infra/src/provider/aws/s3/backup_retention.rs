@@ -35,6 +35,7 @@ pub(super) async fn read_days(clients: &AwsClients, bucket: &str) -> Result<u32,
         .filter_map(|rule| Some((rule_prefix(rule), rule.noncurrent_version_expiration()?.noncurrent_days?)))
         .collect();
 
+    // Each pattern matches only a single rule with exactly that prefix.
     let [(Bucket::DAILY_PREFIX, backup_days)] = expirations[..] else { return Ok(0) };
     let [(WHOLE_BUCKET, old_version_days)] = old_version_expirations[..] else { return Ok(0) };
     Ok(if backup_days == old_version_days { backup_days.unsigned_abs() } else { 0 })
@@ -51,12 +52,13 @@ pub(super) async fn put_days(clients: &AwsClients, bucket: &str, days: u32) -> R
         let filter = LifecycleRuleFilter::builder().prefix(prefix).build();
         LifecycleRule::builder().id(id).status(ExpirationStatus::Enabled).filter(filter)
     };
-    let uploads = AbortIncompleteMultipartUpload::builder().days_after_initiation(INCOMPLETE_UPLOAD_DAYS).build();
+    let abort_stale_uploads =
+        AbortIncompleteMultipartUpload::builder().days_after_initiation(INCOMPLETE_UPLOAD_DAYS).build();
     let rules = [
         rule("daily", Bucket::DAILY_PREFIX).expiration(LifecycleExpiration::builder().days(days).build()),
         rule("old-versions", WHOLE_BUCKET)
             .noncurrent_version_expiration(NoncurrentVersionExpiration::builder().noncurrent_days(days).build())
-            .abort_incomplete_multipart_upload(uploads),
+            .abort_incomplete_multipart_upload(abort_stale_uploads),
     ];
     let rules = rules.map(|rule| rule.build().expect("invariant: the status is set")).to_vec();
 

@@ -45,6 +45,7 @@ pub(crate) fn build_failure(action: &str, error: &BuildError) -> CloudFailure {
     }
 }
 
+/// Returns the bucket's tags, or that it is missing, or that it is foreign: in another account or region.
 pub(crate) async fn read_ownership(clients: &AwsClients, name: &str) -> Result<BucketOwnership, CloudFailure> {
     let call = || clients.s3.get_bucket_tagging().bucket(name).send();
     match clients.read("s3:GetBucketTagging", call).await {
@@ -78,7 +79,7 @@ fn from_s3_tags(tags: &[Tag]) -> Tags {
 ///
 /// An empty, untagged bucket is reported with the cluster's tags, so that its setup is completed. A killed run leaves
 /// such a bucket if the endpoint ignores tags at creation. Adopting it cannot lose data.
-async fn adopt_if_empty(clients: &AwsClients, resource: &DesiredResource, tags: Tags) -> Result<Tags, CloudFailure> {
+async fn effective_tags(clients: &AwsClients, resource: &DesiredResource, tags: Tags) -> Result<Tags, CloudFailure> {
     if !tags.is_empty() || !is_empty(clients, &resource.name).await? {
         return Ok(tags);
     }
@@ -105,7 +106,7 @@ pub(crate) async fn observe(
                     settings.backup_days = Some(backup_retention::read_days(clients, name).await?);
                 }
                 // A killed run can leave an empty bucket without tags, which is then reported as the cluster's.
-                let reported_tags = adopt_if_empty(clients, resource, tags).await?;
+                let reported_tags = effective_tags(clients, resource, tags).await?;
                 (reported_tags, settings)
             }
         };
@@ -122,6 +123,7 @@ pub(crate) async fn read_settings(clients: &AwsClients, name: &str) -> Result<Bu
     let call = || clients.s3.get_bucket_versioning().bucket(name).send();
     let versioned = clients.read("s3:GetBucketVersioning", call).await?.status == Some(BucketVersioningStatus::Enabled);
 
+    // S3 answers "not found" for the next two settings if they are not configured, which counts as off.
     let call = || clients.s3.get_bucket_encryption().bucket(name).send();
     let encryption = none_if_gone(clients.read("s3:GetEncryptionConfiguration", call).await)?;
     let encrypted = encryption
@@ -177,10 +179,11 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Bucket) -> Result<Vec<
     let BucketOwnership::Tagged(tags) = read_ownership(cx.clients, &cx.resource.name).await? else {
         return Ok(Vec::new());
     };
-    let tags = adopt_if_empty(cx.clients, cx.resource, tags).await?;
+    let tags = effective_tags(cx.clients, cx.resource, tags).await?;
     Ok(if has_identity_tags(&tags, cx.resource) { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
+/// Writes the tags and settings that differ. `changes` is `None` for a bucket that was just created.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -217,6 +220,7 @@ pub(crate) async fn configure(
 pub(crate) async fn put_tags(clients: &AwsClients, id: &str, desired: &Tags) -> Result<(), CloudFailure> {
     let mut tags = match read_ownership(clients, id).await? {
         BucketOwnership::Tagged(tags) => tags,
+        // No tags can be read, so there are none to keep. If S3 refuses the write too, that call reports it.
         BucketOwnership::Missing | BucketOwnership::Foreign => Tags::new(),
     };
     tags.extend(desired.clone());
@@ -242,15 +246,16 @@ pub(crate) async fn put_public_access_block(clients: &AwsClients, id: &str, on: 
     clients.call("s3:PutBucketPublicAccessBlock", CallEffect::Idempotent, call).await.map(drop)
 }
 
-pub(crate) async fn put_encryption(clients: &AwsClients, id: &str, on: bool) -> Result<(), CloudFailure> {
+pub(crate) async fn put_encryption(clients: &AwsClients, id: &str, is_enabled: bool) -> Result<(), CloudFailure> {
     let action = "s3:PutEncryptionConfiguration";
-    if !on {
+    if !is_enabled {
         let call = clients.s3.delete_bucket_encryption().bucket(id).send();
         return clients.call(action, CallEffect::Idempotent, call).await.map(drop);
     }
-    let default = ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
-    let default = default.map_err(|error| build_failure(action, &error))?;
-    let rule = ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(default).build();
+    let default_encryption =
+        ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
+    let default_encryption = default_encryption.map_err(|error| build_failure(action, &error))?;
+    let rule = ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(default_encryption).build();
     let configuration = ServerSideEncryptionConfiguration::builder().rules(rule).build();
     let configuration = configuration.map_err(|error| build_failure(action, &error))?;
     let call = clients.s3.put_bucket_encryption().bucket(id).server_side_encryption_configuration(configuration);

@@ -38,18 +38,22 @@ async fn list_versions(
     prefix: Option<&str>,
     stop_at: fn(&str) -> bool,
 ) -> Result<Vec<ObjectIdentifier>, CloudFailure> {
-    let list = clients.s3.list_object_versions().bucket(bucket).set_prefix(prefix.map(str::to_owned));
+    let request = clients.s3.list_object_versions().bucket(bucket).set_prefix(prefix.map(str::to_owned));
     // S3 paginates with two markers, but `pages` carries one token. It is `VERSION KEY`, as a version id has no space.
     let page = |token: Option<String>| {
-        let (version, key) = token.as_deref().and_then(|token| token.split_once(' ')).unzip();
-        let version = version.filter(|version| !version.is_empty());
-        list.clone().set_version_id_marker(version.map(str::to_owned)).set_key_marker(key.map(str::to_owned)).send()
+        let (version_marker, key_marker) = match token.as_deref().and_then(|token| token.split_once(' ')) {
+            None => (None, None),
+            Some(("", key)) => (None, Some(key.to_owned())),
+            Some((version, key)) => (Some(version.to_owned()), Some(key.to_owned())),
+        };
+        request.clone().set_version_id_marker(version_marker).set_key_marker(key_marker).send()
     };
     let items_and_next_token = |page: ListObjectVersionsOutput| {
         let found = identifiers(&page);
-        let continues = page.is_truncated == Some(true) && !found.iter().any(|object| stop_at(object.key()));
+        let needs_next_page = page.is_truncated == Some(true) && !found.iter().any(|object| stop_at(object.key()));
         let version = page.next_version_id_marker.unwrap_or_default();
-        let next_token = if continues { page.next_key_marker.map(|key| format!("{version} {key}")) } else { None };
+        let next_token =
+            if needs_next_page { page.next_key_marker.map(|key| format!("{version} {key}")) } else { None };
         (Some(found), next_token)
     };
     clients.pages(LIST, page, items_and_next_token).await
@@ -66,14 +70,15 @@ pub(crate) async fn find_newest_binary(clients: &AwsClients, bucket: &str) -> Re
     let list = clients.s3.list_objects_v2().bucket(bucket).prefix(ARTIFACT_PREFIX);
     let page = |token| list.clone().set_continuation_token(token).send();
     let all = clients.pages("s3:ListBucket", page, |page| (page.contents, page.next_continuation_token)).await?;
-    let binaries = all.iter().filter_map(|object| {
+    let upload_times_and_digests = all.iter().filter_map(|object| {
         // A key has the form `kvnode/DIGEST/FILE`, and kvnode is not the only file stored that way.
         let key = object.key()?;
         let digest = key.split('/').nth(1)?;
         let is_kvnode = key == Object::artifact_path(digest);
         if is_kvnode { Some((object.last_modified?, digest)) } else { None }
     });
-    Ok(binaries.max().map(|(_, digest)| digest.to_owned()))
+    let newest = upload_times_and_digests.max();
+    Ok(newest.map(|(_, digest)| digest.to_owned()))
 }
 
 /// Deletes every version of every binary and script. It can be repeated after a failure.
@@ -90,16 +95,22 @@ pub(crate) async fn clear_prefix(clients: &AwsClients, bucket: &str, prefix: &st
 
 async fn delete(clients: &AwsClients, bucket: &str, versions: &[ObjectIdentifier]) -> Result<(), CloudFailure> {
     for batch in versions.chunks(MAX_DELETE_BATCH) {
-        let delete = Delete::builder().set_objects(Some(batch.to_vec())).quiet(true).build();
-        let delete = delete.map_err(|error| build_failure(DELETE, &error))?;
-        let call = || clients.s3.delete_objects().bucket(bucket).delete(delete.clone()).send();
-        if let Some(error) = clients.call_idempotent(DELETE, call).await?.errors().first() {
+        // In quiet mode, the response lists only the objects that could not be deleted.
+        let objects = Delete::builder()
+            .set_objects(Some(batch.to_vec()))
+            .quiet(true)
+            .build()
+            .map_err(|error| build_failure(DELETE, &error))?;
+        let call = || clients.s3.delete_objects().bucket(bucket).delete(objects.clone()).send();
+        let response = clients.call_idempotent(DELETE, call).await?;
+        if let Some(error) = response.errors().first() {
             return Err(item_failure(error));
         }
     }
     Ok(())
 }
 
+/// Returns the key and version id of each object version and delete marker on the page.
 fn identifiers(page: &ListObjectVersionsOutput) -> Vec<ObjectIdentifier> {
     let versions = page.versions().iter().map(|entry| (entry.key(), entry.version_id()));
     let markers = page.delete_markers().iter().map(|entry| (entry.key(), entry.version_id()));
