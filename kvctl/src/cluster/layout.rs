@@ -87,20 +87,20 @@ impl LayoutOptions {
     /// Renders these options as command-line arguments. `ports` overrides port options by name.
     pub(crate) fn to_args(&self, ports: &[(&'static str, u16)]) -> Vec<String> {
         let Self { api_port, peer_port, gossip_port, .. } = self;
-        let number = |number: Option<u32>| number.map(|number| number.to_string());
-        let port = |option: &'static str, given: &Option<u16>| {
+        let to_text = |number: Option<u32>| number.map(|number| number.to_string());
+        let port_option = |option: &'static str, given: &Option<u16>| {
             let replacement = ports.iter().find(|(name, _)| *name == option).map(|(_, port)| *port);
-            (option, number(replacement.or(*given).map(u32::from)))
+            (option, to_text(replacement.or(*given).map(u32::from)))
         };
         let options = [
-            port("api-port", api_port),
-            port("peer-port", peer_port),
-            port("gossip-port", gossip_port),
+            port_option("api-port", api_port),
+            port_option("peer-port", peer_port),
+            port_option("gossip-port", gossip_port),
             ("provider", self.provider.map(|provider| provider.name().to_owned())),
             ("zones", self.zones.as_deref().map(|zones| quote_path(Path::new(zones)))),
-            ("nodes-per-zone", number(self.nodes_per_zone.map(u32::from))),
-            ("replicas", number(self.replicas.map(u32::from))),
-            ("partitions", number(self.partitions)),
+            ("nodes-per-zone", to_text(self.nodes_per_zone.map(u32::from))),
+            ("replicas", to_text(self.replicas.map(u32::from))),
+            ("partitions", to_text(self.partitions)),
         ];
 
         let given = options.into_iter().filter_map(|(option, value)| Some(format!("--{option} {}", value?)));
@@ -121,9 +121,11 @@ impl LayoutOptions {
     ) -> Result<network::NetworkSpec, CommandError> {
         if let Some(zones) = &self.zones {
             let is_count = zones.parse::<u8>().is_ok();
+            // New zones are as large as the first old one, unless `--nodes-per-zone` overrides that below.
             let nodes = draft.zones.first().map_or(1, |zone| zone.nodes);
             let region = draft.region.clone();
             let zone = |name: String| {
+                // A count yields the letters a, b, c and so on, which AWS appends to the region.
                 let name = if is_count { format!("{region}{name}") } else { name };
                 // A zone that stays keeps its addresses.
                 let known = draft.zones.iter().find(|known| known.name == name).cloned();

@@ -98,6 +98,7 @@ pub(crate) fn is_stdin(path: &Path) -> bool {
 pub(crate) fn read_stdin() -> Result<String, CommandError> {
     let unreadable = |error: io::Error| CommandError::usage("cannot read standard input").because(&error);
     let mut bytes = Vec::new();
+    // Reading one byte beyond the limit reveals an input that is too long.
     io::stdin().lock().take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
     if bytes.len() > MAX_BYTES {
         return Err(CommandError::usage(format!("standard input is longer than {MAX_BYTES} bytes")));

@@ -51,15 +51,7 @@ pub(crate) fn select_target(
         TargetSource::Name | TargetSource::Endpoint | TargetSource::Context | TargetSource::Default => {}
     }
 
-    if target.source == TargetSource::Context {
-        // Another kvctl may select another context while this one waits for a lock or at a prompt.
-        session.settings.context = Some(request.label.clone());
-    } else if target.source != TargetSource::Endpoint
-        && let Some(typed) = typed_context(session).filter(|typed| *typed != request.label)
-    {
-        let label = &request.label;
-        session.ui.warn(format!("warning: --context {typed} is not used; this command works on cluster {label}"));
-    }
+    pin_context_or_warn(session, &target);
 
     // Until the cluster is saved, the commands in hints must repeat the option that chose its provider.
     if arguments.scope == ProviderScope::Any {
@@ -70,6 +62,20 @@ pub(crate) fn select_target(
         }
     }
     Ok(target)
+}
+
+/// Keeps the session on the context that selected the target, or warns if a `--context` option was overridden.
+fn pin_context_or_warn(session: &mut Session, target: &Target) {
+    let request = &target.request;
+    if target.source == TargetSource::Context {
+        // Another kvctl may select another context while this one waits for a lock or at a prompt.
+        session.settings.context = Some(request.label.clone());
+    } else if target.source != TargetSource::Endpoint
+        && let Some(typed) = typed_context(session).filter(|typed| *typed != request.label)
+    {
+        let label = &request.label;
+        session.ui.warn(format!("warning: --context {typed} is not used; this command works on cluster {label}"));
+    }
 }
 
 /// Returns the value of `--context`, unless it only repeats the environment.
@@ -107,22 +113,25 @@ fn check_default(session: &Session, target: &Target, may_create: bool, effect: E
 
     let has_context_flag = typed_context(session).is_some();
     let destroys = effect == Effect::Destroys;
+
     // If the intended context exists, it was skipped because the command is for AWS and the context is not.
     let is_other_provider = intended.is_some_and(|name| contexts.contexts.contains_key(name));
-    let reason = match intended {
-        Some(name) if is_other_provider && has_context_flag && destroys => format!("the context {name} is not in AWS"),
-        Some(_) if is_other_provider => return Ok(()),
-        Some(name) if has_context_flag || destroys => format!("the context {name} no longer exists"),
-        _ => {
-            let has_other_clusters = known.iter().any(|name| *name != default);
-            let may_mean_other_cluster = intended.is_some() || (default_exists && has_other_clusters);
-            if may_mean_other_cluster {
-                session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
-            }
-            return Ok(());
-        }
-    };
-    Err(CommandError::usage(format!("no cluster is selected, because {reason}"))
-        .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
-        .hint("to see the clusters: kvctl cluster list"))
+    // A deleted context is refused if the user typed it or the command destroys data; a skipped one only if both hold.
+    let is_refused = if is_other_provider { has_context_flag && destroys } else { has_context_flag || destroys };
+    if is_refused && let Some(name) = intended {
+        let problem = if is_other_provider { "is not in AWS" } else { "no longer exists" };
+        return Err(CommandError::usage(format!("no cluster is selected, because the context {name} {problem}"))
+            .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
+            .hint("to see the clusters: kvctl cluster list"));
+    }
+    if is_other_provider {
+        return Ok(());
+    }
+
+    let has_other_clusters = known.iter().any(|name| *name != default);
+    let may_mean_other_cluster = intended.is_some() || (default_exists && has_other_clusters);
+    if may_mean_other_cluster {
+        session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
+    }
+    Ok(())
 }

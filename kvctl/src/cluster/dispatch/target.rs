@@ -50,7 +50,7 @@ impl Target {
     /// # Errors
     /// The file or the contexts cannot be read, or the arguments contradict each other.
     pub(crate) fn resolve(session: &Session, arguments: &ClusterArguments<'_>) -> Result<Self, CommandError> {
-        // A template may take long, and may run kvctl itself, so the contexts are read after it has ended.
+        // The file may be a pipe from a slow program that runs kvctl itself, so the contexts are read afterwards.
         let file = arguments.file.map(SpecFile::read).transpose()?;
         let contexts = Contexts::load(&session.settings.state_dir)?;
 
@@ -93,6 +93,7 @@ impl Target {
         if let Location::ApiOnly(context) = &self.location {
             return Ok((label.clone(), (**context).clone()));
         }
+        // Only a cluster name on the command line overrides the session's context.
         if self.source != TargetSource::Name {
             return session.context();
         }
@@ -111,9 +112,11 @@ struct Resolver<'a> {
 }
 
 impl Resolver<'_> {
+    /// Resolves the cluster that a file describes. A name on the command line must refer to the same cluster.
     fn by_file(&self, file: SpecFile) -> Result<Target, CommandError> {
         let provider = self.provider_of_file(&file)?;
         let cluster = described_cluster(&file.specification).to_owned();
+        // The label names the cluster's context. In AWS it may differ from the cluster's name, which is not unique.
         let label = match &file.specification {
             Specification::Aws(network) => self.aws_dirs()?.for_network(network, self.arguments.name)?.label,
             Specification::Local(_) | Specification::Hosts(_) => cluster.clone(),
@@ -160,7 +163,8 @@ impl Resolver<'_> {
         let requested_provider =
             if let ProviderScope::Only(provider) = scope { Some(provider) } else { self.arguments.layout.provider };
 
-        // `--provider local` must not divert a command from a remote cluster to an existing one on this machine.
+        // A remote cluster is one that is known only by its API. `--provider local` overrides it only in a command that
+        // creates clusters, so that other commands are not diverted to an existing local cluster.
         let may_be_remote = match requested_provider {
             None => true,
             Some(Provider::Local) => !may_create,
@@ -202,6 +206,7 @@ impl Resolver<'_> {
             let request = ClusterRequest { label: entry.label.clone(), ..ClusterRequest::recorded(name) };
             return Ok(Target { request, source, location });
         }
+        // A name that the user typed is kept even if it is unknown here; it never falls back to the default.
         if source == TargetSource::Name {
             return Ok(Target { request: ClusterRequest::recorded(name), source, location });
         }

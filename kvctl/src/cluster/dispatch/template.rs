@@ -24,15 +24,15 @@ pub(crate) async fn specification_in_vpc(
         return Err(CommandError::usage("--vpc is for clusters on AWS").hint("use --provider aws"));
     };
     // `--zones` is either a count or a list of names.
-    let zones_are_fixed = layout.zones.as_ref().is_some_and(|zones| zones.parse::<u8>().is_err());
+    let zones_are_named = layout.zones.as_ref().is_some_and(|zones| zones.parse::<u8>().is_err());
     Ok(Specification::Aws(Box::new(
-        crate::cluster::aws::suggest_network(session, &network, vpc, zones_are_fixed).await?,
+        crate::cluster::aws::suggest_network(session, &network, vpc, zones_are_named).await?,
     )))
 }
 
 /// Returns the region of the user's AWS configuration, for a new specification in AWS.
 ///
-/// Zones that the command line names may lie in the default region. That region then stays.
+/// `None` keeps kvctl's default region. `in_vpc` means that `--vpc` was given, which implies AWS.
 pub(crate) async fn configured_region(layout: &LayoutOptions, in_vpc: bool) -> Option<String> {
     let is_for_aws = match layout.provider {
         Some(provider) => provider == Provider::Aws,
@@ -41,7 +41,11 @@ pub(crate) async fn configured_region(layout: &LayoutOptions, in_vpc: bool) -> O
     if !is_for_aws {
         return None;
     }
-    if layout.zones.as_ref().is_some_and(|zones| zones.contains(&network::NetworkSpec::default().region)) {
+
+    // The name of an availability zone contains its region, and another region would contradict it.
+    let default_region = network::NetworkSpec::default().region;
+    let names_zone_in_default_region = layout.zones.as_ref().is_some_and(|zones| zones.contains(&default_region));
+    if names_zone_in_default_region {
         return None;
     }
     crate::cluster::aws::configured_region().await.filter(|region| !region.is_empty())
@@ -63,18 +67,7 @@ pub(crate) fn initial_specification(
             let draft = layout.apply(LocalSpec { cluster, ..LocalSpec::default() })?;
             Topology::parse(draft).map(Specification::Local).map_err(|problems| invalid_spec_error(&problems))
         }
-        Provider::Hosts => {
-            let zones = layout.apply(LocalSpec::default())?.zones;
-            let example = hosts::HostsSpec::example(&zones);
-            let cluster = name.map(str::to_owned).unwrap_or_else(|| example.cluster.clone());
-            let draft = crate::cluster::hosts::apply_layout(layout, hosts::HostsSpec { cluster, ..example });
-            let mut options = hosts::HostsOptions::default();
-            options.firewall_scope = Some(hosts::FirewallScope::OwnPorts);
-            options.omits_ssh_user = true;
-            options.omits_ssh_port = true;
-            let hosts = Hosts::parse_with(draft, options).map_err(|problems| invalid_spec_error(&problems))?;
-            Ok(Specification::Hosts(Box::new(hosts)))
-        }
+        Provider::Hosts => initial_hosts_specification(name, layout),
         Provider::Aws => {
             let mut draft = region.map_or_else(network::NetworkSpec::default, network::NetworkSpec::for_region);
             draft.deletion_protection = Some(true);
@@ -87,6 +80,21 @@ pub(crate) fn initial_specification(
             Ok(Specification::Aws(Box::new(network)))
         }
     }
+}
+
+/// Builds a specification with an example host for each node of the layout.
+fn initial_hosts_specification(name: Option<&str>, layout: &LayoutOptions) -> Result<Specification, CommandError> {
+    let zones = layout.apply(LocalSpec::default())?.zones;
+    let example = hosts::HostsSpec::example(&zones);
+    let cluster = name.map(str::to_owned).unwrap_or_else(|| example.cluster.clone());
+    let draft = crate::cluster::hosts::apply_layout(layout, hosts::HostsSpec { cluster, ..example });
+    let mut options = hosts::HostsOptions::default();
+    options.firewall_scope = Some(hosts::FirewallScope::OwnPorts);
+    // The new file leaves the user and the port to the operator's ssh configuration.
+    options.omits_ssh_user = true;
+    options.omits_ssh_port = true;
+    let hosts = Hosts::parse_with(draft, options).map_err(|problems| invalid_spec_error(&problems))?;
+    Ok(Specification::Hosts(Box::new(hosts)))
 }
 
 /// Splits a name such as `kvstore-dev` at its last hyphen, because an environment cannot contain one.

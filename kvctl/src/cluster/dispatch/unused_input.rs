@@ -66,6 +66,7 @@ fn describe_unused_file(session: &Session, target: &Target) -> Option<String> {
 
 /// Checks a token that the user gave to `status`, which otherwise uses only the admin token in the state directory.
 /// If that admin token is lost, this function reports the status with the given token, and returns the exit code.
+/// `None` means that the caller still has to print the usual report.
 ///
 /// # Errors
 /// The token cannot be read, or the nodes refuse it (exit 15).

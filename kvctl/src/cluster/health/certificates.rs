@@ -60,6 +60,7 @@ fn read_expiry((owner, path): (String, PathBuf)) -> CertificateExpiry {
     CertificateExpiry { of: owner, file, days_left: days.as_ref().ok().copied(), problem: days.err() }
 }
 
+/// Reads the validity of the CA and of the certificates in `plan`. Unreadable ones are left out.
 fn read_issued<'a>(dir: &ClusterDir, plan: &CertificatePlan<'a>) -> IssuedCertificates<'a> {
     let read_validity = |path: PathBuf| {
         secrets::read_certificate(&path)

@@ -31,6 +31,8 @@ struct TrackedClient {
 }
 
 impl<'a> EndpointTracker<'a> {
+    /// Starts with a client of the endpoints that the context lists.
+    ///
     /// # Errors
     /// The files of the context cannot be used.
     pub(crate) fn new(session: &'a Session, context: ClusterContext, timeout: Duration) -> Result<Self, CommandError> {

@@ -22,21 +22,16 @@ pub(crate) async fn doctor_checks(assessment: &ClusterAssessment, check_data: Da
     checks
 }
 
+/// Returns one check for the overall verdict, and one for each topic of the conditions.
 fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
     let verdict = assessment.evaluation.verdict;
     let reasons = assessment.evaluation.reasons.join("; ");
     let Some(health) = assessment.health() else {
-        if verdict == StatusVerdict::Stopped {
-            return Vec::new();
-        }
-        let unknown = ["stores", "clocks"].map(|check| DoctorCheck::new(check, CheckGrade::Unknown, "no node answers"));
-        let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
-        let fix = assessment.expiry_advice.as_deref().unwrap_or("kvctl cluster up");
-        return [failed].into_iter().chain(unknown).map(|check| check.with_fix(fix.to_owned())).collect();
+        return grade_without_health(assessment, &reasons);
     };
 
     // Merges the matching conditions into one check, if there are any.
-    let topic = |check: &str, grade: CheckGrade, belongs: fn(&Condition) -> bool| {
+    let merge_conditions = |check: &str, grade: CheckGrade, belongs: fn(&Condition) -> bool| {
         let conditions: Vec<&Condition> = health.conditions.iter().filter(|condition| belongs(condition)).collect();
         if conditions.is_empty() {
             return None;
@@ -50,25 +45,25 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
     let overall = if verdict == StatusVerdict::Healthy {
         DoctorCheck::new("health", CheckGrade::Ok, format!("HEALTHY: {}", health.summary))
     } else {
-        let warnings = topic("health", CheckGrade::Fail, |it| it.severity == Severity::Warning);
+        let warnings = merge_conditions("health", CheckGrade::Fail, |it| it.severity == Severity::Warning);
         let advice_of_warnings = warnings.and_then(|check| check.fix);
         let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
         DoctorCheck { fix: advice_of_warnings, ..failed }
     };
 
-    let stores = topic("stores", CheckGrade::Fail, |it| {
+    let stores = merge_conditions("stores", CheckGrade::Fail, |it| {
         matches!(it.kind, ConditionKind::DataLost | ConditionKind::Rebuilding | ConditionKind::StoreFailing)
     });
-    let clocks = topic("clocks", CheckGrade::Fail, |it| it.kind == ConditionKind::WrongClock);
+    let clocks = merge_conditions("clocks", CheckGrade::Fail, |it| it.kind == ConditionKind::WrongClock);
 
     // Every notice that is not about credentials counts as a ring warning, except that moving partitions is normal.
-    let ring_warning = topic("ring", CheckGrade::Warning, |it| {
+    let ring_warning = merge_conditions("ring", CheckGrade::Warning, |it| {
         it.severity == Severity::Notice && it.kind != ConditionKind::Moving && CredentialTopic::of(it).is_none()
     });
-    let ring = ring_warning.or_else(|| topic("ring", CheckGrade::Ok, |it| it.kind == ConditionKind::Moving));
+    let ring = ring_warning.or_else(|| merge_conditions("ring", CheckGrade::Ok, |it| it.kind == ConditionKind::Moving));
 
     // Expiring tokens are left out, because `token_expiry` makes a separate check for each.
-    let credentials = topic("credentials", CheckGrade::Warning, |it| {
+    let credentials = merge_conditions("credentials", CheckGrade::Warning, |it| {
         it.severity == Severity::Notice
             && CredentialTopic::of(it).is_some_and(|topic| topic != CredentialTopic::TOKEN_EXPIRY)
     });
@@ -85,11 +80,24 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
     checks.into_iter().chain(credentials).collect()
 }
 
+/// Returns the checks when no node reports its health. A stopped cluster has none.
+fn grade_without_health(assessment: &ClusterAssessment, reasons: &str) -> Vec<DoctorCheck> {
+    let verdict = assessment.evaluation.verdict;
+    if verdict == StatusVerdict::Stopped {
+        return Vec::new();
+    }
+    let unknown = ["stores", "clocks"].map(|check| DoctorCheck::new(check, CheckGrade::Unknown, "no node answers"));
+    let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
+    let fix = assessment.expiry_advice.as_deref().unwrap_or("kvctl cluster up");
+    [failed].into_iter().chain(unknown).map(|check| check.with_fix(fix.to_owned())).collect()
+}
+
 /// Warns of clocks that differ while no majority can decide which one is wrong.
 fn check_clock_spread(health: &HealthDocument) -> DoctorCheck {
     let clocks = health.nodes.iter().filter_map(|node| node.clock);
-    let spread_micros =
-        clocks.map(|clock| clock.ahead_micros.unsigned_abs().saturating_sub(clock.uncertainty_micros)).max();
+    // Only the part of an offset that exceeds the measurement's uncertainty is proven.
+    let proven_offsets = clocks.map(|clock| clock.ahead_micros.unsigned_abs().saturating_sub(clock.uncertainty_micros));
+    let spread_micros = proven_offsets.max();
     match spread_micros.filter(|spread_micros| *spread_micros > CLOCK_BOUND) {
         Some(spread_micros) => {
             let found =

@@ -127,10 +127,10 @@ fn check_disk(state_dir: &Path) -> DoctorCheck {
         Ok(stat) => stat,
         Err(error) => return DoctorCheck::new("disk", CheckGrade::Unknown, error.to_string()),
     };
-    // Block counts have 32 bits on macOS.
+    // The integer type of a block count differs between Linux and macOS, and `u128` holds both.
     let to_bytes = |blocks| u64::try_from(u128::from(blocks) * u128::from(stat.fragment_size())).unwrap_or(u64::MAX);
     let free = to_bytes(stat.blocks_available());
-    // Assume the daemon's default disk floor.
+    // The floor is the free space below which a node refuses writes. The check assumes its default.
     let floor = DiskFloor::DEFAULT.of(to_bytes(stat.blocks()));
     DoctorCheck::new("disk", disk_grade(free, floor), format!("{} free at {}", format_bytes(free), ancestor.display()))
         .with_fix(format!("nodes refuse writes when less than {} is free; free some disk space", format_bytes(floor)))

@@ -79,9 +79,9 @@ fn check_earliest_expiry(assessment: &ClusterAssessment) -> Option<DoctorCheck> 
     let (node, end) = expiries.min_by_key(|(_, end)| *end)?;
     let now = clock::wall_seconds().cast_signed();
     // Only the nodes know a certificate's lifetime, and so whether a short-lived one is renewed on time.
-    let is_on_time =
+    let is_renewed_on_time =
         health.conditions.iter().all(|condition| CredentialTopic::of(condition) != Some(CredentialTopic::NODE_EXPIRY));
-    Some(check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_on_time))
+    Some(check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_renewed_on_time))
 }
 
 /// Grades a certificate with `days` left. A short-lived one gets no warning while it is renewed on time.

@@ -18,8 +18,8 @@ const INCOMING_SYMBOL: char = '+';
 
 /// Renders a table of the nodes and their partitions.
 fn node_table(ring: &RingDocument, partitions: &PartitionsDocument) -> String {
-    let last = partitions.partitions.len().saturating_sub(1);
-    let heading = format!("0 to {last}");
+    let last_partition = partitions.partitions.len().saturating_sub(1);
+    let map_heading = format!("0 to {last_partition}");
     let rows: Vec<[String; 5]> = ring
         .nodes
         .iter()
@@ -28,11 +28,11 @@ fn node_table(ring: &RingDocument, partitions: &PartitionsDocument) -> String {
             let zone = node.zone.clone();
             let name = node.name.clone();
             let held = node.partitions.to_string();
-            let row = partition_map(&node.name, ring.change.as_ref(), partitions);
-            [zone, name, state, held, row]
+            let map = partition_map(&node.name, ring.change.as_ref(), partitions);
+            [zone, name, state, held, map]
         })
         .collect();
-    draw_table(["zone", "node", "state", "partitions", &heading], &rows)
+    draw_table(["zone", "node", "state", "partitions", &map_heading], &rows)
 }
 
 /// Draws a node's row of the map. Each symbol covers a range of partitions, and is darker the more the node holds.
@@ -86,7 +86,10 @@ pub(crate) fn transfer_progress(transfer: &Transfer) -> String {
     let Transfer { node, total, .. } = transfer;
     let work = if transfer.rebuild { "rebuild of" } else { "move to" };
     let done = match transfer.done {
-        Some(done) => format!("{done} of {total} partitions ({} %)", (done * 100).checked_div(*total).unwrap_or(100)),
+        Some(done) => {
+            let percent = (done * 100).checked_div(*total).unwrap_or(100);
+            format!("{done} of {total} partitions ({percent} %)")
+        }
         None => format!("{total} partitions"),
     };
     let remaining = match transfer.remaining_seconds {

@@ -137,28 +137,7 @@ impl ClusterAssessment {
         let (health, views) = check_against_layout(survey, &zones);
         let mut assessment = Self::new(cluster, verdict::evaluate(health, &processes), views).await;
 
-        // The rows follow the layout's order. Nodes that only the cluster knows come last.
-        let mut reported_rows = std::mem::take(&mut assessment.rows);
-        for node in topology.nodes() {
-            let reported = reported_rows
-                .iter()
-                .position(|row| row.name == node.name.as_str())
-                .map(|index| reported_rows.remove(index));
-            let row = reported.unwrap_or_else(|| NodeStatusRow {
-                name: node.name.to_string(),
-                zone: node.zone.to_string(),
-                state: "unknown".to_owned(),
-                ..NodeStatusRow::default()
-            });
-            let row = NodeStatusRow {
-                api: configured_endpoint(node),
-                peer: node.peer.to_string(),
-                gossip: node.gossip.to_string(),
-                ..row
-            };
-            assessment.rows.push(with_process(row, processes.get(&node.name)));
-        }
-        assessment.rows.append(&mut reported_rows);
+        assessment.rows = rows_in_layout_order(assessment.rows, topology, &processes);
 
         Self { replicas: usize::from(topology.draft().replicas), is_managed: true, ..assessment }
     }
@@ -171,7 +150,9 @@ impl ClusterAssessment {
         zones: &BTreeSet<&str>,
     ) -> Self {
         let (health, views) = check_against_layout(survey, zones);
-        Self { is_managed: true, ..Self::new(cluster, verdict::evaluate(health, &BTreeMap::new()), views).await }
+        let no_processes = BTreeMap::new();
+        let assessment = Self::new(cluster, verdict::evaluate(health, &no_processes), views).await;
+        Self { is_managed: true, ..assessment }
     }
 
     /// Assesses a cluster that is known only by its API.
@@ -179,6 +160,7 @@ impl ClusterAssessment {
         Self::new(cluster, verdict::evaluate(Ok(survey.health), &BTreeMap::new()), survey.views).await
     }
 
+    /// Builds the assessment from the first of `views`, which is the best informed. Without health, it has no rows.
     async fn new(cluster: &str, evaluation: HealthEvaluation, views: Vec<EndpointView>) -> Self {
         let mut rows = Vec::new();
         let mut change = None;
@@ -187,6 +169,7 @@ impl ClusterAssessment {
             && let Some(best) = views.first()
         {
             rows = health.nodes.iter().map(|node| node_status_row(health, node, &best.cluster.nodes)).collect();
+            // The ring change is only a detail of the report, so it is left out if the request fails.
             change = best.client.ring().await.ok().and_then(|ring| ring.change);
             replicas = health.replicas;
         }
@@ -210,8 +193,12 @@ impl ClusterAssessment {
                 health.conditions.iter().all(|reported| CredentialTopic::of(reported) != CredentialTopic::of(local))
             });
             health.conditions.append(&mut unreported);
-            self.evaluation = verdict::evaluate(Ok(health), &BTreeMap::new());
+
+            // The new conditions may change the verdict. The problems of the processes are already in `health`.
+            let no_processes = BTreeMap::new();
+            self.evaluation = verdict::evaluate(Ok(health), &no_processes);
         } else if let Some((cause, advice)) = certificates::describe_expired(dir, plan) {
+            // No node reported its health, and the expired certificate is the likely cause.
             self.evaluation.reasons.insert(0, cause);
             self.expiry_advice = Some(advice);
         } else if self.evaluation.reasons.iter().any(|reason| certificates::reports_expiry(reason)) {
@@ -307,7 +294,9 @@ impl ClusterAssessment {
             (StatusVerdict::Degraded, _) => (Tone::Warning, reasons.join("; ")),
             _ => (Tone::Bad, reasons.join("; ")),
         };
-        let backlog = match (verdict, self.rows.iter().filter_map(|row| row.hints).sum::<u64>()) {
+
+        let undelivered_writes: u64 = self.rows.iter().filter_map(|row| row.hints).sum();
+        let backlog = match (verdict, undelivered_writes) {
             (StatusVerdict::Healthy, 1) => ", catching up: 1 write to deliver".to_owned(),
             (StatusVerdict::Healthy, hints @ 2..) => format!(", catching up: {hints} writes to deliver"),
             _ => String::new(),
@@ -336,14 +325,13 @@ impl ClusterAssessment {
 
     /// Renders advice, with its commands only if they work from this machine.
     pub(crate) fn format_advice(&self, Advice { action, commands }: &Advice) -> String {
-        let needs_state = |command: &String| {
-            COMMANDS_NEEDING_STATE.iter().any(|subcommand| {
-                command.split_once(' ').is_some_and(|(_, arguments)| arguments.starts_with(subcommand))
-            })
+        let needs_state_dir = |command: &String| {
+            let Some((_program, arguments)) = command.split_once(' ') else { return false };
+            COMMANDS_NEEDING_STATE.iter().any(|subcommand| arguments.starts_with(subcommand))
         };
         match &commands[..] {
             [] => action.clone(),
-            _ if !self.is_managed && commands.iter().any(needs_state) => {
+            _ if !self.is_managed && commands.iter().any(needs_state_dir) => {
                 format!("{action} (on its host, with Compose or Helm, or from the machine that made the cluster)")
             }
             _ => format!("{action}: {}", commands.join("; then ")),
@@ -401,6 +389,37 @@ fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDo
         put_aside: report.and_then(|report| report.quarantine.clone()),
         wrong_clock: clock_error_micros,
     }
+}
+
+/// Returns a row for each node of the layout, with its configured addresses and its process. Reported nodes that the
+/// layout lacks come last.
+fn rows_in_layout_order(
+    mut reported_rows: Vec<NodeStatusRow>,
+    topology: &Topology,
+    processes: &BTreeMap<NodeName, ObservedProcess>,
+) -> Vec<NodeStatusRow> {
+    let mut rows = Vec::new();
+    for node in topology.nodes() {
+        let reported = reported_rows
+            .iter()
+            .position(|row| row.name == node.name.as_str())
+            .map(|index| reported_rows.remove(index));
+        let row = reported.unwrap_or_else(|| NodeStatusRow {
+            name: node.name.to_string(),
+            zone: node.zone.to_string(),
+            state: "unknown".to_owned(),
+            ..NodeStatusRow::default()
+        });
+        let row = NodeStatusRow {
+            api: configured_endpoint(node),
+            peer: node.peer.to_string(),
+            gossip: node.gossip.to_string(),
+            ..row
+        };
+        rows.push(with_process(row, processes.get(&node.name)));
+    }
+    rows.append(&mut reported_rows);
+    rows
 }
 
 /// Overrides a row's state, pid and uptime with what this machine has observed of the node's process.

@@ -17,6 +17,7 @@ pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
     secrets::read_tokens(dir).unwrap_or_default().iter().filter_map(|entry| check(entry, now)).chain(lost).collect()
 }
 
+/// Warns of a token that has expired or soon will.
 fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {
     let name = entry.owner();
     let terms = entry.terms();
@@ -26,6 +27,7 @@ fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {
 
     let at = terms.expiry_text()?;
     let verb = if terms.is_expired(now) { "expired" } else { "expires" };
+    // A `.previous` token has already been replaced by a rotation, so it only needs to be removed.
     let fix = if name.ends_with(".previous") {
         format!("kvctl token revoke {name}")
     } else {

@@ -46,6 +46,8 @@ pub(crate) struct TopFrame {
 /// Receives each observation, or the name of the cluster and why no node responded.
 pub(crate) type FrameSink<'a> = &'a dyn Fn(Result<TopFrame, (&str, Error)>) -> Result<(), CommandError>;
 
+/// Sends frames to `sink` until the requested count is reached or the user quits.
+///
 /// # Errors
 /// The cluster is unknown, its nodes cannot be queried from this machine, or none responds the first time.
 pub(crate) async fn run(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -> Result<(), CommandError> {
@@ -62,8 +64,9 @@ pub(crate) async fn run(session: &Session, options: &TopOptions, sink: FrameSink
     }
 }
 
+/// Sends `sink` one frame per interval, or the error if no node responds.
 async fn observe(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -> Result<(), CommandError> {
-    // Refuses a cluster of which only the load balancer can be reached.
+    // The client is unused: the call refuses a cluster of which only the load balancer can be reached.
     session.client_of_nodes(REQUEST_TIMEOUT, "`kvctl top`")?;
     let (_, context) = session.context()?;
     let cluster = context.cluster.clone();
@@ -72,10 +75,10 @@ async fn observe(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -
 
     // A rate needs two samples, so one is taken before the first frame.
     let mut before = sample(&survey(&endpoints.client()).await?.views).await;
-    let mut next = before.at + interval.min(FIRST_FRAME_DELAY);
+    let mut next_frame_at = before.at + interval.min(FIRST_FRAME_DELAY);
     for _ in 0..options.count.unwrap_or(u64::MAX) {
-        clock::sleep_until(next).await;
-        next = clock::monotonic_now() + interval;
+        clock::sleep_until(next_frame_at).await;
+        next_frame_at = clock::monotonic_now() + interval;
 
         let survey = match survey(&endpoints.client()).await {
             Ok(survey) => survey,

@@ -65,6 +65,7 @@ impl CounterSample {
         self.rates(earlier, |_| true)
     }
 
+    /// Returns the combined rates of the included nodes since `earlier`, or `None` if none is in both samples.
     #[expect(clippy::cast_precision_loss, reason = "exact far beyond the requests of a few seconds")]
     fn rates(&self, earlier: &Self, is_included: impl Fn(&str) -> bool) -> Option<RequestRates> {
         let included = self.nodes.iter().filter(|(name, _)| is_included(name));

@@ -56,8 +56,10 @@ pub(crate) fn evaluate(
     for (name, observed) in processes {
         add_process(&mut health, name.as_str(), observed);
     }
+
     health.conditions.sort_by_key(|condition| condition.severity);
     if health.conditions.iter().any(|condition| condition.severity == Severity::Warning) {
+        // A warning degrades a healthy cluster. A worse verdict is greater, so it stays.
         health.verdict = health.verdict.max(types::Verdict::Degraded);
     }
     let verdict = match health.verdict {
@@ -70,9 +72,9 @@ pub(crate) fn evaluate(
 
 /// Derives the verdict from the processes alone, after the request for the nodes' health has failed.
 fn evaluate_from_processes(request_error: String, processes: &BTreeMap<NodeName, ObservedProcess>) -> HealthEvaluation {
-    if !processes.is_empty()
-        && processes.values().all(|observed| matches!(observed, ObservedProcess::Stopped | ObservedProcess::Absent))
-    {
+    let is_stopped =
+        |observed: &ObservedProcess| matches!(observed, ObservedProcess::Stopped | ObservedProcess::Absent);
+    if !processes.is_empty() && processes.values().all(is_stopped) {
         let reasons = vec!["every node is stopped".to_owned()];
         return HealthEvaluation { verdict: StatusVerdict::Stopped, certain: true, reasons, health: None };
     }
@@ -172,7 +174,7 @@ fn process_problem(name: &str, observed: &ObservedProcess) -> Option<String> {
     })
 }
 
-/// The state of a process in one word; none if it responds.
+/// Returns the state of a process in one word, or `None` if the state that the cluster reports should be shown.
 pub(crate) fn process_state(observed: &ObservedProcess) -> Option<&'static str> {
     match observed {
         ObservedProcess::Absent | ObservedProcess::Stopped => Some("stopped"),

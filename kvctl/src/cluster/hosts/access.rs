@@ -45,7 +45,8 @@ pub(crate) async fn open_for_context(session: &Session, cluster: &str, needed: N
         return;
     }
 
-    let Ok(hosts) = logins::complete(session, &hosts, None) else { return };
+    let no_saved_logins = None;
+    let Ok(hosts) = logins::complete(session, &hosts, no_saved_logins) else { return };
     if let Ok(ssh) = Ssh::find(&session.settings.search_path, &hosts, &dir) {
         let use_long_timeout = false;
         let blocked_nodes = tunnel::open(&ssh, hosts.hosts(), use_long_timeout).await;
@@ -54,7 +55,7 @@ pub(crate) async fn open_for_context(session: &Session, cluster: &str, needed: N
 }
 
 /// Opens tunnels to the nodes of a formed cluster that need one.
-pub(super) async fn open(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
+pub(super) async fn open_tunnels(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
     if target.state.formed {
         let ssh = observation::ssh_client(session, target)?;
         announce_tunnels(session, &tunnel::open(&ssh, target.hosts.hosts(), false).await);
@@ -62,6 +63,7 @@ pub(super) async fn open(session: &Session, target: &HostsTarget) -> Result<(), 
     Ok(())
 }
 
+/// Tells the operator which nodes are reached through ssh, and which cannot be reached at all.
 fn announce_tunnels(session: &Session, blocked_nodes: &[BlockedNode<'_>]) {
     let tunnelled = blocked_nodes.iter().filter(|blocked| blocked.ssh_failure.is_none());
     let names: Vec<&str> = tunnelled.map(|blocked| blocked.host.node.name.as_str()).collect();
@@ -111,12 +113,14 @@ pub(super) async fn require_apis(
 
 /// Describes a blocked API and every known cause.
 pub(super) fn explain_blocked(hosts: &Hosts, blocked: &BlockedNode<'_>, inspection: Option<&HostInspection>) -> String {
-    let client = inspection.and_then(|inspection| inspection.client);
+    let own_address = inspection.and_then(|inspection| inspection.client);
     let mut causes = Vec::new();
     if let Some(jump) = hosts.jump(blocked.host) {
         causes.push(format!("the host is behind the jump host {jump}"));
-    } else if let Some(client) = client.filter(|client| !is_admitted(hosts, *client)) {
-        causes.push(format!("this machine ({client}) is not in client_cidrs"));
+    } else if let Some(address) = own_address
+        && !is_admitted(hosts, address)
+    {
+        causes.push(format!("this machine ({address}) is not in client_cidrs"));
     }
     causes.extend(inspection.and_then(describe_other_firewalls));
     if causes.is_empty() {
@@ -148,14 +152,15 @@ pub(super) async fn require_peers(
     clients: &NodeClients,
     inspections: &Inspections,
 ) -> Result<(), CommandError> {
-    if clock::until(clock::monotonic_now() + PEER_CONNECT_TIMEOUT, await_all_connected(hosts, clients)).await.is_some()
-    {
+    let deadline = clock::monotonic_now() + PEER_CONNECT_TIMEOUT;
+    let connected_in_time = clock::until(deadline, await_all_connected(hosts, clients)).await.is_some();
+    if connected_in_time {
         return Ok(());
     }
 
     let probes = hosts.hosts().iter().map(|host| {
-        let listen = inspections.get(&host.node.name).and_then(|inspection| inspection.listen);
-        unreachable_peers(ssh, hosts, host, listen.unwrap_or(*host.node.peer.ip()))
+        let bound_address = inspections.get(&host.node.name).and_then(|inspection| inspection.listen);
+        unreachable_peers(ssh, hosts, host, bound_address.unwrap_or(*host.node.peer.ip()))
     });
     let firewalls_of = |host: &Host| inspections.get(&host.node.name).and_then(describe_other_firewalls);
     let mut failures = Vec::new();
@@ -171,7 +176,7 @@ pub(super) async fn require_peers(
     let ports = hosts.draft().ports;
     let remedy = format!("allow TCP port {} and UDP port {} between all hosts", ports.peer, ports.gossip);
     if failures.is_empty() {
-        // UDP cannot be probed from outside the nodes.
+        // Every TCP probe succeeded. The UDP gossip port may still be blocked, but it cannot be probed.
         session.ui.note(format!("the nodes are not all connected yet; if this lasts, {remedy}"));
         return Ok(());
     }
@@ -179,6 +184,7 @@ pub(super) async fn require_peers(
     Err(failures.into_iter().fold(error, CommandError::hint).hint(remedy).hint(RESUME_HINT))
 }
 
+/// Waits until every node is connected to its peers. The caller must limit the time.
 async fn await_all_connected(hosts: &Hosts, clients: &NodeClients) {
     for host in hosts.hosts() {
         let Some(client) = clients.of(&host.node.name) else { continue };

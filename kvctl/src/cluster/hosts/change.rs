@@ -47,7 +47,7 @@ pub(super) struct HostChange {
     /// All leaving nodes.
     leaving: Vec<TopologyNode>,
     /// The leaving hosts that are reachable.
-    reached: Vec<Host>,
+    reachable_leaving: Vec<Host>,
     /// The leaving hosts that are unreachable or belong to another cluster, each with the reason.
     pub(super) lost: Vec<(Host, String)>,
     /// The hosts that stay or join, but cannot be observed. The ring is not changed without them.
@@ -60,7 +60,7 @@ impl HostChange {
     ///
     /// # Errors
     /// There would be too many machines at once. Nothing was changed.
-    pub(super) fn begin<'a>(
+    pub(super) fn classify<'a>(
         target: &HostsTarget,
         observations: Vec<HostObservation<'a>>,
     ) -> Result<(Self, Vec<HostObservation<'a>>), CommandError> {
@@ -69,14 +69,14 @@ impl HostChange {
         let absent = AbsentHosts::take_if_dispensable(&mut staying, target.state.formed);
 
         let own_cas = observation::ca_digests(&target.dir)?;
-        let mut reached = Vec::new();
+        let mut reachable_leaving = Vec::new();
         let mut still_set_up = Vec::new();
         let mut lost = Vec::new();
         for observed in &leaving {
             match lost_reason(observed, &own_cas) {
                 Some(reason) => lost.push((observed.host.clone(), reason)),
                 None => {
-                    reached.push(observed.host.clone());
+                    reachable_leaving.push(observed.host.clone());
                     // Do not set up a host again that an interrupted run has already cleaned.
                     if observed.facts.as_ref().is_ok_and(is_set_up) {
                         still_set_up.push(observed.host);
@@ -92,7 +92,7 @@ impl HostChange {
             desired: target.desired.clone(),
             queryable,
             leaving: leaving.iter().map(|observed| observed.host.node.clone()).collect(),
-            reached,
+            reachable_leaving,
             lost,
             absent,
         };
@@ -122,7 +122,7 @@ impl HostChange {
 
     /// Returns the host of a leaving node, if it is reachable.
     fn reachable_host(&self, node: &NodeName) -> Option<&Host> {
-        self.reached.iter().find(|host| host.node.name == *node)
+        self.reachable_leaving.iter().find(|host| host.node.name == *node)
     }
 
     /// Stops each leaving node once the ring no longer needs it, then removes kvnode from those hosts.
@@ -143,12 +143,18 @@ impl HostChange {
             }
         }
 
-        let only: Vec<String> = self.reached.iter().map(|host| host.node.name.to_string()).collect();
-        if !only.is_empty() {
-            let display = AnsibleDisplay::new(session, &self.reached);
+        let nodes_to_clean: Vec<String> =
+            self.reachable_leaving.iter().map(|host| host.node.name.to_string()).collect();
+        if !nodes_to_clean.is_empty() {
+            let display = AnsibleDisplay::new(session, &self.reachable_leaving);
             let variables = decommission_variables(DecommissionScope::LeavingHosts);
-            let playbook =
-                Playbook { name: "decommission.yml", only: &only, variables, check: false, limit: DEFAULT_TIMEOUT };
+            let playbook = Playbook {
+                name: "decommission.yml",
+                only: &nodes_to_clean,
+                variables,
+                check: false,
+                limit: DEFAULT_TIMEOUT,
+            };
             let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
             display.end(result.as_ref().ok());
             result.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
@@ -176,13 +182,14 @@ pub(super) enum DecommissionScope {
     WholeCluster,
 }
 
-/// Returns the variables of `decommission.yml`. The firewall is removed even if cluster.yaml has since disabled it.
-/// kvctl has already checked that the ring no longer needs the data.
+/// Returns the variables of `decommission.yml`.
 pub(super) fn decommission_variables(scope: DecommissionScope) -> Value {
     json!({
         "kvstore_whole_cluster": scope == DecommissionScope::WholeCluster,
         "kvstore_delete_data": true,
+        // kvctl has already checked that the ring no longer needs the data.
         "kvstore_accept_data_loss": true,
+        // This makes the playbook remove the firewall, even if cluster.yaml has since disabled it.
         "kvstore_firewall": true,
     })
 }
@@ -256,7 +263,7 @@ mod tests {
             },
         };
         let (change, staying) =
-            HostChange::begin(&target, hosts.hosts().iter().map(observe).collect()).expect("possible");
+            HostChange::classify(&target, hosts.hosts().iter().map(observe).collect()).expect("possible");
         assert_eq!((staying.len(), change.has_leaving_hosts()), (3, true));
         let queryable: Vec<&str> = change.queryable.hosts().iter().map(|host| host.node.name.as_str()).collect();
         let lost: Vec<&str> = change.lost.iter().map(|(_, why)| why.as_str()).collect();

@@ -45,9 +45,11 @@ pub(crate) async fn doctor_checks(
     let blocked = tunnel::open(&ssh, hosts.hosts(), use_long_timeout).await;
 
     let clients = NodeClients::new(&target.dir, target.hosts.topology())?;
-    let views = clients.all().map(|(name, client)| async move { (name.clone(), client.cluster().await.ok()) });
-    let views = join_all(views);
-    let (views, assessed) = join(views, assess(&ssh, target)).await;
+    let member_requests = clients.all().map(|(name, client)| async move {
+        let members = client.cluster().await.ok().map(|view| view.nodes);
+        (name.clone(), members)
+    });
+    let (members_by_viewer, assessed) = join(join_all(member_requests), assess(&ssh, target)).await;
     let (assessment, observations) = assessed?;
 
     let now = clock::wall_seconds().cast_signed();
@@ -64,8 +66,7 @@ pub(crate) async fn doctor_checks(
         }
     }
 
-    let nodes = views.into_iter().map(|(name, view)| (name, view.map(|view| view.nodes)));
-    checks.push(check_peer_connectivity(&nodes.collect::<Vec<_>>()));
+    checks.push(check_peer_connectivity(&members_by_viewer));
     checks.push(check_binaries(&observations));
     Ok(checks)
 }
@@ -113,9 +114,14 @@ fn check_libraries(host: &Host, inspection: Option<&HostInspection>) -> DoctorCh
 
 /// Reports an API that accepts no direct connection. A stopped node is left to the service check.
 fn check_api(hosts: &Hosts, blocked: &BlockedNode<'_>, inspection: Option<&HostInspection>) -> Option<DoctorCheck> {
+    let is_stopped = blocked.ssh_failure.is_some() && blocked.direct == ErrorKind::ConnectionRefused;
+    if is_stopped {
+        return None;
+    }
+
     let (grade, ssh_outcome) = match &blocked.ssh_failure {
-        Some(_) if blocked.direct == ErrorKind::ConnectionRefused => return None,
         Some(failure) => (CheckGrade::Fail, failure.as_str()),
+        // A host behind a jump host is not expected to accept direct connections.
         None if hosts.jump(blocked.host).is_some() => (CheckGrade::Ok, "it is reached through ssh"),
         None => (CheckGrade::Warning, "it is reached through ssh"),
     };
@@ -204,15 +210,17 @@ fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> D
 
 /// Checks that all hosts have the same binary installed and are running it.
 fn check_binaries(observations: &[HostObservation<'_>]) -> DoctorCheck {
-    let facts = || observations.iter().filter_map(|observed| Some((observed.host, observed.facts.as_ref().ok()?)));
-    let mut installed: Vec<&str> = facts().filter_map(|(_, facts)| facts.next_program.as_deref()).collect();
-    installed.sort_unstable();
-    installed.dedup();
-    let needing_restart = facts().filter(|(_, facts)| facts.restart_is_due());
+    let reached_hosts =
+        || observations.iter().filter_map(|observed| Some((observed.host, observed.facts.as_ref().ok()?)));
+    let mut installed_digests: Vec<&str> =
+        reached_hosts().filter_map(|(_, facts)| facts.next_program.as_deref()).collect();
+    installed_digests.sort_unstable();
+    installed_digests.dedup();
+    let needing_restart = reached_hosts().filter(|(_, facts)| facts.restart_is_due());
     let needing_restart: Vec<&str> = needing_restart.map(|(host, _)| host.node.name.as_str()).collect();
 
-    let version = facts().find_map(|(_, facts)| facts.version.clone()).unwrap_or_default();
-    let (grade, found) = match (installed.len(), needing_restart.as_slice()) {
+    let version = reached_hosts().find_map(|(_, facts)| facts.version.clone()).unwrap_or_default();
+    let (grade, found) = match (installed_digests.len(), needing_restart.as_slice()) {
         (0, _) => (CheckGrade::Unknown, "no host has a kvnode binary".to_owned()),
         (1, []) => (CheckGrade::Ok, format!("{version} everywhere")),
         (1, needing_restart) => {

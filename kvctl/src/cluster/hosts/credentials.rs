@@ -21,10 +21,10 @@ use crate::session::Session;
 /// A host has a CA that the directory does not know. Nothing was changed.
 pub(crate) async fn check_directory_is_current(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
     let mut observations = observation::observe(&observation::ssh_client(session, target)?, &target.desired).await;
-    // An unreachable host must not keep a revocation from the others.
+    // An unreachable host is skipped, so that a token can still be revoked on the other hosts.
     observations.retain(|observed| observed.facts.is_ok());
     observation::refuse_unmanaged(target, observations)?;
-    access::open(session, target).await?;
+    access::open_tunnels(session, target).await?;
     warn_of_other_tokens(session, target).await;
     Ok(())
 }
@@ -57,12 +57,14 @@ pub(crate) async fn deliver(session: &Session, target: &HostsTarget) -> Result<V
             (host.node.name.to_string(), credentials::deliver(ssh, host, &target.dir).await)
         });
     let mut reloaded = Vec::new();
-    for (node, running) in join_all(deliveries).await {
-        if running.map_err(|error| from_ssh(error, resume_hint))? {
+    for (node, delivery) in join_all(deliveries).await {
+        let has_reloaded = delivery.map_err(|error| from_ssh(error, resume_hint))?;
+        if has_reloaded {
             reloaded.push(node);
         }
     }
-    // The caller may check next that the nodes accept a new token.
-    access::open(session, target).await?;
+
+    // The caller needs the tunnels to check that the nodes accept a new token.
+    access::open_tunnels(session, target).await?;
     Ok(reloaded)
 }

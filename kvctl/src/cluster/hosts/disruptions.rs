@@ -22,6 +22,7 @@ use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 use crate::state::read_bounded;
 
+/// Restarts the nodes in turn, or continues the unfinished restart that the journal records.
 pub(crate) async fn rolling_restart(
     session: &Session,
     request: &ClusterRequest,
@@ -48,7 +49,7 @@ pub(crate) async fn rolling_restart(
         artifacts::remove_unused(&dir, &files_in_use);
     }
 
-    access::open(session, &target).await?;
+    access::open_tunnels(session, &target).await?;
     let driver = build_driver(session, target, &uploaded)?;
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
 }
@@ -75,9 +76,11 @@ pub(crate) async fn drill(
 ) -> Result<DrillOutcome, CommandError> {
     let target = resolve(session, request)?;
     let plan = DrillPlan::new(options, target.hosts.topology())?;
-    access::open(session, &target).await?;
+    access::open_tunnels(session, &target).await?;
     let clients = plan.clients(&target.dir, target.hosts.topology())?;
-    drill::run(session, &build_driver(session, target, &RollChange::default())?, &plan, clients).await
+    let no_change = RollChange::default();
+    let driver = build_driver(session, target, &no_change)?;
+    drill::run(session, &driver, &plan, clients).await
 }
 
 /// Builds the driver that restarts the hosts' nodes or injects faults.

@@ -44,14 +44,14 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
     }
 
     let lock = target.dir.lock()?;
-    let DownHosts { seen, absent } = observe(target, &ssh, options).await?;
-    let hosts: Vec<Host> = seen.into_iter().map(|(host, _)| host.clone()).collect();
+    let DownHosts { reachable, absent } = observe(target, &ssh, options).await?;
+    let hosts: Vec<Host> = reachable.into_iter().map(|(host, _)| host.clone()).collect();
     let stopped = stop_nodes(session, &ssh, &hosts).await?;
-    // An empty list would select all hosts.
+    // Given an empty list, Ansible would run on all hosts.
     if options.delete_data && !hosts.is_empty() {
         decommission(session, target, &hosts, options).await?;
     }
-    report_absent(session, &absent, options)?;
+    fail_or_warn_if_absent(session, &absent, options)?;
 
     if options.delete_data {
         target.dir.remove(&lock)?;
@@ -90,23 +90,23 @@ async fn stop_nodes(session: &Session, ssh: &Ssh, hosts: &[Host]) -> Result<Vec<
 }
 
 struct DownHosts<'a> {
-    seen: Vec<(&'a Host, HostFacts)>,
+    reachable: Vec<(&'a Host, HostFacts)>,
     absent: AbsentHosts,
 }
 
 /// Observes the hosts, and refuses one that belongs to another cluster.
 async fn observe<'a>(target: &'a HostsTarget, ssh: &Ssh, options: &DownOptions) -> Result<DownHosts<'a>, CommandError> {
-    let mut seen = exclude_lost_hosts(target, observation::observe(ssh, &target.hosts).await)?;
-    let absent = AbsentHosts::take_from(&mut seen);
-    let are_all_unreachable = seen.is_empty() && !absent.is_empty();
+    let mut reachable = exclude_lost_hosts(target, observation::observe(ssh, &target.hosts).await)?;
+    let absent = AbsentHosts::take_from(&mut reachable);
+    let are_all_unreachable = reachable.is_empty() && !absent.is_empty();
     if are_all_unreachable && !options.skip_unreachable {
         return Err(absent.report("nothing was changed"));
     }
-    Ok(DownHosts { seen: observation::refuse_unmanaged(target, seen)?, absent })
+    Ok(DownHosts { reachable: observation::refuse_unmanaged(target, reachable)?, absent })
 }
 
 /// Fails if a host is absent, or only warns if the operator has given such hosts up.
-fn report_absent(session: &Session, absent: &AbsentHosts, options: &DownOptions) -> Result<(), CommandError> {
+fn fail_or_warn_if_absent(session: &Session, absent: &AbsentHosts, options: &DownOptions) -> Result<(), CommandError> {
     if absent.is_empty() {
         return Ok(());
     }
@@ -127,6 +127,7 @@ fn report_absent(session: &Session, absent: &AbsentHosts, options: &DownOptions)
     Err(absent.report(outcome).hint(advice))
 }
 
+/// Runs the playbook that removes kvnode and its data from `hosts`.
 async fn decommission(
     session: &Session,
     target: &HostsTarget,
@@ -152,16 +153,18 @@ async fn decommission(
     result.map(drop).map_err(|error| failure::from_ansible(error, RESUME_HINT))
 }
 
+/// Prints the steps of `down` in their real order, and fails where an absent host would stop it. Returns
+/// `Exit::Findings` if there is anything to do.
 async fn dry_run(
     session: &Session,
     target: &HostsTarget,
     ssh: &Ssh,
     options: &DownOptions,
 ) -> Result<Exit, CommandError> {
-    let DownHosts { seen, absent } = observe(target, ssh, options).await?;
+    let DownHosts { reachable, absent } = observe(target, ssh, options).await?;
     let delete_data = options.delete_data;
     let running: Vec<_> =
-        seen.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(SystemdService::runs)).collect();
+        reachable.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(SystemdService::runs)).collect();
 
     for (host, _) in &running {
         session.ui.line(format!("would stop {} ({})", host.node.name, host.ssh_host))?;
@@ -170,7 +173,7 @@ async fn dry_run(
         let except = if absent.is_empty() { String::new() } else { format!(" except {}", absent.names()) };
         session.ui.line(format!("would remove kvnode and its data from every host{except}"))?;
     }
-    report_absent(session, &absent, options)?;
+    fail_or_warn_if_absent(session, &absent, options)?;
     if delete_data {
         session.ui.line(format!("would delete {}", target.dir.root().display()))?;
     }

@@ -14,6 +14,8 @@ use crate::session::Session;
 pub(super) fn complete(session: &Session, hosts: &Hosts, saved: Option<&Hosts>) -> Result<Hosts, CommandError> {
     let mut draft = hosts.draft().clone();
     let mut options = hosts.setup().clone();
+
+    // An omitted user or port is inherited from `saved`, and stays open only if `saved` omits it too.
     if let Some(saved) = saved {
         if options.omits_ssh_user {
             draft.ssh.user.clone_from(&saved.draft().ssh.user);

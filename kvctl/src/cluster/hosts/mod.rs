@@ -74,7 +74,7 @@ pub(super) async fn down(
 /// Runs `cluster status` for a cluster on existing hosts.
 pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
     let target = resolve(session, request)?;
-    access::open(session, &target).await?;
+    access::open_tunnels(session, &target).await?;
     status::run(session, &target).await
 }
 

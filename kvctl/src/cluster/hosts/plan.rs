@@ -65,6 +65,8 @@ impl HostPlanRow {
     }
 }
 
+/// Runs the checks of `up`, then prints a row for each host. The exit code reports an absent host first, and otherwise
+/// whether anything would change.
 pub(super) async fn run(
     session: &Session,
     target: &HostsTarget,
@@ -78,7 +80,7 @@ pub(super) async fn run(
         lost.warn(session);
     }
 
-    let (change, staying) = HostChange::begin(target, observations)?;
+    let (change, staying) = HostChange::classify(target, observations)?;
     let managed = observation::refuse_unmanaged(target, staying)?;
     observation::check_binary_compatible(
         &select_binary(session, target, binary)?,
@@ -86,11 +88,11 @@ pub(super) async fn run(
     )?;
     let reached = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
-    access::open(session, target).await?;
+    access::open_tunnels(session, target).await?;
 
     let set_up_nodes: Vec<String> =
         managed.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| host.node.name.to_string()).collect();
-    // Check mode needs the cluster's secrets. If they do not exist yet, no host is set up either.
+    // Check mode is skipped if no host is set up, because the secrets that it needs may not exist yet.
     let changes = if set_up_nodes.is_empty() {
         BTreeMap::new()
     } else {
@@ -99,7 +101,7 @@ pub(super) async fn run(
 
     let mut rows = Vec::new();
     for (host, facts) in &managed {
-        let mut row = row(host, facts, &changes);
+        let mut row = staying_row(host, facts, &changes);
         if !is_set_up(facts)
             && let Some(inspection) = inspections.get(&host.node.name)
         {
@@ -129,7 +131,8 @@ fn list_installs(hosts: &Hosts, host: &Host, inspection: &HostInspection) -> Vec
     let mut installs =
         vec![format!("kvnode, its service and user, with settings in /etc/kvstore and data in {data_dir}")];
 
-    if options.firewall != Some(false) {
+    let wants_firewall = options.firewall.unwrap_or(true);
+    if wants_firewall {
         let effect = match options.firewall_scope.unwrap_or_default() {
             FirewallScope::Host => "closes every port without a rule, except ssh",
             FirewallScope::OwnPorts if options.firewall_more_rules.is_empty() => "guards only kvstore's ports",
@@ -138,7 +141,8 @@ fn list_installs(hosts: &Hosts, host: &Host, inspection: &HostInspection) -> Vec
         installs.push(format!("an nftables table that {effect}"));
     }
     installs.extend(inspection.packages.iter().map(|package| format!("the package {package}")));
-    if inspection.has_own_exporter && options.node_exporter != Some(false) {
+    let wants_exporter = options.node_exporter.unwrap_or(true);
+    if wants_exporter && inspection.has_own_exporter {
         installs.push("no node exporter, because the host has its own".to_owned());
     }
     installs
@@ -184,12 +188,18 @@ async fn run_check_mode(
     Ok(changes)
 }
 
-fn row(host: &Host, facts: &HostFacts, changes: &BTreeMap<String, Vec<String>>) -> HostPlanRow {
-    let (action, because) = match (changes.get(host.node.name.as_str()), &facts.service) {
-        _ if !is_set_up(facts) => ("set up", format!("{}; it is not a node yet", facts.system)),
-        (_, Some(service)) if !service.runs() => ("start", format!("its service is {}", service.state)),
-        (Some(tasks), _) => ("change", tasks.join(", ")),
-        (None, _) => ("keep", "it is as desired".to_owned()),
+/// Returns the row for a reachable host that stays or joins. `changes` lists each node's pending Ansible tasks.
+fn staying_row(host: &Host, facts: &HostFacts, changes: &BTreeMap<String, Vec<String>>) -> HostPlanRow {
+    let (action, because) = if !is_set_up(facts) {
+        ("set up", format!("{}; it is not a node yet", facts.system))
+    } else if let Some(service) = &facts.service
+        && !service.runs()
+    {
+        ("start", format!("its service is {}", service.state))
+    } else if let Some(tasks) = changes.get(host.node.name.as_str()) {
+        ("change", tasks.join(", "))
+    } else {
+        ("keep", "it is as desired".to_owned())
     };
     HostPlanRow::new(host, action, because)
 }
@@ -208,6 +218,7 @@ fn leaving_row(host: &Host, lost: &[(Host, String)]) -> HostPlanRow {
     HostPlanRow::new(host, "remove", because)
 }
 
+/// Prints the plan as JSON or as a table. Returns `Exit::Findings` if anything would change.
 fn show(
     session: &Session,
     target: &HostsTarget,
@@ -237,6 +248,7 @@ fn show(
     let installs = render_installs(&rows);
     let cells = |row: HostPlanRow| [row.action.to_owned(), row.zone, row.node, row.host, row.because];
     let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
+    // These are column indexes. A narrow terminal loses the last ones first: zone, then host.
     let columns_by_importance = [0, 2, 4, 3, 1];
     session.ui.line(draw_ranked_table(["action", "zone", "node", "host", "because"], columns_by_importance, &rows))?;
     for line in installs.iter().map(String::as_str).chain(ring.to_string().lines()) {
@@ -265,7 +277,7 @@ mod tests {
             ..plain.clone()
         };
         let check = |index: usize, facts: &HostFacts, expected: (&str, &str)| {
-            let row = row(&hosts.hosts()[index], facts, &changes);
+            let row = staying_row(&hosts.hosts()[index], facts, &changes);
             assert_eq!((row.action, row.because.as_str()), expected);
         };
         check(0, &plain, ("set up", "Debian 12; it is not a node yet"));

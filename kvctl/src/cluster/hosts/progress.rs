@@ -44,7 +44,7 @@ impl AnsibleDisplay {
         }
     }
 
-    /// Shows each host's number of changed tasks, if the run succeeded.
+    /// Shows each host's number of changed tasks. `result` is `None` after a failed run, and nothing is shown.
     pub(super) fn end(&self, result: Option<&PlaybookResult>) {
         let Some(result) = result else { return };
         for (host, line) in &self.tasks {

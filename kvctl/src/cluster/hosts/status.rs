@@ -74,12 +74,14 @@ pub(super) async fn assess<'a>(
     let (responses, observations) = join(requests, observation::observe(ssh, &target.hosts)).await;
     let responses: BTreeMap<NodeName, Option<ObservedProcess>> = responses.into_iter().collect();
 
-    let processes = observations.iter().map(|observed| {
-        let response = responses.get(&observed.host.node.name).cloned().flatten();
-        (observed.host.node.name.clone(), response.unwrap_or_else(|| state_from_host(observed)))
-    });
-    let assessment =
-        ClusterAssessment::from_processes(target.name().as_str(), topology, &processes.collect(), &clients).await;
+    let mut processes = BTreeMap::new();
+    for observed in &observations {
+        let name = &observed.host.node.name;
+        let reported_by_node = responses.get(name).cloned().flatten();
+        processes.insert(name.clone(), reported_by_node.unwrap_or_else(|| state_from_host(observed)));
+    }
+
+    let assessment = ClusterAssessment::from_processes(target.name().as_str(), topology, &processes, &clients).await;
     Ok((assessment.with_certificates(&target.dir, &CertificatePlan::of_topology(topology)), observations))
 }
 
@@ -105,6 +107,7 @@ fn state_from_host(observed: &HostObservation<'_>) -> ObservedProcess {
     match &facts.service {
         None => ObservedProcess::Absent,
         Some(service) if service.runs() => {
+            // The status report treats a pid of 0 as unknown.
             let pid = service.pid.unwrap_or(0);
             let age = facts.uptime.unwrap_or_default();
             ObservedProcess::Running { pid, age, health: ProcessHealth::Silent, drift: Vec::new() }

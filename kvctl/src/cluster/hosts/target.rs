@@ -70,6 +70,7 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Hos
     let desired = logins::complete(session, &with_current_names, Some(&current))?;
     refuse_immutable_changes(&current, &desired)?;
 
+    // `hosts` covers both the desired and the leaving hosts, because `up` still has to clean the latter.
     let leaving = current.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
     let hosts = desired.with_hosts_of(&current, leaving).map_err(|problems| invalid_spec_error(&problems))?;
     Ok(HostsTarget { dir, state, hosts, desired })

@@ -50,6 +50,7 @@ pub(super) struct HostsUpOptions<'a> {
     pub(super) timeout: Option<Duration>,
 }
 
+/// Checks the hosts, has the plan confirmed, saves the local state, and only then changes the hosts.
 pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
     let target = resolve(session, options.request)?;
@@ -66,8 +67,7 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let reached = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
 
-    // The steps below query the nodes, some of which may be reachable only through an SSH tunnel.
-    access::open(session, &target).await?;
+    access::open_tunnels(session, &target).await?;
     if target.state.formed {
         credentials::warn_of_other_tokens(session, &target).await;
     }
@@ -121,13 +121,15 @@ async fn observe_all(
     let task = session.ui.progress().task("hosts");
     task.waiting("connecting over ssh");
     let observations = observation::observe(ssh, &target.hosts).await;
-    if let Some(lost) = observation::find_lost_data(target, &observations) {
-        lost.require_consent(session).inspect_err(|_| task.failed(""))?;
+    if let Some(data_loss) = observation::find_lost_data(target, &observations) {
+        data_loss.require_consent(session).inspect_err(|_| task.failed(""))?;
     }
 
-    let (change, staying) = HostChange::begin(target, observations)?;
+    let (change, staying) = HostChange::classify(target, observations)?;
     let managed = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
-    let unreached = change.lost.len() + change.absent.all().len();
+    let unreached_leaving = change.lost.len();
+    let unreached_staying = change.absent.all().len();
+    let unreached = unreached_leaving + unreached_staying;
     task.done(&format!("{} reached", target.hosts.hosts().len() - unreached));
 
     let binary = select_binary(session, target, options.binary)?;
@@ -159,7 +161,7 @@ pub(super) fn select_binary(
 fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path>) -> Result<(), CommandError> {
     if let Some(digest) = &target.state.program {
         let stored = cluster_state::stored_binary_path(&target.dir, digest);
-        let is_different = given.map(sha256).transpose()?.is_some_and(|given| given != *digest);
+        let is_different = given.map(sha256).transpose()?.is_some_and(|given_digest| given_digest != *digest);
         if is_different && target.state.formed {
             return Err(CommandError::new(Exit::Refused, "the cluster runs a different binary from the one given")
                 .hint("nothing was changed; to change it, node by node: kvctl rolling-restart --upgrade PATH"));
@@ -222,6 +224,7 @@ impl HostsUpRun<'_> {
             changed |= self.set_up(&workspace, target.desired.hosts()).await?.changed();
         }
 
+        // The leaving hosts are gone, so only the desired ones are saved, and no change is left to resume.
         target.hosts = target.desired.clone();
         target.state.save(&target.dir, &target.hosts)?;
         cluster_state::remove_target_spec(&target.dir)?;
@@ -310,6 +313,7 @@ impl HostsUpRun<'_> {
         resizer: &RingResizer<'_>,
     ) -> Result<(), CommandError> {
         let HostsTarget { dir, state, hosts, desired } = target;
+        // The queryable hosts are the desired ones, and the leaving ones that still have a node.
         let queryable = &self.change.queryable;
         access::require_apis(self.session, self.ssh, queryable, queryable.hosts(), &self.inspections).await?;
         let clients = NodeClients::new(dir, queryable.topology())?;
@@ -323,7 +327,7 @@ impl HostsUpRun<'_> {
             ClusterStartup { progress, topology: desired.topology(), clients: &staying, deadline: &self.deadline };
         if was_formed {
             self.await_membership(progress, &clients).await?;
-            startup.replace_lost_ring(self.session, dir, &clients).await?;
+            startup.reform_ring_if_lost(self.session, dir, &clients).await?;
             resizer.converge().await?;
             // Moving data may have taken long, so the default timeout starts again for the remaining steps.
             self.deadline.renew(clock::monotonic_now());

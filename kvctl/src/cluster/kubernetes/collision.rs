@@ -25,6 +25,8 @@ struct HelmRevision {
     manifest: String,
 }
 
+/// If the chart suspects a name collision, looks for it in the manifest that Helm stored. Only warns if that manifest
+/// cannot be read.
 pub(super) async fn check(session: &Session, api: &KubernetesApi<'_>) -> Result<(), CommandError> {
     let Some(suspected) = &api.release.suspected_collision else { return Ok(()) };
     let secret = api.find_secret(&suspected.revision_secret).await?;
@@ -50,7 +52,7 @@ fn decode_revision(text: &str) -> Option<HelmRevision> {
 
 /// Returns the kind and name of an object of the store that the manifest has twice.
 fn find_collision(manifest: &str, namespace: &str) -> Option<String> {
-    let mut is_ours_by_object = BTreeMap::new();
+    let mut is_ours_by_object: BTreeMap<String, bool> = BTreeMap::new();
     for object in manifest.split("\n---\n").filter_map(infra::spec::read_yaml) {
         let metadata = &object["metadata"];
         let (Some(kind), Some(name)) = (object["kind"].as_str(), metadata["name"].as_str()) else { continue };
@@ -60,10 +62,12 @@ fn find_collision(manifest: &str, namespace: &str) -> Option<String> {
 
         let description = format!("{kind} {name}");
         let is_ours = metadata["labels"]["app.kubernetes.io/name"] == "kvstore";
-        let Some(duplicate_is_ours) = is_ours_by_object.insert(description.clone(), is_ours) else { continue };
-        if is_ours || duplicate_is_ours {
+        if let Some(&earlier_is_ours) = is_ours_by_object.get(&description)
+            && (is_ours || earlier_is_ours)
+        {
             return Some(description);
         }
+        is_ours_by_object.insert(description, is_ours);
     }
     None
 }

@@ -64,10 +64,12 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     .await
 }
 
+/// Takes one step towards removing the nodes that the revision omits from the ring.
 async fn shrink(executor: &mut StepExecutor<'_>) -> Result<Outcome, CommandError> {
     let api = executor.api;
     let release = api.release;
     // cert-manager or a parent chart may create these Secrets after this Job, which needs them only to remove nodes.
+    // If it does need them, `NodeConnector::load` below reports what is missing.
     let can_connect = api.has_secret_key(&release.tls.secret, "ca.crt").await?
         && api.has_secret_key(&release.admin_secret, "token").await?;
     if !can_connect {
@@ -112,6 +114,7 @@ pub(crate) async fn roll_out(session: &Session, release: &Release) -> Result<(),
     .await
 }
 
+/// Calls `iterate` until it is done, and logs each new outcome. Fails if nothing advances within the progress deadline.
 async fn repeat(
     session: &Session,
     release: &Release,

@@ -50,8 +50,10 @@ pub(super) struct ObservedPod {
 }
 
 impl ObservedRelease {
-    /// Returns the newest ring and a pod that has it, preferring a ready one. A volume left over from earlier may be
-    /// the first to respond, so only the recorded ring and its successors count.
+    /// Returns the newest ring and a pod that has it, preferring a ready one.
+    ///
+    /// A pod with an old volume may report an outdated ring, so only the recorded ring and its successors count.
+    /// Without a record, any formed ring (epoch above 0) counts.
     pub(super) fn newest_ring(&self) -> Option<(&ObservedPod, &RingDocument)> {
         let is_current = |ring: &RingDocument| match &self.record.ring {
             Some(recorded) => ring.cluster == recorded.cluster && ring.epoch >= recorded.epoch,
@@ -96,13 +98,16 @@ impl NodeConnector {
     }
 }
 
+/// Reads the release's record and pods, asks each running node for its ring, and asks one for the cluster's health.
 pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> Result<ObservedRelease, CommandError> {
     let record = record::load(api).await?;
     let sets = api.list("statefulsets").await?;
     let is_reconciled = sets.iter().all(|set| set["status"]["observedGeneration"] == set["metadata"]["generation"]);
     let mut pods = list_pods(api, &sets).await?;
     let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
-    join_all(running.map(|pod| nodes.fill_in_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
+    for filled_in in join_all(running.map(|pod| nodes.fill_in_ring(pod))).await {
+        filled_in?;
+    }
 
     // The reconciler may have formed and recorded the ring after the nodes were asked. Their answers would then look
     // like a lost ring, so the caller must observe again.
@@ -193,7 +198,8 @@ pub(super) async fn find_stale_credentials(
         if let Some((file, _)) = stale {
             return Ok(Some(format!("{} has not loaded the current {file} file", pod.name)));
         }
-        if !metrics.contains("\nkvnode_credentials_outdated_connections 0") {
+        let are_connections_current = metrics.contains("\nkvnode_credentials_outdated_connections 0");
+        if !are_connections_current {
             return Ok(Some(format!("{} is replacing its peer connections", pod.name)));
         }
     }

@@ -13,6 +13,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
+/// Checks the revision against the recorded ring, or else as a first installation, and then checks that Kubernetes
+/// would accept its volumes and objects.
 pub(super) async fn check(
     session: &Session,
     api: &KubernetesApi<'_>,
@@ -24,6 +26,7 @@ pub(super) async fn check(
             format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
         steps::check_values(release, ring).map_err(|error| error.hint(afresh))?;
     } else {
+        // The StatefulSets would only show which pods are outdated, which does not matter here.
         let no_stateful_sets = &[];
         let pods = observe::list_pods(api, no_stateful_sets).await?;
         steps::check_first_installation(release, &pods)?;

@@ -80,16 +80,7 @@ pub(super) fn cancels_growth(release: &Release, record: &ReleaseRecord) -> bool 
 /// The next step before Helm applies a revision: move the data off the nodes that it removes.
 pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Result<Step<'a>, CommandError> {
     let Some((_, ring)) = observed.newest_ring() else {
-        let recorded = observed.record.ring.as_ref();
-        let remove = recorded.map(|ring| difference(&ring.nodes, &release.nodes)).unwrap_or_default();
-        if remove.is_empty() {
-            // The revision may be the fix for a cluster that is down.
-            return Ok(Step::Done);
-        }
-        if observed.pods.is_empty() {
-            return Err(omitted_nodes_error(&remove));
-        }
-        return Ok(Step::Wait(format!("no node responds, so {} cannot be removed", remove.join(", "))));
+        return shrink_step_without_ring(release, observed);
     };
 
     if let Some(step) = record_step(observed, ring) {
@@ -100,7 +91,8 @@ pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRele
     check_values(release, &current)?;
     let remove = difference(&current.nodes, &release.nodes);
     if !remove.is_empty() {
-        return Ok(transfer_step(observed, ring).unwrap_or(Step::ChangeRing { add: Vec::new(), remove }));
+        let wait_for_transfer = transfer_step(observed, ring);
+        return Ok(wait_for_transfer.unwrap_or(Step::ChangeRing { add: Vec::new(), remove }));
     }
 
     // Every ready pod must have caught up with the removal. A removed pod that is still ready would count towards the
@@ -112,6 +104,21 @@ pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRele
     };
     let lagging = observed.pods.iter().find(lags);
     Ok(lagging.map_or(Step::Done, |pod| Step::Wait(format!("{} has not finished the removal of nodes", pod.name))))
+}
+
+/// The shrink step while no node reports a current ring. The recorded ring then shows which nodes would be removed.
+fn shrink_step_without_ring(release: &Release, observed: &ObservedRelease) -> Result<Step<'static>, CommandError> {
+    let recorded = observed.record.ring.as_ref();
+    let remove = recorded.map(|ring| difference(&ring.nodes, &release.nodes)).unwrap_or_default();
+    if remove.is_empty() {
+        // The revision may be the fix for a cluster that is down.
+        return Ok(Step::Done);
+    }
+    if observed.pods.is_empty() {
+        // Without pods, no node can ever respond, so waiting would not help.
+        return Err(omitted_nodes_error(&remove));
+    }
+    Ok(Step::Wait(format!("no node responds, so {} cannot be removed", remove.join(", "))))
 }
 
 /// The next step after Helm has applied a revision: form or grow the ring, then replace the outdated pods.
@@ -194,9 +201,11 @@ fn outdated_pods<'a>(release: &Release, observed: &'a ObservedRelease) -> impl I
     observed.pods.iter().filter(|pod| pod.is_outdated && !pod.is_terminating && release.nodes.contains(&pod.name))
 }
 
+/// Whether the pod certainly serves no data. An unready pod may still serve its peers if it is a running ring member.
 fn serves_no_replica(pod: &ObservedPod, observed: &ObservedRelease) -> bool {
     let may_be_member = match observed.newest_ring() {
         Some((_, ring)) => ring.nodes.iter().any(|node| node.name == pod.name),
+        // No node reports the members, so any pod may be one if a ring was ever formed.
         None => observed.record.ring.is_some(),
     };
     let may_serve = pod.is_ready || (pod.is_running && may_be_member);
@@ -208,6 +217,7 @@ fn responding_pod<'a>(observed: &'a ObservedRelease, name: &str) -> Result<&'a O
     match observed.pods.iter().find(|pod| pod.name == name) {
         None => Err(format!("the pod {name} does not exist")),
         Some(pod) if pod.is_terminating => Err(format!("{name} is stopping")),
+        // Every node that responds reports a ring, even if it is an empty one.
         Some(pod) if pod.ring.is_some() => Ok(pod),
         Some(pod) => Err(format!("{name} is not up: {}", pod.problem.as_deref().unwrap_or("Pending"))),
     }
@@ -221,6 +231,7 @@ fn bootstrap_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Resul
         Err(reason) => return Ok(Step::Wait(reason)),
     };
     let Some(recorded) = &observed.record.ring else {
+        // This is the first start. Any one node can form the ring for all.
         return Ok(pods.first().copied().map_or(Step::Done, Step::Bootstrap));
     };
 
@@ -264,6 +275,7 @@ fn record_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'
 /// Returns the wait for a running rebalance or rebuild, if there is one.
 fn transfer_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
     let change = ring.change.as_ref()?;
+    // An abort stops the moves of a rebalance, but a rebuild of lost data continues.
     let is_aborted = change.held;
     if is_aborted && change.rebuilding.is_empty() {
         return None;

@@ -26,6 +26,7 @@ pub(super) struct TokenSecrets {
 }
 
 impl TokenSecrets {
+    /// Hashes the token in each Secret. An unusable Secret is skipped, and the first such error is kept in `problem`.
     pub(super) async fn read(api: &KubernetesApi<'_>) -> Self {
         let mut secrets = Self::default();
         for (name, spec) in &api.release.tokens {
@@ -37,6 +38,7 @@ impl TokenSecrets {
         secrets
     }
 
+    /// Records the hash of the token `name`. Refuses a token that is malformed, or that another name also uses.
     pub(super) fn add(&mut self, name: &str, spec: &TokenSpec, token: &str) -> Result<(), CommandError> {
         let token = token.trim();
         if token.len() < MIN_TOKEN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -49,7 +51,7 @@ impl TokenSecrets {
         let hash = TokenHash::of(token.as_bytes());
         let duplicate = self.hashes.iter().find(|(_, known)| **known == hash).map(|(other, _)| other.clone());
         if let Some(other) = duplicate {
-            // Either Secret may be the wrong one.
+            // Either Secret may be the wrong one, so the other name loses the hash too.
             self.hashes.remove(&other);
             let message = format!("tokens.{name} and tokens.{other} are the same token");
             return Err(CommandError::usage(message).hint("give each its own Secret"));
@@ -74,6 +76,7 @@ impl TokenFileWriter {
         secrets.problem.map_or(Ok(()), Err)
     }
 
+    /// Writes the token file for `secrets`, unless the entries that this writer last wrote are still current.
     pub(super) async fn update(&mut self, api: &KubernetesApi<'_>, secrets: &TokenSecrets) -> Result<(), CommandError> {
         let release = api.release;
         let now = clock::wall_seconds();
@@ -83,8 +86,8 @@ impl TokenFileWriter {
             return Ok(());
         }
 
-        // Without a reconciler (chart 0.4.0), the Jobs may not update the file in place. It is then built from scratch,
-        // like a missing or malformed file.
+        // A chart without a reconciler (0.4.0) does not permit its Jobs to update the stored entries. The file is then
+        // built from scratch, as it is when it is missing or malformed.
         let file = if release.has_reconciler { api.find_secret(&release.token_file_secret).await? } else { None };
         let stored = file.and_then(|file| Tokens::parse(file.text("tokens").ok()?).ok()).unwrap_or_default();
         let entries = next_entries(&release.tokens, secrets, stored.entries(), now)?;
@@ -107,7 +110,7 @@ pub(super) fn next_entries(
     for (name, spec) in specs {
         let role = parse_role(name, spec)?;
         let expiry = parse_expiry(name, spec)?;
-        let entry = |owner: &str, hash, expiry| {
+        let new_entry = |owner: &str, hash, expiry| {
             let terms = Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true));
             Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
         };
@@ -116,10 +119,10 @@ pub(super) fn next_entries(
         let stored_versions = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
         let mut replaced = stored_versions.filter(|old| !is_in_a_secret(old)).peekable();
         if let Some(hash) = secrets.hashes.get(name) {
-            entries.push(entry(name, *hash, expiry));
+            entries.push(new_entry(name, *hash, expiry));
         } else if let Some(last_known) = replaced.next_if(|old| old.owner() == name) {
             // The Secret is unusable, so the token keeps its last hash.
-            entries.push(entry(name, last_known.hash, expiry));
+            entries.push(new_entry(name, last_known.hash, expiry));
         }
 
         // Replaced hashes become `NAME.previous`, `NAME.previous.previous` and so on. Each expires at the earliest of
@@ -127,11 +130,12 @@ pub(super) fn next_entries(
         let grace_end = now.saturating_add(spec.grace_seconds);
         let mut owner = name.clone();
         for old in replaced {
-            let end = [expiry, old.terms().expires_at].into_iter().flatten().fold(grace_end, u64::min);
+            let other_limits = [expiry, old.terms().expires_at].into_iter().flatten();
+            let end = other_limits.fold(grace_end, u64::min);
             let name_fits = owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME;
             if end > now && name_fits {
                 owner.push_str(PREVIOUS_SUFFIX);
-                entries.push(entry(&owner, old.hash, Some(end)));
+                entries.push(new_entry(&owner, old.hash, Some(end)));
             }
         }
     }

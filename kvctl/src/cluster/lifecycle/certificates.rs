@@ -40,11 +40,11 @@ pub(crate) fn check_api_certificate(topology: &Topology) -> Result<(), CommandEr
     let read = |file: &str| secrets::read_text(Path::new(file))?.ok_or_else(|| refuse(file, "does not exist"));
     let certificate = read(&files.cert_file)?;
     let key = read(&files.key_file)?;
+
+    let has_private_key = key.contains("PRIVATE KEY");
     let problem = match CertificateFacts::first(&certificate) {
         None => "has no PEM certificate",
-        Some(facts) if facts.matches_key(&key) == Some(false) || !key.contains("PRIVATE KEY") => {
-            "does not belong to key_file"
-        }
+        Some(facts) if facts.matches_key(&key) == Some(false) || !has_private_key => "does not belong to key_file",
         Some(facts) if facts.covers_ip_address() => {
             "covers an IP address, so kvctl would get it instead of the node's certificate; use one with only DNS names"
         }

@@ -46,7 +46,7 @@ impl LostData {
 
     /// Returns the hints for the operator: what is known of a backup, how to restore it, and how to start empty.
     fn choices(&self, now: u64) -> [String; 3] {
-        let (found, source) = match &self.backup {
+        let (backup_status, source) = match &self.backup {
             None => ("kvctl knows of no backup; to look for one: kvctl backup --list SOURCE".to_owned(), None),
             Some(BackupNote { location, taken }) => {
                 let path = Path::new(location);
@@ -61,7 +61,7 @@ impl LostData {
             }
         };
         [
-            found,
+            backup_status,
             format!("to restore it: kvctl cluster up --restore-from {}", source.as_deref().unwrap_or("SOURCE")),
             "to continue without the data: kvctl cluster up --start-empty".to_owned(),
         ]

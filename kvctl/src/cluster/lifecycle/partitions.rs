@@ -22,9 +22,12 @@ pub(crate) fn warn_if_too_few(session: &Session, partitions: u32, replicas: u8, 
     }
 }
 
+/// Returns a warning if some node would hold fewer than [`MIN_PARTITIONS_PER_NODE`] partitions. `zone_sizes` has the
+/// number of nodes in each zone.
 fn shortage_warning(partitions: u32, replicas: u32, zone_sizes: &[u32]) -> Option<String> {
     let nodes: u32 = zone_sizes.iter().sum();
-    if nodes <= replicas {
+    let every_node_holds_everything = nodes <= replicas;
+    if every_node_holds_everything {
         return None;
     }
 

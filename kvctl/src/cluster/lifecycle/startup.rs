@@ -71,7 +71,7 @@ impl ClusterStartup<'_> {
     /// Forms the ring of a cluster again if all of `nodes` have lost it, and the operator has asked for that.
     ///
     /// A node that was started without its data has a new store, so only its response shows the loss.
-    pub(crate) async fn replace_lost_ring(
+    pub(crate) async fn reform_ring_if_lost(
         &self,
         session: &Session,
         dir: &ClusterDir,

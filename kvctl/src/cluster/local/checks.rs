@@ -33,7 +33,8 @@ pub(super) async fn assess(
     Ok(assessment.with_certificates(dir, &CertificatePlan::of_topology(topology)))
 }
 
-/// Empty for a stopped cluster, and for one whose layout cannot be read, which [`state_checks`] reports.
+/// Checks the health that the nodes report. There are no checks for a stopped cluster, or for one whose layout cannot
+/// be read, which [`state_checks`] reports.
 async fn health_checks(dir: &ClusterDir, check_data: DataCheck) -> Vec<DoctorCheck> {
     let Ok(Some(saved)) = dir.load() else { return Vec::new() };
     let Ok(topology) = Topology::parse(saved.draft.clone()) else { return Vec::new() };

@@ -14,6 +14,7 @@ use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
+/// Restarts the nodes in turn, with the requested binary and settings or those of the unfinished restart it resumes.
 pub(crate) async fn rolling_restart(
     session: &Session,
     request: &ClusterRequest,

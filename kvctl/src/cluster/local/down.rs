@@ -88,6 +88,7 @@ fn running_nodes<'a>(dir: &ClusterDir, topology: &'a Topology) -> Vec<(&'a Topol
     topology.nodes().iter().filter_map(|node| Some((node, process::find_for_node(dir, &node.name)?))).collect()
 }
 
+/// Stops a node, and kills it if it has not exited after `grace`.
 pub(super) async fn stop(
     dir: &ClusterDir,
     node: &TopologyNode,
@@ -129,6 +130,7 @@ fn delete_process_records(dir: &ClusterDir, topology: &Topology) {
     }
 }
 
+/// Prints what `down` would do. Returns `Exit::Findings` if there is anything to do.
 fn dry_run(
     session: &Session,
     dir: &ClusterDir,

@@ -52,9 +52,11 @@ pub(crate) async fn run(
     let window = if logs.audit { whole_log_bytes } else { TAIL_BYTES };
     let mut sources: Vec<LogTail> = nodes.iter().map(|name| LogTail::new(name, dir.log_file(name), window)).collect();
 
-    let mut read = || read_all(&mut sources).into_iter().filter(|line| logs.matches(line)).collect::<Vec<LogLine>>();
-    let mut lines = read();
-    lines.drain(..lines.len().saturating_sub(logs.tail));
+    let mut read_new_lines =
+        || read_all(&mut sources).into_iter().filter(|line| logs.matches(line)).collect::<Vec<LogLine>>();
+    let mut lines = read_new_lines();
+    let tail_start = lines.len().saturating_sub(logs.tail);
+    lines.drain(..tail_start);
 
     if logs.follow {
         // Ctrl-C is the normal way to stop following, so it prints no message.
@@ -66,7 +68,7 @@ pub(crate) async fn run(
             return Ok(());
         }
         clock::sleep(FOLLOW_INTERVAL).await;
-        lines = read();
+        lines = read_new_lines();
     }
 }
 

@@ -46,15 +46,17 @@ pub(super) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Loc
     };
     let draft = request.layout.apply(base)?;
 
-    let Some(formed) = saved.as_ref().filter(|saved| saved.formed).map(|saved| &saved.draft) else {
+    let formed_state = saved.as_ref().filter(|saved| saved.formed);
+    let Some(current) = formed_state.map(|saved| &saved.draft) else {
+        // Until the ring is formed, the request simply replaces the layout.
         let topology = parse(draft)?;
         return Ok(LocalTarget { dir, saved, desired: topology.clone(), topology });
     };
 
     // Existing zones keep their addresses in the desired layout.
-    let desired = parse(draft.after(formed))?;
-    refuse_immutable_changes(dir.cluster(), formed, desired.draft())?;
-    let current_and_desired = parse(formed.with(desired.draft()))?;
+    let desired = parse(draft.after(current))?;
+    refuse_immutable_changes(dir.cluster(), current, desired.draft())?;
+    let current_and_desired = parse(current.with(desired.draft()))?;
     let target = LocalTarget { dir, saved, topology: current_and_desired, desired };
     refuse_empty_file(request, &target)?;
     Ok(target)

@@ -44,6 +44,7 @@ const TIMEOUT_PER_RESTART: Duration = Duration::from_secs(30);
 /// How often the process of an awaited node is checked.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Plans the processes and the ring under the cluster lock, and applies the plans if they change anything.
 pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
     let mut target = target::resolve(session, request)?;
@@ -88,6 +89,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
     run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
 
+    // The leaving nodes are gone now, so the context and the report must not list them.
     target.topology = target.desired.clone();
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
     let changed = true;
@@ -191,6 +193,7 @@ struct LaunchSettings<'a> {
 }
 
 impl LocalUpRun<'_> {
+    /// Saves the layout and the secrets, starts and restarts the nodes, and then forms or resizes the ring.
     async fn apply(
         &self,
         process_plan: &ProcessPlan,
@@ -226,10 +229,10 @@ impl LocalUpRun<'_> {
         let settings = LaunchSettings { binary, saved: &saved };
         let (restarts, others): (Vec<_>, Vec<_>) =
             steps.into_iter().partition(|(action, _)| matches!(action, ProcessAction::Restart { .. }));
-        let others = others.into_iter().map(|(action, node)| self.apply_step(action, node, &settings, &clients));
-        let mut started: Vec<StartedNode> = try_join_all(others).await?.into_iter().flatten().collect();
-        let restarts = restarts.into_iter().map(|(_, node)| node).collect();
-        self.restart(restarts, &settings, &mut clients, &mut started).await?;
+        let starts = others.into_iter().map(|(action, node)| self.apply_step(action, node, &settings, &clients));
+        let mut started: Vec<StartedNode> = try_join_all(starts).await?.into_iter().flatten().collect();
+        let nodes_to_restart = restarts.into_iter().map(|(_, node)| node).collect();
+        self.restart(nodes_to_restart, &settings, &mut clients, &mut started).await?;
 
         if !saved.formed {
             return self.bring_into_service(&mut saved, &clients, &mut started).await;
@@ -250,7 +253,7 @@ impl LocalUpRun<'_> {
         drop(task);
 
         let staying = NodeClients::new(dir, desired)?;
-        self.startup(&staying).replace_lost_ring(self.session, dir, clients).await?;
+        self.startup(&staying).reform_ring_if_lost(self.session, dir, clients).await?;
 
         let leaving = self.target.leaving();
         let desired_ring = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
@@ -311,14 +314,14 @@ impl LocalUpRun<'_> {
         clients: &NodeClients,
     ) -> Result<Option<StartedNode>, CommandError> {
         let dir = &self.target.dir;
-        let mut awaited = None;
+        let mut resumed_process = None;
         match action {
             ProcessAction::Keep | ProcessAction::Restart { .. } => return Ok(None),
             // Resume a node that a drill left paused, or it would never respond. SIGCONT is harmless otherwise.
             ProcessAction::Await => {
                 if let Some(record) = ProcessRecord::load(&dir.process_file(&node.name))? {
                     record.signal(Signal::SIGCONT).ok();
-                    awaited = Some(record);
+                    resumed_process = Some(record);
                 }
             }
             ProcessAction::Adopt { pid } => {
@@ -332,7 +335,7 @@ impl LocalUpRun<'_> {
         let task = self.task(node);
         let begun = clock::monotonic_now();
         let mut started = Vec::new();
-        if let Some(record) = &awaited {
+        if let Some(record) = &resumed_process {
             // The process may exit instead of responding, as one with a corrupt store does. It is then started again
             // below.
             let responding = Box::pin(self.await_response(node, clients, &mut started, &task, begun));
@@ -343,8 +346,9 @@ impl LocalUpRun<'_> {
             }
         }
 
-        let awaited_process_exited = awaited.is_some();
-        if starts_process(action) || awaited_process_exited {
+        // A resumed process that responded has caused a return above.
+        let resumed_process_exited = resumed_process.is_some();
+        if starts_process(action) || resumed_process_exited {
             started.push(self.start(node, settings)?);
         }
         self.await_response(node, clients, &mut started, &task, begun).await?;

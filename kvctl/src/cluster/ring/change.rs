@@ -67,8 +67,8 @@ impl RingChangeMonitor<'_> {
         let mut transfers = TransferWatch::new(clock::monotonic_now());
         loop {
             let now = clock::monotonic_now();
-            // A failed poll does not end the wait.
-            let awaited = match self.client.ring().await {
+
+            let waiting_for = match self.client.ring().await {
                 Ok(ring) if ring.epoch < min_epoch => "a node to adopt the epoch".to_owned(),
                 Ok(ring) => match &ring.change {
                     None => {
@@ -93,6 +93,7 @@ impl RingChangeMonitor<'_> {
                         describe_progress(&ring, begun) + &transfers.text
                     }
                 },
+                // A failed poll is shown, but does not end the wait.
                 Err(error) => error.to_string(),
             };
 
@@ -100,12 +101,12 @@ impl RingChangeMonitor<'_> {
             let deadline = self.deadline.unwrap_or(transfers.progressed_at + STALL_TIMEOUT);
             if now >= deadline {
                 task.failed("still running");
-                let message = format!("timed out; still waiting: {awaited}");
+                let message = format!("timed out; still waiting: {waiting_for}");
                 return Err(CommandError::new(Exit::TimedOut, message).hint(
                     "the nodes continue by themselves; check with kvctl ring show, or repeat the command to wait",
                 ));
             }
-            wait(&task, &awaited).await;
+            wait(&task, &waiting_for).await;
         }
     }
 }
@@ -124,6 +125,7 @@ impl TransferWatch {
         Self { asked_at: now, progressed_at: now, text: String::new() }
     }
 
+    /// Reads the transfers from the cluster's health, at most once per [`PROGRESS_POLL_INTERVAL`].
     async fn refresh(&mut self, client: &Client, now: Instant) {
         if now < self.asked_at + PROGRESS_POLL_INTERVAL {
             return;
@@ -136,6 +138,7 @@ impl TransferWatch {
         self.record(stall.map(|condition| condition.summary), &transfers, clock::monotonic_now());
     }
 
+    /// Updates the time of the last progress, and the suffix of the progress line. `stall` summarizes a reported stall.
     fn record(&mut self, stall: Option<String>, transfers: &[Transfer], now: Instant) {
         self.asked_at = now;
 
@@ -182,8 +185,8 @@ fn down_receiver(ring: &RingDocument) -> Option<String> {
         let node = ring.nodes.iter().find(|node| node.name == *name);
         node.is_some_and(|node| matches!(node.state, NodeState::Dead | NodeState::Left))
     };
-    let receivers = ring.change.iter().flat_map(|change| &change.moving).map(|moving| &moving.to);
-    receivers.into_iter().find(|name| is_gone(name)).cloned()
+    let mut receivers = ring.change.iter().flat_map(|change| &change.moving).map(|moving| &moving.to);
+    receivers.find(|name| is_gone(name)).cloned()
 }
 
 fn receiver_down_error(node: &str) -> CommandError {
@@ -251,13 +254,14 @@ pub(crate) fn describe_change(change: &RingChangeResponse, obstacles: &[Receiver
         return "no data moves".to_owned();
     }
     let mut text = format!("{} replicas move", change.moves);
-    let shares = change.nodes.iter().filter(|(_, share)| share.now != share.then);
-    for (position, (name, share)) in shares.enumerate() {
+    let changed_shares = change.nodes.iter().filter(|(_, share)| share.now != share.then);
+    for (position, (name, share)) in changed_shares.enumerate() {
         let separator = if position == 0 { ":" } else { "," };
         let _infallible = write!(text, "{separator} {name} {} → {}", share.now, share.then);
     }
 
-    match &change.loses {
+    let newly_critical_zone = &change.loses;
+    match newly_critical_zone {
         Some(zone) => {
             let _infallible =
                 write!(text, "\nthe cluster now survives the loss of zone {zone}; after this change it would not");

@@ -39,22 +39,23 @@ pub(crate) struct NodeCompaction {
     pub(crate) store: Option<ReclaimedSpace>,
 }
 
+/// Runs tombstone GC on all nodes. With `should_reclaim`, each node then rewrites its store to return disk space.
 pub(crate) async fn run(
     session: &Session,
     timeout: Option<Duration>,
-    reclaims: bool,
+    should_reclaim: bool,
 ) -> Result<Vec<NodeCompaction>, CommandError> {
     let RingMembers { clients, down } = ring_members(session, "compaction", REQUEST_TIMEOUT).await?;
     if !down.is_empty() {
         let reason = format!("compaction needs all nodes, but {} down", names_with_verb(&down));
         return Err(CommandError::new(Exit::Findings, reason).hint("when all nodes are up, run: kvctl compact"));
     }
-    if reclaims {
+    if should_reclaim {
         // The result is unused: the call refuses a node that cannot reclaim, before any work starts.
         reclaim::running_reclaims(&clients).await?;
     }
 
-    let before = try_join_all(clients.iter().map(|(_, client)| fetch_tombstone_status(client))).await?;
+    let statuses_before = try_join_all(clients.iter().map(|(_, client)| fetch_tombstone_status(client))).await?;
     let Some((_, first_client)) = clients.first() else {
         return Err(CommandError::new(Exit::Findings, "no node is in the ring yet").hint("kvctl cluster status"));
     };
@@ -62,17 +63,18 @@ pub(crate) async fn run(
 
     // GC needs every node to store the writes that it missed, so a node with a full disk reclaims space first.
     let reclaimed_before_gc =
-        if reclaims { reclaim_full_nodes(session, &clients, deadline).await? } else { vec![None; clients.len()] };
+        if should_reclaim { reclaim_full_nodes(session, &clients, deadline).await? } else { vec![None; clients.len()] };
 
     // One request starts GC in the whole cluster.
     let up_to_micros = first_client.compact().await?.up_to_micros;
-    let after = await_gc(&clients, up_to_micros, deadline, &session.ui.progress().task("tombstone GC")).await?;
+    let statuses_after =
+        await_gc(&clients, up_to_micros, deadline, &session.ui.progress().task("tombstone GC")).await?;
 
     let mut nodes = Vec::new();
     let mut failures = Vec::new();
     for (index, node) in clients.iter().enumerate() {
         let mut reclaimed = reclaimed_before_gc[index];
-        if reclaims {
+        if should_reclaim {
             match reclaim::run(session, &clients, node, deadline).await? {
                 Ok(after_gc) => {
                     // A node that reclaimed twice is reported with its size before the first time.
@@ -81,13 +83,14 @@ pub(crate) async fn run(
                         Some(ReclaimedSpace { bytes_before: first_reclaim.bytes_before, bytes: after_gc.bytes });
                 }
                 Err(reason) if reclaimed.is_none() => failures.push(reason),
-                // The node has already reclaimed space before GC.
+                // This failure is not reported, because the node has already reclaimed space before GC.
                 Err(_) => {}
             }
         }
-        let tombstones_before = before[index].tombstones;
-        let tombstones = after[index].tombstones;
-        nodes.push(NodeCompaction { name: node.0.clone(), tombstones_before, tombstones, store: reclaimed });
+        let tombstones_before = statuses_before[index].tombstones;
+        let tombstones = statuses_after[index].tombstones;
+        let (name, _) = node;
+        nodes.push(NodeCompaction { name: name.clone(), tombstones_before, tombstones, store: reclaimed });
     }
 
     if failures.is_empty() {
@@ -142,20 +145,22 @@ async fn await_gc(
     let mut progressed_at = began;
     loop {
         let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
-        let mut blocking = Vec::new();
+        let mut stuck_full_nodes = Vec::new();
         for (index, report) in reports.into_iter().enumerate() {
             let (name, _) = &clients[index];
             // A node that does not respond may be restarting, and then drops its tombstones afterwards.
             let Ok(node) = report.map(|report| report.this_node) else { continue };
+
+            // GC first needs every node to store the writes that it missed, so a running repair is progress too.
             let is_repairing = node.repair.as_ref().is_some_and(|repair| repair.running);
             if statuses[index] != node.deletes || is_repairing {
                 progressed_at = clock::monotonic_now();
             }
             statuses[index] = node.deletes;
 
-            let unrepaired = node.repair.as_ref().map_or(0, |repair| repair.unread);
-            if is_full(&node) && is_stuck(unrepaired, began.elapsed(), progressed_at.elapsed()) {
-                blocking.push(name.clone());
+            let unrepaired_partitions = node.repair.as_ref().map_or(0, |repair| repair.unread);
+            if is_full(&node) && is_stuck(unrepaired_partitions, began.elapsed(), progressed_at.elapsed()) {
+                stuck_full_nodes.push(name.clone());
             }
         }
 
@@ -165,8 +170,9 @@ async fn await_gc(
             return Ok(statuses.into_iter().flatten().collect());
         };
 
-        if !blocking.is_empty() {
-            let reason = format!("tombstone GC cannot finish while the disk is full on {}", blocking.join(", "));
+        if !stuck_full_nodes.is_empty() {
+            let reason =
+                format!("tombstone GC cannot finish while the disk is full on {}", stuck_full_nodes.join(", "));
             let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
             return Err(CommandError::new(Exit::Findings, reason).hint(hint));
         }

@@ -39,9 +39,10 @@ pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str
     }
 
     let endpoint_clients = session.client_of_nodes(REPORT_TIMEOUT, what)?.each_endpoint();
-    let rings = join_all(endpoint_clients.iter().map(Client::ring)).await.into_iter().enumerate();
-    let epochs = rings.filter_map(|(index, ring)| Some((ring.ok()?.epoch, index)));
-    let endpoint_with_newest_ring = epochs.max().map_or(0, |(_, index)| index);
+    let rings = join_all(endpoint_clients.iter().map(Client::ring)).await;
+    let reported_rings = rings.into_iter().enumerate().filter_map(|(index, ring)| Some((index, ring.ok()?)));
+    let newest = reported_rings.max_by_key(|(_, ring)| ring.epoch);
+    let endpoint_with_newest_ring = newest.map_or(0, |(index, _)| index);
     Ok(client.preferring(endpoint_with_newest_ring))
 }
 
@@ -57,15 +58,16 @@ pub(super) async fn ring_members(
         .into_iter()
         .filter(|node| node.in_ring)
         .partition(|node| matches!(node.state, NodeState::Alive | NodeState::Draining | NodeState::Suspect));
-    let queried = running.iter().map(|node| match &relay_client {
+    let named_clients = running.iter().map(|node| match &relay_client {
         Some(relay_client) => Ok((node.name.clone(), relay_client.relayed_to(&node.name))),
         None => Ok((node.name.clone(), member_client(session, node, timeout)?)),
     });
-    let clients = queried.collect::<Result<_, CommandError>>()?;
+    let clients = named_clients.collect::<Result<_, CommandError>>()?;
     Ok(RingMembers { clients, down: down.into_iter().map(|node| node.name).collect() })
 }
 
-/// Returns a client of the context's endpoints, if they are the way to reach the members.
+/// Returns a client that relays requests to the members of a remote cluster. `None` means that each member must be
+/// contacted directly, because this machine manages the cluster or its nodes cannot relay.
 fn relaying_client(
     session: &Session,
     members: &[NodeDocument],

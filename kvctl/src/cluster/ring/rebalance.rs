@@ -38,6 +38,7 @@ pub(crate) enum RebalanceStage {
     Finished,
 }
 
+/// Previews the change, starts it and waits for it. `options` may end this early; the returned stage says where.
 pub(crate) async fn run(
     session: &Session,
     client: &Client,

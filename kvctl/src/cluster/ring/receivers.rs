@@ -96,6 +96,7 @@ fn undersized_receivers(change: &RingChangeResponse, health: &HealthDocument) ->
     disk_space_obstacles(change, &spaces.collect())
 }
 
+/// Returns the nodes whose new replicas, at the average size, exceed their room. Unknown sizes are no obstacle.
 fn disk_space_obstacles(change: &RingChangeResponse, spaces: &BTreeMap<String, NodeSpace>) -> Vec<ReceiverObstacle> {
     let store_sizes = spaces.iter().map(|(name, space)| (name.as_str(), space.store));
     let replica_bytes = average_replica_bytes(change, store_sizes).unwrap_or(0);

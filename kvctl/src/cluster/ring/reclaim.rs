@@ -33,6 +33,7 @@ pub(super) async fn running_reclaims(clients: &[(String, Client)]) -> Result<Vec
     try_join_all(clients.iter().map(|(name, client)| is_running(name, client))).await
 }
 
+/// Whether the node is rewriting its store. Refuses a node whose release lacks this API, which it shows by a 404.
 async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
     match client.reclaim_progress().await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Err(CommandError::new(
@@ -44,7 +45,10 @@ async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
     }
 }
 
-/// Waits for running rewrites, then rewrites the store of one node. The inner error is that node's own failure.
+/// Waits for running rewrites, then rewrites the store of one node.
+///
+/// `Ok(Err(reason))` means that this node's rewrite failed, so the caller can go on with other nodes. `Err` means that
+/// a request failed or the deadline passed.
 pub(super) async fn run(
     session: &Session,
     clients: &[(String, Client)],

@@ -41,6 +41,7 @@ pub(crate) struct NodeRepair {
     pub(crate) repair: RepairDocument,
 }
 
+/// Repairs all running members in parallel. The report lists as `away` those that were down, or lost meanwhile.
 pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<ClusterRepairReport, CommandError> {
     let RingMembers { clients, down } = ring_members(session, "a repair", REQUEST_TIMEOUT).await?;
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
@@ -53,9 +54,15 @@ pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<
         ring_client(session, REQUEST_TIMEOUT, "a repair").await?;
     }
 
-    let silent = clients.iter().zip(&results).filter(|(_, result)| result.is_none()).map(|((name, _), _)| name.clone());
-    let away: Vec<String> = down.into_iter().chain(silent).collect();
-    let nodes: Vec<NodeRepair> = results.into_iter().flatten().collect();
+    let mut away = down;
+    let mut nodes = Vec::new();
+    for ((name, _), result) in clients.iter().zip(results) {
+        match result {
+            Some(repair) => nodes.push(repair),
+            None => away.push(name.clone()),
+        }
+    }
+
     let all_replicas_read = nodes.iter().all(|node| node.repair.unread == 0);
     let complete = away.is_empty() && all_replicas_read;
     Ok(ClusterRepairReport { complete, nodes, away })

@@ -88,7 +88,8 @@ impl<'a> DesiredRing<'a> {
         self.clients(None)
     }
 
-    /// Returns a client per node. Without `timeout` the timeout suits only requests that a node serves locally.
+    /// Returns a client per node. The default timeout suits only requests that a node answers without its peers.
+    /// Tunnelled clients already exist, and keep their own timeout.
     fn clients(&self, timeout: Option<Duration>) -> Result<NodeClients, CommandError> {
         Ok(match (&self.access, timeout) {
             (NodeAccess::Direct(dir, nodes), Some(timeout)) => NodeClients::with_timeout(dir, nodes, timeout)?,
@@ -176,7 +177,8 @@ impl ResizePlan {
         Some(plan)
     }
 
-    /// Compares the ring with `desired`. Only nodes in `stop` are removed, never ones that kvctl does not manage.
+    /// Compares the ring with `desired`. `stop` names the nodes that kvctl is about to stop. Only those are removed, so
+    /// that members that kvctl does not manage stay in the ring.
     fn between(
         desired: &[(NodeName, ZoneName)],
         stop: Vec<String>,
@@ -292,6 +294,8 @@ async fn fetch_health(clients: &NodeClients) -> Option<HealthDocument> {
     Some(health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await.ok()?.health)
 }
 
+/// Returns the obstacles that will remain when `up` changes the ring.
+///
 /// A desired node that is down is no obstacle yet, because `up` starts it before the ring changes.
 fn predicted_obstacles(
     change: &RingChangeResponse,
@@ -305,6 +309,8 @@ fn predicted_obstacles(
     receivers::find_obstacles(change, health).into_iter().filter(|obstacle| !will_be_started(obstacle)).collect()
 }
 
+/// Refuses a change that would move data to a node that is down or too small.
+///
 /// New nodes report their free space only once they run, so the receivers are checked again just before the ring
 /// changes.
 async fn refuse_unfit_receivers(change: &RingChangeResponse, clients: &NodeClients) -> Result<(), CommandError> {

@@ -86,13 +86,7 @@ impl AcceptanceRules {
         let now = now_rfc3339();
         let mut waivers = subject.waivers().to_vec();
         if self.only_changes {
-            // `waive::apply` would report an expired waiver as a finding. It is not one of the plan's changes, so it
-            // only gets a note.
-            let is_expired = |waiver: &mut Waiver| Day::parse(&now).is_some_and(|today| today > waiver.until);
-            for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
-                let resource = resource.as_deref().unwrap_or("*");
-                notes.push(format!("the waiver of {check} for {resource} expired on {until}"));
-            }
+            remove_expired_waivers(&mut waivers, &now, notes);
         }
 
         // Most waivers and baseline entries match none of a plan's changes, so the notes on unused ones are dropped.
@@ -147,6 +141,16 @@ fn note_unused(notes: &mut Vec<String>, what: &str, mut unused: Vec<String>) {
     let more =
         if count > MAX_LISTED_UNUSED { format!(" and {} more", count - MAX_LISTED_UNUSED) } else { String::new() };
     notes.push(format!("{what}: {count} no longer match a finding and can be deleted: {}{more}", unused.join(", ")));
+}
+
+/// Replaces each expired waiver with a note. `waive::apply` would report it as a finding, which is wrong when only the
+/// changes of a Terraform plan are checked.
+fn remove_expired_waivers(waivers: &mut Vec<Waiver>, now: &str, notes: &mut Vec<String>) {
+    let is_expired = |waiver: &mut Waiver| Day::parse(now).is_some_and(|today| today > waiver.until);
+    for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
+        let resource = resource.as_deref().unwrap_or("*");
+        notes.push(format!("the waiver of {check} for {resource} expired on {until}"));
+    }
 }
 
 /// Returns the exit code, ignoring accepted findings and those below `threshold`.

@@ -79,8 +79,8 @@ impl AllGroupsScope {
             warnings: Vec::new(),
             only_changes: verify.changes,
             source_dir: verify.source_dir.clone(),
-            // A Terraform block without instances, whose `count` cannot be evaluated, is either turned off or left out
-            // of a targeted plan. `--strict` allows for the latter.
+            // Some Terraform blocks have no instances and a `count` that cannot be evaluated. They normally count as
+            // turned off, but `--strict` assumes that a targeted plan may have left them out.
             undecided_blocks: if verify.strict { UndecidedBlocks::MaybeLeftOut } else { UndecidedBlocks::TurnedOff },
             region: verify.region.clone(),
             profile: None,
@@ -123,6 +123,7 @@ impl AllGroupsScope {
         };
         observation.notes.extend(unseen_group_notes(&observation.inventory, &self.policy.denied, self.only_changes));
 
+        // The scope names the report's subject. So far it holds at most the account, and now gets the group count.
         let count = observation.inventory.groups.iter().filter(|group| !group.is_unidentified).count();
         let unidentified_suffix =
             if count < observation.inventory.groups.len() { " and rules of unidentified groups" } else { "" };
@@ -131,14 +132,13 @@ impl AllGroupsScope {
         Ok(observation)
     }
 
+    /// Reads the security groups of the plans or states at `path`, with notes on what could not be resolved.
     async fn read_terraform(
         &self,
         session: &Session,
         path: &Path,
         expected: &SnapshotSource,
     ) -> Result<GroupsObservation, CommandError> {
-        let mut merged: Option<AllGroups> = None;
-        let mut any_unit_has_source = false;
         let mut input_notes = Vec::new();
         let units = input::read_units(session, path, self.source_dir.as_deref(), &mut input_notes).await?;
         if units.len() > 1 || path.is_dir() {
@@ -146,21 +146,10 @@ impl AllGroupsScope {
             input_notes.insert(0, format!("read {} from {}", pluralize(units.len(), noun), input::name(path)));
         }
 
-        for unit in units {
-            let dirs: Vec<SourceDir> = unit.dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
-            let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
-            let groups = read_unit(&unit.text, &unit.name, &candidates, self.undecided_blocks)
-                .map_err(|error| terraform_read_error(&unit.path, &error))?;
-            check_source(&unit.path, &groups.source, expected)?;
-            any_unit_has_source |= groups.has_source_files;
-            merged = Some(match merged {
-                Some(all) => all.merge(groups),
-                None => groups,
-            });
-        }
+        let (merged, any_unit_has_source) = self.merge_units(units, expected)?;
 
         let AllGroups { mut inventory, taken, has_source_files: all_units_have_source, mut notes, unparsed, .. } =
-            merged.expect("invariant: an input has at least one unit");
+            merged;
         notes.splice(..0, input_notes);
         // Terragrunt's generated files are in no repository, so locations in them move to the file of their unit or
         // stack.
@@ -184,6 +173,29 @@ impl AllGroupsScope {
         }
 
         Ok(GroupsObservation { inventory, scope: String::new(), taken, calls: 0, notes })
+    }
+
+    /// Merges the security groups of all units. Also returns whether the `.tf` files of any unit were found.
+    fn merge_units(
+        &self,
+        units: Vec<input::UnitInput>,
+        expected: &SnapshotSource,
+    ) -> Result<(AllGroups, bool), CommandError> {
+        let mut merged: Option<AllGroups> = None;
+        let mut any_unit_has_source = false;
+        for unit in units {
+            let dirs: Vec<SourceDir> = unit.dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
+            let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
+            let groups = read_unit(&unit.text, &unit.name, &candidates, self.undecided_blocks)
+                .map_err(|error| terraform_read_error(&unit.path, &error))?;
+            check_source(&unit.path, &groups.source, expected)?;
+            any_unit_has_source |= groups.has_source_files;
+            merged = Some(match merged {
+                Some(all) => all.merge(groups),
+                None => groups,
+            });
+        }
+        Ok((merged.expect("invariant: an input has at least one unit"), any_unit_has_source))
     }
 }
 

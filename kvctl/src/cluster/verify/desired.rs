@@ -13,14 +13,13 @@ use infra::verify::snapshot::Snapshot;
 /// The placeholder for an unknown or masked account id, which bucket names and policies contain.
 const NO_ACCOUNT: &str = "000000000000";
 
-/// Returns the desired resources in a form that is comparable with `snapshot`. `pinned` is the cluster's recorded
-/// account.
+/// Returns the desired resources in a form that is comparable with `snapshot`.
 pub(super) fn resources_for_snapshot(
     network: &Network,
-    pinned: Option<&str>,
+    recorded_account: Option<&str>,
     snapshot: &Snapshot,
 ) -> Vec<DesiredResource> {
-    let configured_account = || network.draft().account.clone().or_else(|| pinned.map(str::to_owned));
+    let configured_account = || network.draft().account.clone().or_else(|| recorded_account.map(str::to_owned));
     let account = snapshot.account().or_else(configured_account);
     let account = account.unwrap_or_else(|| NO_ACCOUNT.to_owned());
     let binary = snapshot.artifact_sha256();
@@ -34,7 +33,7 @@ pub(super) fn resources_for_snapshot(
 
     // Another release of kvctl may have deployed the cluster, with another boot script and thus other user data.
     let boot_script = scripts::BOOT.sha256();
-    let has_script = snapshot
+    let has_same_boot_script = snapshot
         .observed
         .of(Kind::Object)
         .any(|found| matches!(&found.spec, Spec::Object(object) if object.path.contains(&boot_script)));
@@ -42,11 +41,11 @@ pub(super) fn resources_for_snapshot(
     // The S3 keys of the support files (scripts and kvctl) depend on the release, and the daemon's key on its binary.
     // An object whose key is unknown cannot be expected.
     desired.retain(|resource| match &resource.spec {
-        Spec::Object(object) if object.is_support_file() => has_script,
+        Spec::Object(object) if object.is_support_file() => has_same_boot_script,
         Spec::Object(_) => has_binary,
         _ => true,
     });
-    let can_predict_user_data = has_account && has_binary && has_script;
+    let can_predict_user_data = has_account && has_binary && has_same_boot_script;
     if !can_predict_user_data {
         ignore_user_data(&mut desired, &snapshot.observed);
     }

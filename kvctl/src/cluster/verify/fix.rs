@@ -40,7 +40,7 @@ const MAX_REPEATED_STEPS: usize = 4;
 struct FixEvaluation {
     snapshot: Snapshot,
     /// The required network flows that currently pass.
-    flows: BTreeSet<String>,
+    passing_flows: BTreeSet<String>,
     document: VerifyDocument,
     repair: RepairPlan,
     /// Whether the instances use other ports than the specification.
@@ -119,6 +119,7 @@ pub(super) async fn undo(session: &Session, path: &Path, subject: &VerifySubject
     Box::pin(in_transaction(session, target, SecretUse::None, change)).await
 }
 
+/// Undoes the steps in the undo log from `path`, after the operator has confirmed that.
 async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, .. } = command;
     let mut repairer = DriftRepairer::begin(command).await?;
@@ -154,6 +155,7 @@ fn require_live_cluster(subject: &VerifySubject) -> Result<&aws_target::AwsTarge
     })
 }
 
+/// Prints the repair's steps, the network access that they would open, and the findings that they leave unfixed.
 fn show(session: &Session, evaluation: &FixEvaluation) {
     let plan = &evaluation.repair.plan;
     if !plan.steps.is_empty() {
@@ -196,13 +198,15 @@ fn read_undo(path: &Path) -> Result<UndoLog, CommandError> {
 
 /// Describes the flows that a step has blocked and the paths that it has opened.
 fn regressions(before: &FixEvaluation, after: &FixEvaluation) -> Vec<String> {
-    let blocked = before.flows.difference(&after.flows).map(|flow| format!("{flow} is blocked"));
+    let blocked = before.passing_flows.difference(&after.passing_flows).map(|flow| format!("{flow} is blocked"));
     let open_before = open_paths(&before.document.findings);
     let open_after = open_paths(&after.document.findings);
     blocked.chain(open_after.difference(&open_before).map(|path| format!("{path} is open"))).collect()
 }
 
 impl FixRun<'_> {
+    /// Takes a snapshot, notes which required flows pass, runs the checks, and plans the repair of the unaccepted
+    /// findings.
     async fn evaluate(&self) -> Result<FixEvaluation, CommandError> {
         let snapshot = self.repairer.observe(now_rfc3339()).await?;
         let desired = desired::resources_for_snapshot(&self.target.network, recorded_account(self.target), &snapshot);
@@ -211,7 +215,7 @@ impl FixRun<'_> {
         let rows = infra::verify::reachability_matrix(&self.target.network, &snapshot, &desired).into_iter();
         let required = rows.filter(|row| row.must_pass);
         let unblocked = required.filter(|row| row.stop.is_none());
-        let flows = unblocked.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
+        let passing_flows = unblocked.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
 
         let document =
             self.rules.evaluate(self.subject, &VerifyObservation::from_snapshot(snapshot.clone(), desired))?.document;
@@ -222,7 +226,7 @@ impl FixRun<'_> {
         let outage = drift.outage(self.target.network.replicas());
         let has_port_mismatch = outage.is_some_and(|outage| outage.other_ports);
         let openings = repair.plan.openings(&drift);
-        Ok(FixEvaluation { snapshot, flows, document, repair, has_port_mismatch, openings })
+        Ok(FixEvaluation { snapshot, passing_flows, document, repair, has_port_mismatch, openings })
     }
 
     /// Applies the steps that were shown, one at a time. A denied step stops only the steps that depend on it.
@@ -232,7 +236,9 @@ impl FixRun<'_> {
         let mut latest = initial;
         let mut denied: BTreeMap<String, CommandError> = BTreeMap::new();
 
-        for _ in 0..shown.len() + MAX_REPEATED_STEPS {
+        // A step may have to be repeated after a lost response.
+        let max_steps = shown.len() + MAX_REPEATED_STEPS;
+        for _ in 0..max_steps {
             let permitted = latest.repair.plan.without(|step| denied.contains_key(&step_identity(step)));
             let Some(single_step_plan) = permitted.first() else { break };
             let step = &single_step_plan.steps[0];
@@ -259,14 +265,7 @@ impl FixRun<'_> {
         }
 
         if !denied.is_empty() {
-            let reasons: Vec<&str> = denied.values().map(CommandError::message).collect();
-            let left = latest.repair.plan.listing();
-            return Err(CommandError::new(
-                Exit::Credentials,
-                format!("{}\nthese steps are left:\n{}", reasons.join("\n"), left.trim_end()),
-            )
-            .hint("the other steps are complete; allow the denied actions, then continue: kvctl verify --fix")
-            .hint(format!("to undo: kvctl verify --undo {}", undo_file.display())));
+            return Err(denied_steps_error(&denied, &latest, undo_file));
         }
 
         if latest.repair.plan.steps.is_empty() {
@@ -307,6 +306,19 @@ fn step_identity(step: &infra::plan::PlanStep) -> String {
             format!("make {}", step.key)
         }
     }
+}
+
+/// Reports the steps that AWS denied, and those that are left in the `latest` plan.
+fn denied_steps_error(
+    denied: &BTreeMap<String, CommandError>,
+    latest: &FixEvaluation,
+    undo_file: &Path,
+) -> CommandError {
+    let reasons: Vec<&str> = denied.values().map(CommandError::message).collect();
+    let left = latest.repair.plan.listing();
+    CommandError::new(Exit::Credentials, format!("{}\nthese steps are left:\n{}", reasons.join("\n"), left.trim_end()))
+        .hint("the other steps are complete; allow the denied actions, then continue: kvctl verify --fix")
+        .hint(format!("to undo: kvctl verify --undo {}", undo_file.display()))
 }
 
 fn stopped_error(why: &str, undo_file: &Path) -> CommandError {

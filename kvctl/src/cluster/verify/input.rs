@@ -82,7 +82,8 @@ pub(super) async fn read_units(
         return Ok(vec![UnitInput { name: String::new(), path: path.to_owned(), text, dirs }]);
     }
 
-    // `run --all -- show -json` does not say which unit each document is from.
+    // Terragrunt's output does not say which unit each document is from, so the units are numbered, and each may have
+    // its configuration in any unit's directory.
     let dirs: Vec<PathBuf> =
         terragrunt::units(root).iter().flat_map(|unit| with_working_dirs(unit)).chain(dirs).collect();
     let mut units = Vec::new();

@@ -80,7 +80,8 @@ pub(super) fn show_specification(
     let desired = desired::resources_without_snapshot(&network);
     let snapshot = Snapshot::as_specified(network.cluster(), &desired);
     let specified = ObservedNetwork { network: &network, desired: &desired, snapshot: &snapshot, sensitive: &[] };
-    write_diagram(session, verify, specified, None)?;
+    let no_report = None;
+    write_diagram(session, verify, specified, no_report)?;
 
     let matrix = requested_matrix(verify, specified);
     if form == OutputFormat::Json {

@@ -86,7 +86,8 @@ enum ObservedData {
     Groups { inventory: Box<Inventory>, scope: String },
 }
 
-/// Resolves the options into a subject, without observing anything.
+/// Resolves the options into a subject, without observing anything. Without a `request` for a cluster, the subject is
+/// all security groups.
 ///
 /// # Errors
 /// The options conflict, or name something that does not exist.
@@ -270,6 +271,7 @@ impl VerifySubject {
         target: &aws_target::AwsTarget,
     ) -> Result<VerifyObservation, CommandError> {
         match &self.from {
+            // `Local` never gets here, because it selects a local cluster.
             Input::Live | Input::Local => {
                 Ok(observe_snapshot(target, aws::snapshot(session, target, now_rfc3339()).await?))
             }

@@ -96,6 +96,7 @@ impl DashboardAuth {
         if uri.path() == "/" {
             let ticket = uri.query().and_then(|query| query.strip_prefix("once="));
             let is_valid_ticket = ticket.is_some_and(|ticket| ticket == self.ticket) && age < LINK_LIFETIME;
+            // The ticket is the secret in the printed link. Only the first request to redeem it gets `true`.
             let redeem_ticket = || !self.ticket_used.swap(true, Ordering::SeqCst);
             if is_signed_in || (is_valid_ticket && redeem_ticket()) {
                 return Ok(DashboardRoute::SignIn { cookie });

@@ -47,7 +47,8 @@ pub(crate) async fn run(
     ready: impl FnOnce(&str, &str) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let cluster = DashboardBackend::new(name, EndpointTracker::new(session, context, REQUEST_TIMEOUT)?);
-    let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)));
+    let any_free_port = 0;
+    let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(any_free_port)));
     let bound = TcpListener::bind(desired).await.and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (address, listener) = bound.map_err(|error| {
         CommandError::failed(format!("cannot listen on {desired}")).because(&error).hint("choose another --port")
@@ -57,6 +58,7 @@ pub(crate) async fn run(
     let link_created_at = clock::monotonic_now();
     ready(cluster.name(), &auth.link())?;
 
+    // From here on, Ctrl-C ends the loop below instead of aborting the process.
     session.interruption.end_orderly();
     let mut connections = FuturesUnordered::new();
     loop {

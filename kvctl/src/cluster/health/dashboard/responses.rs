@@ -62,6 +62,7 @@ impl<'a> DashboardBackend<'a> {
             }
             DashboardRoute::Observations => json_response(StatusCode::OK, &self.observations().await),
             DashboardRoute::Loads => {
+                // The page shows the loads that are available, so nodes that do not respond are left out.
                 let views = self.survey().await.map(|survey| survey.views).unwrap_or_default();
                 let loads = join_all(views.iter().map(|view| view.client.load())).await;
                 let loads: Vec<_> = loads.into_iter().filter_map(Result::ok).collect();
@@ -85,6 +86,7 @@ impl<'a> DashboardBackend<'a> {
         Ok(survey)
     }
 
+    /// Returns the cluster's health, and under the key `looks` one observation for each node that responds.
     async fn observations(&self) -> Value {
         match self.survey().await {
             Ok(HealthSurvey { health, views, .. }) => {
