@@ -151,6 +151,7 @@ impl CommandError {
         for hint in &self.hints {
             let _infallible = write!(text, "\n       {}", indent(hint));
         }
+        // Parse errors name Rust types, which are replaced with JSON's terms.
         type_names::replace(&text)
     }
 }

@@ -78,6 +78,7 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
     }
 }
 
+/// Prints the certificates. One that expires soon, or whose expiry is unknown, is a finding.
 fn show(session: &Session, rows: &[CertificateExpiry]) -> Result<Exit, CommandError> {
     if session.is_machine_readable() {
         session.ui.json(&rows)?;
@@ -94,8 +95,8 @@ fn show(session: &Session, rows: &[CertificateExpiry]) -> Result<Exit, CommandEr
         let rows: Vec<[String; 3]> = rows.iter().map(cells).collect();
         session.ui.line(draw_table(["certificate of", "holds", "file"], &rows))?;
     }
-    let expires_soon = rows.iter().any(|row| row.days_left.is_none_or(|days| days < WARN_DAYS));
-    Ok(if expires_soon { Exit::Findings } else { Exit::Ok })
+    let needs_attention = rows.iter().any(|row| row.days_left.is_none_or(|days| days < WARN_DAYS));
+    Ok(if needs_attention { Exit::Findings } else { Exit::Ok })
 }
 
 // Names of release 0.3.0.

@@ -86,11 +86,14 @@ fn add_dynamic_completion(shell: clap_complete::Shell, text: &str) -> String {
 /// # Errors
 /// Standard output cannot be written. Lookup errors are ignored.
 pub async fn complete(session: &Session, complete: &CompleteArgs) -> Result<Exit, CommandError> {
-    let Some((kind, context)) = infer_completion_kind(crate::cli::grammar(), &complete.words) else {
+    let Some((kind, typed_context)) = infer_completion_kind(crate::cli::grammar(), &complete.words) else {
         return Ok(Exit::Ok);
     };
     let mut session = session.clone();
-    session.settings.context = context.or(session.settings.context.take());
+    if typed_context.is_some() {
+        session.settings.context = typed_context;
+    }
+
     let partial_word = complete.words.last().map(String::as_str).unwrap_or_default();
     let names = completion_candidates(&session, kind).await.unwrap_or_default();
     for name in names.iter().filter(|name| name.starts_with(partial_word)) {

@@ -86,8 +86,8 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
             contexts::add(session, &contexts, &NewContext { name: name.clone(), keep_context, unchecked, dry_run })
                 .await?;
         }
-        Command::Use(name) => contexts::choose(session, contexts, &name.name, name.dry_run)?,
-        Command::Delete(name) => contexts::delete(session, contexts, &name.name, name.dry_run)?,
+        Command::Use(args) => contexts::choose(session, contexts, &args.name, args.dry_run)?,
+        Command::Delete(args) => contexts::delete(session, contexts, &args.name, args.dry_run)?,
     }
     Ok(Exit::Ok)
 }

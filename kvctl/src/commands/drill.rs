@@ -144,7 +144,11 @@ fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), C
 
     let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(phase_row);
     let headings = ["", "requests", "failed at affected nodes", "failed elsewhere", "p99 ms", "longest stall ms"];
-    session.ui.line(pause.as_ref().map_or_else(|| draw_table(headings, &rows), pause_table))?;
+    let table = match pause {
+        Some(pause_report) => pause_table(pause_report),
+        None => draw_table(headings, &rows),
+    };
+    session.ui.line(table)?;
 
     let in_sync =
         until_in_sync.map_or("not back in sync yet".to_owned(), |seconds| format!("back in sync after {seconds:.1} s"));

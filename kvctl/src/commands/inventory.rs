@@ -31,11 +31,11 @@ pub struct InventoryArgs {
 /// # Errors
 /// This machine knows no such cluster or host.
 pub(crate) fn run_on(session: &Session, target: &Target, command: &InventoryArgs) -> Result<Exit, CommandError> {
-    let found = ClusterHandle::recorded(session, target)?;
-    let cluster = found.dir().cluster();
-    let inventory = found.inventory();
+    let handle = ClusterHandle::recorded(session, target)?;
+    let cluster = handle.dir().cluster();
+    let inventory = handle.inventory();
     if command.script {
-        session.ui.bytes(render_inventory_script(session, found.label())?.as_bytes())?;
+        session.ui.bytes(render_inventory_script(session, handle.label())?.as_bytes())?;
         return Ok(Exit::Ok);
     }
     let document = match &command.host {

@@ -118,8 +118,10 @@ impl<'a> CommandProperties<'a> {
         let Some(arguments) = &self.cluster else { return Ok(None) };
         match dispatch::select_target(session, arguments, self.effect) {
             Ok(target) => Ok(Some(target)),
+            // The dry run of a restore or an import can check its file without a cluster.
             Err(_) if self.may_work_offline => Ok(None),
             Err(error) => {
+                // With `-o jsonl`, the output must close with an `end` event even though the command never ran.
                 if self.has_end_event {
                     print_failure_event(session, error.exit())?;
                 }
@@ -175,12 +177,14 @@ impl<'a> CommandProperties<'a> {
             | kv::Command::Renew(_)
             | kv::Command::Delete(_)
             | kv::Command::Export(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
+            // A dry run can check its file without a cluster.
             kv::Command::Import(_) => {
                 Self { may_work_offline: true, ..Self::through_api(Effect::Writes, ApiAccess::Keys) }
             }
         }
     }
 
+    /// Ring changes wait for the cluster's lock (`Manages`). A shell may change anything, but takes no lock (`Writes`).
     fn of_node(command: &node::Command) -> Self {
         match command {
             node::Command::List => Self::through_api(Effect::Reads, ApiAccess::AnyNode),
@@ -249,6 +253,7 @@ impl<'a> CommandProperties<'a> {
             terraform::Command::Vars(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
             terraform::Command::Bootstrap(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
             terraform::Command::Plan(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
+            // `apply` may create the cluster, so it need not exist yet.
             terraform::Command::Apply(args) => (Effect::Manages, args.which.select(args.name.as_deref()).or_new()),
             terraform::Command::Destroy(args) => {
                 let effect = manages_or_destroys(args.delete_data && !args.dry_run);
@@ -261,8 +266,9 @@ impl<'a> CommandProperties<'a> {
 
     pub(crate) fn of_verify(args: &'a verify::VerifyArgs) -> Self {
         let effect = if args.fix || args.undo.is_some() { Effect::Manages } else { Effect::Reads };
-        let checks_whole_account_or_plan = args.all_groups || args.changes;
-        let properties = if checks_whole_account_or_plan {
+        let checks_whole_account = args.all_groups;
+        let checks_plan_changes = args.changes;
+        let properties = if checks_whole_account || checks_plan_changes {
             Self::without_cluster(effect)
         } else {
             Self::from_state(effect, args.select())

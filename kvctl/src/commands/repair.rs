@@ -29,7 +29,8 @@ pub(super) async fn run(session: &Session, args: &RepairArgs) -> Result<Exit, Co
             session.ui.line(format_result(name, repair))?;
         }
         if !report.complete {
-            session.ui.note(incomplete_note(&report.away));
+            let down_nodes = &report.away;
+            session.ui.note(incomplete_note(down_nodes));
         }
     }
     Ok(if report.complete { Exit::Ok } else { Exit::Findings })

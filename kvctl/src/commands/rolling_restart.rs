@@ -69,6 +69,7 @@ pub struct RolloutArgs {
 }
 
 impl RolloutArgs {
+    /// Returns what the restart changes on each node, with absolute paths where possible.
     fn change(&self) -> RollChange {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         RollChange {

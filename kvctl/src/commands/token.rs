@@ -231,7 +231,8 @@ fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
 
     // The table omits its last columns if no token uses them.
     let keys = |prefix: Option<String>| prefix.map_or_else(|| "all".to_owned(), |prefix| format!("{prefix:?}…"));
-    if rows.iter().any(|row| row.expires_at.is_some() || row.rate.is_some() || row.pacing.is_some()) {
+    let has_limits = |row: &TokenRow| row.expires_at.is_some() || row.rate.is_some() || row.pacing.is_some();
+    if rows.iter().any(has_limits) {
         let cells = |row: TokenRow| {
             let rate = row.rate.map_or_else(|| "unlimited".to_owned(), |rate| format!("{rate}/s"));
             let rate = if row.pacing == Some("off") { format!("{rate}, pacing off") } else { rate };

@@ -226,6 +226,7 @@ pub(crate) async fn run_on(
 ) -> Result<Exit, CommandError> {
     let result = observe_and_report(session, target, verify).await;
     if let Err(error) = &result {
+        // A stream of JSON lines needs its `end` event even if there is no report.
         print_failure_event(session, error.exit())?;
     }
     result

@@ -79,6 +79,7 @@ impl LockHolder {
 }
 
 impl StateDetails {
+    /// Describes the state in a stored value. Returns `None` if the value holds no readable state.
     fn parse(value: &[u8]) -> Option<Self> {
         let (header, compressed) = terraform::split_value(value)?;
         let bytes = terraform::state_length(value)?;
@@ -193,7 +194,8 @@ async fn numbered_versions(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Opt
         }
 
         let Some(current) = current else { return Ok((saved, None)) };
-        let Some(&newest) = saved.last() else { return Ok((saved, Some((1, current)))) };
+        let first_version = 1;
+        let Some(&newest) = saved.last() else { return Ok((saved, Some((first_version, current)))) };
         let newest_value =
             get(client, &terraform::version_key(key, newest)).await.map_err(read_error)?.unwrap_or_default();
         // A write copies the current value to the history before it replaces it. If it failed in between, the newest
@@ -220,6 +222,7 @@ pub(crate) async fn list_versions(client: &Client, key: &[u8]) -> Result<Vec<Sta
         versions.push(StateVersion { version, current: true, details });
     }
     for number in saved.into_iter().rev() {
+        // A version that was deleted since the listing reads as empty, and is left out.
         let value = get(client, &terraform::version_key(key, number)).await.map_err(read_error)?.unwrap_or_default();
         if let Some(details) = StateDetails::parse(&value) {
             versions.push(StateVersion { version: number, current: false, details });
@@ -284,6 +287,7 @@ pub(crate) async fn check_state_sizes(client: &Client) -> Option<DoctorCheck> {
     )
 }
 
+/// Warns of the states that are near the size limit. Returns `None` if no state has a current version.
 fn grade_state_sizes(states: &[StateSummary]) -> Option<DoctorCheck> {
     let sizes = states.iter().filter_map(|state| Some((state.current.as_ref()?.percent_of_limit, &state.name)));
     let (largest, _) = sizes.clone().max()?;

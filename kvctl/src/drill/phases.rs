@@ -73,8 +73,9 @@ impl DrillPhases {
         samples.sort_by_key(|sample| sample.at);
         let stats_between = |from: Duration, to: Duration| {
             let first = samples.partition_point(|sample| sample.at < from);
-            let last = samples.partition_point(|sample| sample.at < to);
-            compute_phase_stats(&samples[first..last.max(first)], from, to)
+            let end = samples.partition_point(|sample| sample.at < to);
+            // A phase that ends before it begins has no samples.
+            compute_phase_stats(&samples[first..end.max(first)], from, to)
         };
         Self {
             before: stats_between(Duration::ZERO, timeline.broken),

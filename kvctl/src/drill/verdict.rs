@@ -56,9 +56,8 @@ pub fn evaluate(
     }
 
     // Each client may have had one forwarded write in flight when the fault began. None is excused afterwards.
-    for (when, phase, excused_writes) in
-        [("during the fault", &phases.during, clients), ("after the fault", &phases.after, 0)]
-    {
+    let judged_phases = [("during the fault", &phases.during, clients), ("after the fault", &phases.after, 0)];
+    for (when, phase, excused_writes) in judged_phases {
         let is_excused = |kind: &str, count: usize| kind == UNCONFIRMED_WRITE && count <= excused_writes;
         let noticed = phase.failed_elsewhere.iter().filter(|(kind, count)| !is_excused(kind, **count));
         let kinds: Vec<String> = noticed.map(|(kind, count)| format!("{count} {kind}")).collect();

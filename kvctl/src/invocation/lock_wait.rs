@@ -17,7 +17,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT_HINT: &str = "the lock was not free within --lock-timeout";
 
 /// Runs `command` once the cluster's lock is free. After the timeout it runs the command anyway, which then fails with
-/// its usual error for a held lock.
+/// its usual error for a held lock. Without a cluster to lock or without `--lock-timeout`, it does not wait.
 pub(super) async fn run(
     session: &Session,
     cluster: Option<&Target>,
@@ -54,14 +54,7 @@ pub(super) async fn run(
         }
 
         let result = Box::pin(command()).await;
-        let exit = match &result {
-            Ok(exit) => *exit,
-            Err(error) => error.exit(),
-        };
-        // A rolling restart or a drill may refuse to start because of another command's effects, before it tries the
-        // lock. Such a refusal has changed nothing, so it is retried too.
-        let is_contended = result.as_ref().is_err_and(CommandError::is_contended)
-            || (exit == Exit::Refused && dispatch::find_lock_holder(session, cluster).await.is_some());
+        let is_contended = was_blocked_by_holder(session, cluster, &result).await;
         let should_retry = is_contended && !remaining().is_zero() && !session.interruption.is_requested();
         if !should_retry {
             return result.map_err(|error| hint_if_contended(error, TIMEOUT_HINT));
@@ -71,6 +64,18 @@ pub(super) async fn run(
         session.interruption.end_at_once();
         pause().await;
     }
+}
+
+/// Whether a command ended with this result because another command holds the lock.
+async fn was_blocked_by_holder(session: &Session, cluster: &Target, result: &Result<Exit, CommandError>) -> bool {
+    let exit = match result {
+        Ok(exit) => *exit,
+        Err(error) => error.exit(),
+    };
+    // A rolling restart or a drill may refuse to start because of another command's effects, before it tries the
+    // lock. Such a refusal has changed nothing, so it is retried too.
+    result.as_ref().is_err_and(CommandError::is_contended)
+        || (exit == Exit::Refused && dispatch::find_lock_holder(session, cluster).await.is_some())
 }
 
 /// Backs off to a tenth of the time that has been spent waiting.

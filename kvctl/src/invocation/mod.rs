@@ -75,6 +75,7 @@ fn select_target(session: &mut Session, command: &Command) -> Result<Option<Targ
     CommandProperties::of(command).select_target(session).map_err(|error| error.complete(&session.ui.caller))
 }
 
+/// Runs the command until it ends or a signal aborts it. Two futures that never finish print notices meanwhile.
 fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     let interruption = &session.interruption;
     let properties = CommandProperties::of(command);
@@ -104,8 +105,10 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
 }
 
 /// Answers Ctrl-C for a command that first finishes what it has started.
+/// Never returns, so that it does not end the `select!` that also runs the command.
 async fn acknowledge_interruption(session: &Session) -> Infallible {
     session.interruption.wait().await;
+    // The command first gets a moment to stop, or to print its own answer.
     clock::sleep(ACKNOWLEDGEMENT_DELAY).await;
     if session.interruption.needs_acknowledgement() {
         session.ui.warn("stopping after the current step; press Ctrl-C again to stop immediately");

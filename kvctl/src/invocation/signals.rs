@@ -56,7 +56,7 @@ pub(super) fn supervise(
         tokio::select! {
             biased;
             _ = ended => true,
-            () = stop(&mut requests, interruption) => false,
+            () = relay_until_abandoned(&mut requests, interruption) => false,
         }
     });
     let exit = if has_ended {
@@ -78,7 +78,7 @@ pub(super) fn supervise(
 }
 
 /// Passes requests on to the command. Returns when kvctl must exit without waiting for it any longer.
-async fn stop(requests: &mut StopRequests, interruption: &Interruption) {
+async fn relay_until_abandoned(requests: &mut StopRequests, interruption: &Interruption) {
     requests.next().await;
     // A command that can stop gracefully accepts the first signal, and is aborted only by the next one.
     while interruption.accept() {
@@ -140,6 +140,7 @@ impl StopRequests {
         Ok(Self { interrupt: unix::signal(SignalKind::interrupt())?, others, last: None })
     }
 
+    /// Waits for a signal that is not a duplicate of the last request, and records it as the last one.
     async fn next(&mut self) {
         loop {
             let signal = tokio::select! {
@@ -147,7 +148,8 @@ impl StopRequests {
                 signal = self.others.next() => signal,
             };
             let request = StopRequest { signal, at: clock::monotonic_now() };
-            if !self.last.is_some_and(|earlier| request.duplicates(earlier)) {
+            let is_duplicate = self.last.is_some_and(|earlier| request.duplicates(earlier));
+            if !is_duplicate {
                 self.last = Some(request);
                 return;
             }

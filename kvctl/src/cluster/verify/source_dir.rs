@@ -42,8 +42,9 @@ impl SourceDir {
         // A copy in Terragrunt's cache is reported under the path of its original.
         let has_same_text = |other: &PathBuf| text_file::read(other, MAX_FILE_BYTES).is_ok_and(|found| found == text);
         let original = terragrunt::originals(&path, &self.base).into_iter().find(has_same_text);
-        let path = original.and_then(|original| original.canonicalize().ok()).unwrap_or(path);
-        Some((path.strip_prefix(&self.base).unwrap_or(&path).display().to_string(), text))
+        let source_path = original.and_then(|original| original.canonicalize().ok()).unwrap_or(path);
+        let reported_path = source_path.strip_prefix(&self.base).unwrap_or(&source_path);
+        Some((reported_path.display().to_string(), text))
     }
 }
 

@@ -37,7 +37,8 @@ fn dirs_with(dir: &Path, files: &[&str], depth: usize, notes: &mut Vec<String>) 
     if files.iter().any(|name| dir.join(name).is_file()) {
         found.push(dir.to_owned());
     }
-    for path in paths.iter().filter(|path| path.is_dir() && !TOOL_DIRS.iter().any(|name| path.ends_with(name))) {
+    let is_tool_dir = |path: &Path| TOOL_DIRS.iter().any(|name| path.ends_with(name));
+    for path in paths.iter().filter(|path| path.is_dir() && !is_tool_dir(path)) {
         if path.is_symlink() {
             notes.push(skipped(path, "it is a symbolic link"));
         } else if depth == MAX_DEPTH {

@@ -58,12 +58,15 @@ pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, Comm
         return Ok(Exit::Ok);
     }
     let path = init.to.display();
-    let opened = OpenOptions::new().write(true).create_new(true).open(&init.to);
-    let written = opened.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| CommandError::failed(format!("cannot write {path}")).because(&error))?;
+    write_new_file(&init.to, &text)
+        .map_err(|error| CommandError::failed(format!("cannot write {path}")).because(&error))?;
     let edit_first = dispatch::required_edit(&specification).map(|edit| format!("{edit}, then ")).unwrap_or_default();
     session.ui.note(format!("wrote {path}; {edit_first}preview the changes: kvctl cluster plan -f {path}"));
     Ok(Exit::Ok)
+}
+
+fn write_new_file(path: &std::path::Path, text: &str) -> std::io::Result<()> {
+    OpenOptions::new().write(true).create_new(true).open(path)?.write_all(text.as_bytes())
 }
 
 /// Warns that `init` ignores `--file` and the settings of an existing cluster. It starts from the defaults, so applying

@@ -64,7 +64,7 @@ pub enum Command {
     List(list::ClusterListArgs),
 }
 
-/// Runs `kvctl cluster`.
+/// Runs `kvctl cluster`. Every subcommand but `init` and `list` has a target, which `Target::declared` unwraps.
 pub(crate) async fn run_on(
     session: &Session,
     target: Option<&Target>,

@@ -67,6 +67,7 @@ pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError>
             Err((_, error)) if session.is_machine_readable() => return Err(error.into()),
             Err((cluster, error)) => {
                 let advice = "start the nodes: kvctl cluster up\nread their logs: kvctl logs";
+                // `complete` adds the user's options, such as `--state-dir`, to the suggested commands.
                 let message = session.ui.caller.complete(&format!("{cluster}: no node responds: {error}\n{advice}"));
                 draw_frame(session, &message)?;
             }
@@ -97,6 +98,7 @@ fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &To
     let load = rates.map_or_else(|| "no rates yet".to_owned(), format_rates);
     let header = format!("{}\n{load}", assessment.headline(session));
     let node_table = render_nodes(&nodes, ui.terminal_width());
+    // Conditions suggest kvctl commands, to which `complete` adds the user's options.
     let conditions = ui.caller.complete(&assessment.condition_lines().join("\n"));
     let mut parts = vec![header, node_table, conditions];
     if let Some((ring_summary, epochs)) = ring {
@@ -142,8 +144,12 @@ fn render_nodes(nodes: &[TopNodeJson<'_>], width: usize) -> String {
     };
 
     let headings = ["zone", "node", "state", "ops/s", "failed/s", "p99", "data", "free", "hints", "since", "version"];
-    // These are indexes into `headings`. A narrow terminal keeps the node, its state and the rates that clients notice.
-    let columns_by_priority = [1, 2, 3, 5, 4, 0, 7, 8, 6, 9, 10];
+    // A narrow terminal drops the columns at the end of this list first, and so keeps the rates that clients notice.
+    let headings_by_priority =
+        ["node", "state", "ops/s", "p99", "failed/s", "zone", "free", "hints", "data", "since", "version"];
+    let columns_by_priority = headings_by_priority.map(|wanted| {
+        headings.iter().position(|heading| *heading == wanted).expect("invariant: both lists have all headings")
+    });
     draw_table_with_width(width, headings, columns_by_priority, &nodes.iter().map(cells).collect::<Vec<_>>())
 }
 

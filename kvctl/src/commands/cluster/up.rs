@@ -94,6 +94,7 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
         accept_outage: up.accept_outage,
         skip_preflight: up.skip_preflight,
         accept_risk: up.accept_risk,
+        // A cluster that has lost its data must start empty before the backup can be loaded.
         start_empty: up.start_empty || up.restore_from.is_some(),
         timeout: up.timeout,
     };

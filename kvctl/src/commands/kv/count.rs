@@ -29,7 +29,7 @@ pub struct CountArgs {
 }
 
 pub(super) async fn run(session: &Session, args: &CountArgs) -> Result<Exit, CommandError> {
-    let prefix = args.prefix_flag.or(&args.prefix)?;
+    let prefix = args.prefix_flag.or_positional(&args.prefix)?;
     let request_flags = &args.carried;
     let query = ListQuery {
         prefix: decode(prefix.as_bytes(), args.key_encoding)?,

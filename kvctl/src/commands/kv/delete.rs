@@ -66,8 +66,8 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
         None if session.is_machine_readable() || session.settings.quiet => deletion::DeleteMode::Blind,
         None => deletion::DeleteMode::Checked,
     };
-    let (changed, was_missing) = deletion::delete_key(&client, &key, options, mode).await?;
-    let receipt = condition::require_receipt(changed)?;
+    let (outcome, was_missing) = deletion::delete_key(&client, &key, options, mode).await?;
+    let receipt = condition::require_receipt(outcome)?;
 
     let document = WriteReceiptJson::new(&key, receipt);
     if session.is_machine_readable() {

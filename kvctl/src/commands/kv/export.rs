@@ -28,7 +28,7 @@ pub struct ExportArgs {
 }
 
 pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, CommandError> {
-    let prefix = decode(export.prefix_flag.or(&export.prefix)?.as_bytes(), export.key_encoding)?;
+    let prefix = decode(export.prefix_flag.or_positional(&export.prefix)?.as_bytes(), export.key_encoding)?;
     let query = ListQuery { prefix, form: Some(Form::Records), ..ListQuery::default() };
     // The export includes the saved versions of Terraform states. `kv delete --prefix` deletes them too, so they would
     // otherwise be lost when keys are moved.

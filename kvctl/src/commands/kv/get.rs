@@ -47,9 +47,9 @@ pub(super) async fn run(session: &Session, get: &GetArgs) -> Result<Exit, Comman
     let key = get.key.bytes()?;
     let request_flags = &get.carried;
     let client = request_flags.client(session)?;
-    let found = client.get(&key, request_flags.options()).await;
+    let response = client.get(&key, request_flags.options()).await;
     // Exit code 1 means that the key is missing, so a failed read must not use it.
-    let Some(found) = found.map_err(|error| CommandError::from(error).or_undetermined())? else {
+    let Some(found) = response.map_err(|error| CommandError::from(error).or_undetermined())? else {
         return Err(CommandError::failed(format!("there is no key {}", key_text::encode(&key))));
     };
 

@@ -51,7 +51,10 @@ pub(crate) struct PrefixFlag {
 
 impl PrefixFlag {
     /// Returns the prefix from the flag or from the argument.
-    pub(super) fn or<'a>(&'a self, argument: &'a std::ffi::OsString) -> Result<&'a std::ffi::OsString, CommandError> {
+    pub(super) fn or_positional<'a>(
+        &'a self,
+        argument: &'a std::ffi::OsString,
+    ) -> Result<&'a std::ffi::OsString, CommandError> {
         match &self.prefix_flag {
             Some(flag) if argument.is_empty() => Ok(flag),
             Some(flag) if !flag.is_empty() => Err(CommandError::usage("two prefixes were given").hint("leave one out")),

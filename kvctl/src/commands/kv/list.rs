@@ -59,7 +59,7 @@ fn build_query(list: &KeyListArgs, encoding: KeyEncoding, with_details: bool) ->
     let decode_argument = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
     let request_flags = &list.carried;
     Ok(ListQuery {
-        prefix: decode_argument(list.prefix_flag.or(&list.prefix)?)?,
+        prefix: decode_argument(list.prefix_flag.or_positional(&list.prefix)?)?,
         start: list.start.as_ref().map(decode_argument).transpose()?,
         end: list.end.as_ref().map(decode_argument).transpose()?,
         limit: list.limit,
@@ -88,18 +88,18 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     let mut unprintable = 0_usize;
     let mut is_first_row = true;
     let mut print = |mut entry: DelimitedEntry| {
-        let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) =
-            &mut entry;
+        // JSON keeps the server's percent-encoding unless another encoding was requested.
         if session.is_machine_readable()
             && let Some(requested) = list.key_encoding
         {
-            let fits_encoding = reencode_key(key, requested)?;
+            let fits_encoding = reencode_key(key_or_prefix(&mut entry), requested)?;
             if !fits_encoding {
                 unprintable += 1;
             }
         }
 
         match session.settings.output {
+            // JSON is a single array, which is printed at the end.
             OutputMode::Json => entries.push(entry),
             OutputMode::Jsonl => session.ui.json_line(&entry)?,
             OutputMode::Table => {
@@ -158,6 +158,13 @@ fn reencode_key(key: &mut String, encoding: KeyEncoding) -> Result<bool, Command
     let Some(text) = text else { return Ok(false) };
     *key = text;
     Ok(true)
+}
+
+fn key_or_prefix(entry: &mut DelimitedEntry) -> &mut String {
+    match entry {
+        DelimitedEntry::Key(item) => &mut item.key,
+        DelimitedEntry::Prefix(common) => &mut common.prefix,
+    }
 }
 
 /// Prints a key, with its size and TTL if known. Returns false if it had to fall back to percent-encoding.

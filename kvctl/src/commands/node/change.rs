@@ -88,6 +88,8 @@ pub(super) async fn replace(session: &Session, replace: &NodeReplaceArgs) -> Res
     change(session, &replace.node, NodeOperation::Replace(replace.by.as_deref()), &replace.how).await
 }
 
+/// Requests the ring change for one node, and prints how far its rebalance got. A dry run changes nothing, so it takes
+/// no lock.
 async fn change(
     session: &Session,
     node: &str,

@@ -25,6 +25,7 @@ pub struct ForceRecoverArgs {
     timeout: Option<Duration>,
 }
 
+/// Previews the loss, and forces the recovery once the user has confirmed it by typing the context's name.
 pub(super) async fn run(session: &Session, args: &ForceRecoverArgs) -> Result<Exit, CommandError> {
     let client = members::ring_client(session, TIMEOUT, "the ring").await?;
     let mut recovery = recover::preview(&client).await?;
@@ -35,8 +36,8 @@ pub(super) async fn run(session: &Session, args: &ForceRecoverArgs) -> Result<Ex
         let what = format!("This permanently discards data that only {} held", recovery.lost.join(", "));
         let (context_name, _) = session.context()?;
         session.ui.confirm(&what, &context_name)?;
-        recovery =
-            with_ring_lock_if_free(session, recover::force(session, &client, recovery.lost, args.timeout)).await?;
+        let force = recover::force(session, &client, recovery.lost, args.timeout);
+        recovery = with_ring_lock_if_free(session, force).await?;
     }
     if session.is_machine_readable() {
         session.ui.json(&recovery)?;

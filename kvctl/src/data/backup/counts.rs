@@ -49,7 +49,8 @@ async fn read_markers(store: &BackupStore) -> BTreeMap<(u64, BackupSeries), Back
     let BackupStore::Bucket { bucket, prefix, .. } = store else { return BTreeMap::new() };
     let directory = format!("{prefix}{MARKER_DIRECTORY}");
     let parse = |key: &str| {
-        let parsed = name::parse(key.strip_prefix(&directory)?.strip_suffix(MARKER_SUFFIX)?)?;
+        let backup_name = key.strip_prefix(&directory)?.strip_suffix(MARKER_SUFFIX)?;
+        let parsed = name::parse(backup_name)?;
         Some(((parsed.micros, parsed.series?), parsed.contents?))
     };
 

@@ -99,16 +99,17 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
         session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
     }
 
+    // A stream leaves no file to remember, and no older backups to delete.
     let Some(file) = location else { return Ok(None) };
     if counts_as_latest && let Ok(managed_cluster) = ClusterHandle::of_session(session) {
         managed_cluster.note_backup(&file, Duration::from_micros(head.micros()).as_secs());
     }
 
-    let deleted = match store.zip(options.keep) {
-        Some(((store, name), keep)) => expire::run(session, &store, &name, contents, keep.get())
+    let deleted = match (store, options.keep) {
+        (Some((store, name)), Some(keep)) => expire::run(session, &store, &name, contents, keep.get())
             .await
             .map_err(|error| error.hint(format!("the new backup is complete: {file}")))?,
-        None => Vec::new(),
+        _ => Vec::new(),
     };
     Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
 }
@@ -138,6 +139,7 @@ async fn record_backup_time(
                 .note("note: the backup's time was not recorded: a node is older than 0.3.0, or a proxy hides it");
             Ok(())
         }
+        // The cluster has recorded a lower age limit than the requested one.
         Ok(recorded) if max_age_seconds.is_some_and(|age| u64::from(age) > recorded.max_age_seconds) => {
             session
                 .ui
@@ -170,7 +172,8 @@ impl BackupTransfer<'_> {
         head: &BackupHeader,
         resumed: Option<backup::BackupVerifier>,
     ) -> Result<ChecksumLine, CommandError> {
-        let (mut writer, mut unwritten, last_key) = match resumed {
+        // A new backup's header line is held back, and written with the first page.
+        let (mut writer, mut pending_header, last_key) = match resumed {
             // The earlier run was killed after writing the last line, but before the rename.
             Some(backup::BackupVerifier { end: Some(checksum), .. }) => return Ok(checksum),
             Some(verifier) => (BackupWriter::resume(verifier.verified.clone()), Vec::new(), verifier.verified.last),
@@ -189,6 +192,7 @@ impl BackupTransfer<'_> {
             consistency: Some(self.options.consistency),
             ..ListQuery::default()
         };
+        // A backup includes the saved versions of Terraform states.
         let mut pages = PageCursor::new(client.listing_history(true), query);
 
         loop {
@@ -204,8 +208,9 @@ impl BackupTransfer<'_> {
 
             let page = writer.page(items, clock::wall_micros());
             let page = page.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
-            unwritten.extend_from_slice(&page);
-            self.put(std::mem::take(&mut unwritten)).await?;
+            let mut text = std::mem::take(&mut pending_header);
+            text.extend_from_slice(&page);
+            self.put(text).await?;
             // Once a page is written, the part is worth keeping, but `--resume` can continue only a plain backup.
             if let BackupSink::File(part) = self.sink {
                 part.keep_on_drop = !self.options.compress && self.options.encrypt_to.is_empty();
@@ -214,7 +219,7 @@ impl BackupTransfer<'_> {
         }
 
         let (checksum, last_line) = writer.end(clock::wall_micros());
-        self.put([unwritten, last_line].concat()).await?;
+        self.put([pending_header, last_line].concat()).await?;
         let trailer = self.packer.finish().map_err(|error| pack_error(&error))?;
         self.sink.write(self.session, &trailer).await?;
         Ok(checksum)

@@ -34,10 +34,10 @@ pub(super) async fn run(
     };
     let new = BackupEntry { contents: Some(contents), ..entries.swap_remove(position) };
 
+    // Backups with another cluster id stay in the list only to be mentioned below.
     entries.retain(|entry| entry.series.cluster == new.series.cluster && entry.series.prefix == new.series.prefix);
-    if !entries.is_empty()
-        && let Some(defect) = retention::exclusion_reason(&new)
-    {
+    let has_other_backups = !entries.is_empty();
+    if has_other_backups && let Some(defect) = retention::exclusion_reason(&new) {
         session.ui.warn(format!("warning: --keep deletes nothing, because the new backup {defect}"));
         return Ok(Vec::new());
     }
@@ -52,13 +52,7 @@ pub(super) async fn run(
         session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(sharp_drop)));
     }
 
-    // `is_future_dated` is also true for a backup dated after its file was written. This warning is only about dates
-    // that still lie ahead.
-    let now = clock::wall_micros();
-    if let Some(entry) = same_series.iter().find(|entry| entry.micros > now && choice::is_future_dated(entry, now)) {
-        let kept = describe_with_size(store, entry);
-        session.ui.warn(format!("warning: {kept} is dated in the future; check this machine's clock"));
-    }
+    warn_of_future_date(session, store, &same_series);
 
     let note_kept = |count: usize, reason: &str| {
         if count > 0 {
@@ -76,4 +70,15 @@ pub(super) async fn run(
         deleted.push(store.display_path(&entry.name));
     }
     Ok(deleted)
+}
+
+/// Warns of a backup whose date lies ahead, because this machine's clock may then be behind.
+fn warn_of_future_date(session: &Session, store: &BackupStore, entries: &[BackupEntry]) {
+    // `is_future_dated` is also true for a backup dated after its file was written. This warning is only about dates
+    // that still lie ahead.
+    let now = clock::wall_micros();
+    if let Some(entry) = entries.iter().find(|entry| entry.micros > now && choice::is_future_dated(entry, now)) {
+        let kept = describe_with_size(store, entry);
+        session.ui.warn(format!("warning: {kept} is dated in the future; check this machine's clock"));
+    }
 }

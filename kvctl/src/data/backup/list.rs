@@ -42,8 +42,8 @@ pub(crate) async fn run(
 ) -> Result<Vec<ListedBackup>, CommandError> {
     let identities = age_keys::load_identities(identities)?;
     let (store, single_file) = open(session, target).await?;
-    let mut catalog =
-        store.catalog(&identities, |file| single_file.is_none_or(|single_file| single_file == file)).await?;
+    let is_wanted = |file: &str| single_file.is_none_or(|wanted| wanted == file);
+    let mut catalog = store.catalog(&identities, is_wanted).await?;
     for file in &catalog.unreadable {
         session.ui.warn(format!("warning: cannot read {}: {}", store.display_path(&file.name), file.error));
     }
@@ -51,8 +51,8 @@ pub(crate) async fn run(
     counts::fill_missing(&store, &mut catalog.entries, &identities).await;
     let entries = &catalog.entries;
     let now = clock::wall_micros();
-    let newest = choice::newest_per_series(entries).into_iter();
-    let key_count_drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
+    let all_series = choice::newest_per_series(entries).into_iter().map(|entry| &entry.series);
+    let key_count_drops: Vec<_> = all_series.flat_map(|series| drops::find(entries, series)).collect();
 
     let describe = |entry: &BackupEntry| {
         let flags = [
@@ -91,12 +91,12 @@ async fn open<'a>(session: &Session, target: &'a Path) -> Result<(BackupStore, O
             Ok((BackupStore::Directory(part_file::parent_directory(path).to_owned()), file))
         }
         BackupLocation::Path(path) => Ok((BackupStore::Directory(path.to_owned()), None)),
-        BackupLocation::S3 { bucket: name, key } => {
+        BackupLocation::S3 { bucket: bucket_name, key } => {
             let (parent, file) = key.rsplit_once('/').unwrap_or(("", key));
             let (directory, file) = if name::has_backup_extension(file) { (parent, Some(file)) } else { (key, None) };
-            let bucket = BackupBucket::connect(session, name).await?;
+            let bucket = BackupBucket::connect(session, bucket_name).await?;
             let prefix = BackupStore::prefix_of(directory);
-            Ok((BackupStore::Bucket { bucket, name: name.to_owned(), prefix }, file))
+            Ok((BackupStore::Bucket { bucket, name: bucket_name.to_owned(), prefix }, file))
         }
     }
 }

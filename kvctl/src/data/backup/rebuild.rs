@@ -56,13 +56,14 @@ pub(crate) async fn run(
     // `up` may have switched Ctrl-C to a graceful stop, which the restore would not notice before its first write.
     session.interruption.end_at_once();
     let identity_flags: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
-    let loaded = Box::pin(load(&restore_session, &options, backup)).await;
-    let loaded = loaded.map_err(|error| {
+    let restore_exit = Box::pin(load(&restore_session, &options, backup)).await.map_err(|error| {
         error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{identity_flags}"))
     })?;
-    Ok(if loaded == Exit::Ok { up_exit } else { loaded })
+    Ok(if restore_exit == Exit::Ok { up_exit } else { restore_exit })
 }
 
+/// Loads the backup into the rebuilt cluster. An unchanged cluster id shows that the data was never lost, and is
+/// refused.
 async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBackup) -> Result<Exit, CommandError> {
     let _tunnels = dispatch::open_tunnels(session, ApiAccess::Keys).await?;
     let id = bulk::client(session)?.cluster_id().await?;

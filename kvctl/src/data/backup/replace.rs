@@ -70,6 +70,7 @@ fn has_more_keys_than(reader: &mut BackupReader<'_>, count: u64) -> bool {
     (0..=count).all(|_| matches!(reader.next_key(), Ok(Some(_))))
 }
 
+/// Durably gives a file the second name `to`, by a hard link or, where that fails, by a copy.
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     // The name has the time of the backup, so an existing file is an interrupted attempt to keep the same one.
     if to.exists() {

@@ -173,6 +173,8 @@ pub(super) async fn load(
     Ok(RestoreOutcome::Restored(bulk::load_entries(session, client, &mut entries, &load_options).await?))
 }
 
+/// Fails if the cluster would refuse any entry, and otherwise previews the restore. Returns `None`, after a warning, if
+/// the cluster cannot be read, because a backup can be checked without one.
 async fn dry_run(
     session: &Session,
     entries: &mut dyn EntrySource,
@@ -231,7 +233,8 @@ async fn open(
             let bucket = BackupBucket::connect(session, name).await?;
             let prefix = BackupStore::prefix_of(key);
             // Without a trailing slash, the key may name one backup or a directory of them.
-            if prefix != key {
+            let may_name_object = prefix != key;
+            if may_name_object {
                 match store::download(session, &bucket, key).await {
                     Ok(Some(file)) => return Ok((single_backup(file), find_target().await)),
                     Ok(None) => {}
@@ -256,6 +259,7 @@ async fn open(
     Ok((BackupSource { file, location: store.display_path(&entry.name), expected: Some(entry.series) }, target))
 }
 
+/// Reads the whole backup to verify its checksums, and counts the keys that `--prefix` selects.
 async fn verify(
     session: &Session,
     source: &BackupSource,
@@ -278,6 +282,7 @@ async fn verify(
         read += 1;
         if read % YIELD_EVERY == 0 {
             task.waiting(&pluralize(read, "key"));
+            // Reading never awaits, so Ctrl-C can take effect only here.
             tokio::task::yield_now().await;
         }
     }
@@ -322,6 +327,7 @@ fn refuse_mismatch(source: &BackupSource, head: &BackupHeader, options: &Restore
         .hint("nothing was changed"))
 }
 
+/// Returns the error for a damaged backup, with a hint on how to salvage any keys before the damage.
 fn corruption_error(source: &BackupSource, reader: &BackupReader<'_>, error: &backup::Error) -> CommandError {
     let intact = &reader.checker.verified;
     let mut failed = unusable_error(&source.location, error);

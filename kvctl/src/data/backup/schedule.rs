@@ -60,6 +60,7 @@ struct BackupJob {
     user: Option<String>,
 }
 
+/// Builds the units, and writes or installs them as `destination` says. A user other than root installs user units.
 pub(crate) fn run(
     session: &Session,
     options: &BackupOptions,
@@ -130,7 +131,8 @@ fn unit_name(directory: &Path, cluster: &str, to: &OsStr, prefix: &[u8]) -> Stri
         }
     }
 
-    // A new timer is named after the canonical path with a trailing slash. A URL or a missing directory has none.
+    // A new timer is named after the canonical path, to which `join("")` adds a trailing slash. A URL or a missing
+    // directory cannot be canonicalized.
     match std::fs::canonicalize(to) {
         Ok(canonical) => name_for(canonical.join("").as_os_str().as_bytes()),
         Err(_) => name_for(to.as_bytes()),
@@ -198,6 +200,8 @@ fn absolute_path(path: &Path) -> Result<OsString, CommandError> {
     std::path::absolute(path).map(PathBuf::into_os_string).map_err(failed)
 }
 
+/// Returns the target as an absolute directory or an S3 prefix. A single file is refused, because a schedule needs a
+/// store for many backups.
 fn absolute_target(to: &Path) -> Result<OsString, CommandError> {
     let needs_store = true;
     match BackupLocation::parse(to)? {

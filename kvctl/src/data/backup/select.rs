@@ -20,6 +20,7 @@ use crate::ui::{pluralize, table};
 /// Maximum number of clusters and prefixes listed in a message.
 const MAX_LISTED: usize = 20;
 
+/// Returns the backup to restore, and mentions the newest ones of other clusters and prefixes.
 pub(super) async fn pick(
     session: &Session,
     store: &BackupStore,
@@ -87,30 +88,13 @@ fn report_concerns(
     chosen: &BackupEntry,
     concerns: &[RestoreConcern<'_>],
 ) -> Result<(), CommandError> {
-    let mut texts = Vec::new();
-    let mut alternatives = Vec::new();
-    let file = store.display_path(&chosen.name);
-    for concern in concerns {
-        texts.push(match *concern {
-            RestoreConcern::Empty { alternative } => {
-                alternatives.extend(alternative);
-                format!("the newest backup, {file}, is empty")
-            }
-            RestoreConcern::FutureDated { alternative } => {
-                alternatives.extend(alternative);
-                format!("{file} is dated in the future: a clock was ahead then, or is behind now")
-            }
-            RestoreConcern::AfterDrop(drop) => {
-                format!("{} is the last backup before {}", store.display_path(&drop.before.name), describe_drop(&drop))
-            }
-            RestoreConcern::Backdated(other) => format!(
-                "{} has an earlier date but was written later: it was copied, or a clock was wrong",
-                describe_with_size(store, other)
-            ),
-        });
-    }
+    let mut texts: Vec<String> = concerns.iter().map(|concern| describe_concern(store, chosen, concern)).collect();
+    let better_backup = concerns.iter().find_map(|concern| match *concern {
+        RestoreConcern::Empty { alternative } | RestoreConcern::FutureDated { alternative } => alternative,
+        RestoreConcern::AfterDrop(_) | RestoreConcern::Backdated(_) => None,
+    });
 
-    let Some(alternative) = alternatives.first() else {
+    let Some(alternative) = better_backup else {
         texts.iter().for_each(|text| session.ui.warn(format!("warning: {text}")));
         return Ok(());
     };
@@ -121,6 +105,25 @@ fn report_concerns(
         "nothing was changed; name the file to restore, such as {}",
         describe_with_size(store, alternative)
     )))
+}
+
+fn describe_concern(store: &BackupStore, chosen: &BackupEntry, concern: &RestoreConcern<'_>) -> String {
+    let file = store.display_path(&chosen.name);
+    match *concern {
+        RestoreConcern::Empty { .. } => {
+            format!("the newest backup, {file}, is empty")
+        }
+        RestoreConcern::FutureDated { .. } => {
+            format!("{file} is dated in the future: a clock was ahead then, or is behind now")
+        }
+        RestoreConcern::AfterDrop(drop) => {
+            format!("{} is the last backup before {}", store.display_path(&drop.before.name), describe_drop(&drop))
+        }
+        RestoreConcern::Backdated(other) => format!(
+            "{} has an earlier date but was written later: it was copied, or a clock was wrong",
+            describe_with_size(store, other)
+        ),
+    }
 }
 
 /// The path or URL of a backup, with its key count or else its size.
@@ -151,12 +154,12 @@ async fn choice_line(store: &BackupStore, entry: &BackupEntry, identities: &Iden
 /// The cluster, prefix and time of a backup, safe to print.
 pub(super) fn describe_backup(head: &BackupHeader) -> String {
     let id = formats::name::BackupSeries::of(head).id.map(|id| format!(" (id {id})")).unwrap_or_default();
-    let prefix = match head.prefix.as_str() {
+    let scope = match head.prefix.as_str() {
         _ if head.undo => "undo file".to_owned(),
         "" => "all keys".to_owned(),
         prefix => format!("prefix {}", prefix.escape_debug()),
     };
-    format!("cluster {}{id}, {prefix}, taken {}", head.cluster.escape_debug(), head.at.escape_debug())
+    format!("cluster {}{id}, {scope}, taken {}", head.cluster.escape_debug(), head.at.escape_debug())
 }
 
 /// The error for a backup that cannot be opened or verified.

@@ -37,6 +37,7 @@ pub(super) enum BackupLocation<'a> {
 }
 
 impl<'a> BackupLocation<'a> {
+    /// Parses `-`, an S3 URL or a local path. Text that is not UTF-8 is always a path.
     pub(super) fn parse(named: &'a Path) -> Result<Self, CommandError> {
         let text = named.to_str().unwrap_or_default();
         let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -130,6 +131,7 @@ impl BackupStore {
         }
     }
 
+    /// Lists the files that may be backups.
     async fn files(&self) -> Result<Vec<StoredFile>, CommandError> {
         match self {
             Self::Directory(path) => list_files(path).map_err(|error| self.read_error("", &error)),
@@ -169,27 +171,19 @@ impl BackupStore {
                 continue;
             }
 
-            let error = match self.head(&name, identities).await? {
+            match self.head(&name, identities).await? {
                 // An undo file has the format of a backup, but holds only the values that one command replaced.
-                Ok(head) if head.undo => continue,
+                Ok(head) if head.undo => {}
                 Ok(head) => {
                     let micros = head.micros();
                     let series = BackupSeries::of(&head);
                     catalog.entries.push(BackupEntry { name, micros, series, contents: None, bytes, modified_micros });
-                    continue;
                 }
-                Err(error) => error,
-            };
-
-            // An unreadable file is reported only if its name or its encryption suggests that it is a backup.
-            let seems_backup = match error {
-                backup::Error::NotBackup => parsed_name.is_some(),
-                backup::Error::Open(UnpackError::Encrypted | UnpackError::WrongKey) => true,
-                _ => name.contains(".jsonl"),
-            };
-            if seems_backup {
-                let micros = parsed_name.map_or(modified_micros, |parsed_name| parsed_name.micros);
-                catalog.unreadable.push(UnreadableBackup { name, micros, error });
+                Err(error) if resembles_backup(&name, &error) => {
+                    let micros = parsed_name.map_or(modified_micros, |parsed_name| parsed_name.micros);
+                    catalog.unreadable.push(UnreadableBackup { name, micros, error });
+                }
+                Err(_unrelated_file) => {}
             }
         }
         Ok(catalog)
@@ -250,7 +244,7 @@ impl BackupStore {
     }
 }
 
-/// Lists the regular files of a directory.
+/// Lists the regular files of a directory, except those with unreadable metadata or a name that is not UTF-8.
 fn list_files(directory: &Path) -> io::Result<Vec<StoredFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -267,6 +261,15 @@ fn list_files(directory: &Path) -> io::Result<Vec<StoredFile>> {
         }
     }
     Ok(files)
+}
+
+/// Whether the name or the encryption of an unreadable file suggests that it is a backup.
+fn resembles_backup(file: &str, error: &backup::Error) -> bool {
+    match error {
+        backup::Error::NotBackup => name::parse(file).is_some(),
+        backup::Error::Open(UnpackError::Encrypted | UnpackError::WrongKey) => true,
+        _ => file.contains(".jsonl"),
+    }
 }
 
 /// Copies an object to a temporary file, still compressed and encrypted; none if there is no such key.

@@ -58,6 +58,7 @@ pub(super) fn store_required_error() -> CommandError {
 }
 
 impl BackupDestination {
+    /// Opens the destination `to`, unless it cannot support `--keep` or `--resume`.
     pub(super) async fn open(
         session: &Session,
         to: &Path,
@@ -66,8 +67,6 @@ impl BackupDestination {
         let not_resumable = || CommandError::usage("only a backup to a file or a directory can be resumed");
         let with_sink = |sink| Self { sink, location: None, store: None, resumed: None };
 
-        // `needs_store` (for `--keep`) requires a directory or an S3 prefix, and `resume` a directory or a regular
-        // file. So the order matters: each `_ if` arm refuses its option for all kinds of target below it.
         match BackupLocation::parse(to)? {
             BackupLocation::Path(path) if is_directory(path, request.needs_store) => {
                 open_in_directory(session, path, request)
@@ -76,6 +75,7 @@ impl BackupDestination {
             BackupLocation::S3 { bucket, key } if !name::has_backup_extension(key) => {
                 open_in_bucket(session, bucket, key, request).await
             }
+            // The remaining targets hold a single backup, but `--keep` needs a directory or an S3 prefix.
             _ if request.needs_store => Err(store_required_error()),
             BackupLocation::S3 { bucket, key } => {
                 let upload = BackupBucket::connect(session, bucket).await?.upload(key.to_owned());
@@ -87,6 +87,7 @@ impl BackupDestination {
                 replace::check_replaceable(path, request.head)?;
                 Self::file(link_target.as_deref().unwrap_or(path), request)
             }
+            // The remaining targets are streams and devices, which cannot be read back.
             _ if request.resume => Err(not_resumable()),
             BackupLocation::Stream => Ok(with_sink(BackupSink::Stdout)),
             BackupLocation::Path(path) => {
@@ -108,30 +109,11 @@ impl BackupDestination {
             (BackupSink::File(part), Some((_, file))) => {
                 *file = contents.add_to(file);
                 let path = part.path.with_file_name(file);
-                // No other backup can create this name between the check and the rename, because it would need the lock
-                // that we hold on the `.part` file.
-                if path.symlink_metadata().is_ok() {
-                    part.keep_on_drop = false;
-                    let error =
-                        CommandError::new(Exit::Refused, format!("{} exists and is not replaced", path.display()));
-                    return Err(error.hint("check this machine's clock, and try again"));
-                }
-                part.finish_as(&path)?;
+                finish_unless_exists(part, &path)?;
             }
             (BackupSink::Object(upload), None) => upload.finish().await?,
             (BackupSink::Object(upload), Some((store, file))) => {
-                let name_with_count = contents.add_to(file);
-                // An upload that has sent a part can no longer be renamed. Its count goes into a marker object.
-                let is_renamed = match store {
-                    BackupStore::Bucket { prefix, .. } => upload.rename(&format!("{prefix}{name_with_count}")),
-                    BackupStore::Directory(_) => false,
-                };
-                upload.finish().await?;
-                if is_renamed {
-                    *file = name_with_count;
-                } else if let Err(error) = counts::write_marker(store, file, contents).await {
-                    session.ui.warn(format!("warning: the key count was not recorded: {}", error.message()));
-                }
+                finish_upload_with_count(session, upload, store, file, contents).await?;
             }
         }
 
@@ -168,19 +150,56 @@ fn open_in_directory(
     Ok(BackupDestination { store: Some((BackupStore::Directory(directory.to_owned()), file)), ..target })
 }
 
+/// Renames a complete part to `path`, or discards it if that name is taken.
+fn finish_unless_exists(part: &mut PartFile, path: &Path) -> Result<(), CommandError> {
+    // No other backup can create this name between the check and the rename, because it would need the lock
+    // that we hold on the `.part` file.
+    if path.symlink_metadata().is_ok() {
+        part.keep_on_drop = false;
+        let error = CommandError::new(Exit::Refused, format!("{} exists and is not replaced", path.display()));
+        return Err(error.hint("check this machine's clock, and try again"));
+    }
+    part.finish_as(path)
+}
+
+/// Completes an upload, and records its key count in the name `file` or else in a marker object.
+async fn finish_upload_with_count(
+    session: &Session,
+    upload: &mut BucketUpload,
+    store: &BackupStore,
+    file: &mut String,
+    contents: BackupContents,
+) -> Result<(), CommandError> {
+    let name_with_count = contents.add_to(file);
+    // An upload that has sent a part can no longer be renamed. Its count goes into a marker object.
+    let is_renamed = match store {
+        BackupStore::Bucket { prefix, .. } => upload.rename(&format!("{prefix}{name_with_count}")),
+        BackupStore::Directory(_) => false,
+    };
+    upload.finish().await?;
+    if is_renamed {
+        *file = name_with_count;
+    } else if let Err(error) = counts::write_marker(store, file, contents).await {
+        session.ui.warn(format!("warning: the key count was not recorded: {}", error.message()));
+    }
+    Ok(())
+}
+
+/// Starts an upload into a directory of a bucket, after aborting the uploads that were abandoned there.
 async fn open_in_bucket(
     session: &Session,
-    name: &str,
-    key: &str,
+    bucket_name: &str,
+    directory: &str,
     request: &DestinationRequest<'_>,
 ) -> Result<BackupDestination, CommandError> {
-    let bucket = BackupBucket::connect(session, name).await?;
-    let prefix = BackupStore::prefix_of(key);
+    let bucket = BackupBucket::connect(session, bucket_name).await?;
+    let prefix = BackupStore::prefix_of(directory);
 
     // An upload has no lock, so only its age shows that it was abandoned.
     let is_stale = |key: &str| {
-        let label = key.strip_prefix(prefix.as_str()).filter(|name| !name.contains('/')).and_then(name::parse);
-        label.is_some_and(|label| label.micros.saturating_add(part_file::STALE_MICROS) < request.head.micros())
+        let file_name = key.strip_prefix(prefix.as_str()).filter(|rest| !rest.contains('/'));
+        let Some(parsed_name) = file_name.and_then(name::parse) else { return false };
+        parsed_name.micros.saturating_add(part_file::STALE_MICROS) < request.head.micros()
     };
     match bucket.abort_uploads(&prefix, &is_stale).await {
         Ok(keys) if keys.is_empty() => {}
@@ -190,7 +209,7 @@ async fn open_in_bucket(
     }
 
     let sink = BackupSink::Object(Box::new(bucket.upload(format!("{prefix}{}", request.name))));
-    let store = BackupStore::Bucket { bucket, name: name.to_owned(), prefix };
+    let store = BackupStore::Bucket { bucket, name: bucket_name.to_owned(), prefix };
     Ok(BackupDestination {
         sink,
         location: Some(store.display_path(request.name)),

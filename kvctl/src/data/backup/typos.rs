@@ -48,7 +48,8 @@ pub(crate) fn check_arguments(target: &Path, extra: Option<&Path>) -> Result<(),
 /// Checks the extension of a named file against the flags, and returns whether it asks for compression.
 /// With `needs_store`, as for `--keep`, a path that does not exist yet is taken as a directory.
 pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: bool) -> Result<bool, CommandError> {
-    let FileExtension { is_zstd, is_age, is_foreign, promises_encryption } = FileExtension::of(&options.to);
+    let FileExtension { is_zstd, is_age, is_foreign: is_other_format, promises_encryption } =
+        FileExtension::of(&options.to);
     let shown = options.to.display();
 
     // The extension of a directory, a device, a pipe or an S3 prefix says nothing about the backup's format.
@@ -56,7 +57,7 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
         BackupLocation::Path(path) if target::is_directory(path, needs_store) => return Ok(false),
         BackupLocation::Path(path) if path.exists() && !path.is_file() => return Ok(false),
         BackupLocation::S3 { key, .. } if !name::has_backup_extension(key) => {
-            if !key.is_empty() && (is_zstd || is_age || is_foreign) {
+            if !key.is_empty() && (is_zstd || is_age || is_other_format) {
                 ui.warn(format!("warning: {shown} is taken as a prefix; an object is named NAME.jsonl[.zst][.age]"));
             }
             return Ok(false);
@@ -76,7 +77,7 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
 
     // `.enc` only says that the file is encrypted, which was checked above.
     let is_generic = options.to.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("enc"));
-    if is_foreign && !is_generic {
+    if is_other_format && !is_generic {
         ui.warn(format!("warning: {shown} names a format that kvctl does not write; a restore reads the file anyway"));
     }
     Ok(is_zstd)

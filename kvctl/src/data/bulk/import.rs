@@ -36,6 +36,7 @@ pub(crate) enum ImportOutcome {
     Stored(WriteCounts),
 }
 
+/// Converts the input into a staging file, checks its entries, and stores them unless this is a dry run.
 pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<ImportOutcome, CommandError> {
     let ImportOptions { from, format, values, add_prefix, .. } = options;
     let undo_file = options.undo_file.as_deref();
@@ -51,12 +52,7 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
         .map_err(|error| import_error(from, &error))?;
     refuse_invalid(from, &report)?;
 
-    for warning in &report.warnings {
-        session.ui.warn(format!("warning: {warning}"));
-    }
-    if report.selection.keys == 0 {
-        session.ui.warn(format!("warning: {} has no keys; did the export fail?", from.display()));
-    }
+    print_warnings(session, from, &report);
 
     let staging_error = |error| temp_file_error(&error);
     let mut staged = StagedEntries::open(staging_file, &report).map_err(staging_error)?;
@@ -93,6 +89,15 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     load_entries(session, client, &mut staged, &load_options).await.map(ImportOutcome::Stored)
 }
 
+fn print_warnings(session: &Session, from: &Path, report: &ConversionReport) {
+    for warning in &report.warnings {
+        session.ui.warn(format!("warning: {warning}"));
+    }
+    if report.selection.keys == 0 {
+        session.ui.warn(format!("warning: {} has no keys; did the export fail?", from.display()));
+    }
+}
+
 impl EntrySource for StagedEntries {
     fn restart(&mut self) -> Result<(), CommandError> {
         self.rewind().map_err(|error| temp_file_error(&error))
@@ -114,7 +119,8 @@ fn refuse_unstorable(from: &Path, refusals: &preflight::RefusedEntries) -> Resul
 }
 
 fn refuse_invalid(from: &Path, report: &ConversionReport) -> Result<(), CommandError> {
-    let unit = if report.errors.iter().all(|error| error.starts_with("line")) { "lines" } else { "entries" };
+    let errors_name_lines = report.errors.iter().all(|error| error.starts_with("line"));
+    let unit = if errors_name_lines { "lines" } else { "entries" };
     let message = match report.invalid {
         0 => return Ok(()),
         1 => format!("{} has an error; nothing was changed", from.display()),

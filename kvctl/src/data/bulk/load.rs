@@ -94,6 +94,7 @@ async fn write_undo_file(
     file.finish()
 }
 
+/// Writes the entries that have not expired. `saved` has the ETags of the values in the undo file, if there is one.
 async fn store_entries(
     session: &Session,
     client: Client,
@@ -108,6 +109,7 @@ async fn store_entries(
     let mut sender = BatchSender::new(client);
     let mut expired = 0;
     let mut read = 0;
+    // From here on, Ctrl-C lets the queued writes finish first.
     session.interruption.end_orderly();
 
     entries.restart()?;
@@ -144,6 +146,7 @@ pub(crate) fn has_expired(line: &Line) -> bool {
     line.expires_at.as_deref().and_then(times::parse_moment).is_some_and(|end| end <= clock::wall_micros())
 }
 
+/// Builds the put for an entry. A conditional put replaces only the version `if_match`, or else only creates the key.
 fn put_operation(line: Line, if_match: Option<String>, is_unconditional: bool) -> BatchOperation {
     let Line { key, value, content_type, content_encoding, expires_at } = line;
     let must_be_absent = !is_unconditional && if_match.is_none();
@@ -152,9 +155,11 @@ fn put_operation(line: Line, if_match: Option<String>, is_unconditional: bool) -
         value,
         content_type,
         content_encoding,
+        // The API also accepts an absolute time as a TTL.
         ttl: expires_at,
         if_none_match: must_be_absent.then(|| "*".to_owned()),
         if_match,
+        // The sender adds this idempotency key.
         operation: None,
     }
 }

@@ -24,6 +24,7 @@ impl RecordLookup {
         Self { pages: PageCursor::new(client, query), start: None, page: Vec::new() }
     }
 
+    /// Returns a key's current record, if it exists. Fetches a new page unless the one in memory covers the key.
     pub(crate) async fn get(&mut self, key: &[u8]) -> Result<Option<&ListItem>, CommandError> {
         if !self.covers(key) {
             self.pages.seek(key);

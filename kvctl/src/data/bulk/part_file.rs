@@ -66,11 +66,8 @@ impl PartFile {
         }
 
         let mut file = Self::lock(path, &mut OpenOptions::new())?;
-        let can_continue = |old: &BackupHeader| {
-            BackupSeries::of(old).is_certainly_same(&BackupSeries::of(head))
-                && old.without_quorum == head.without_quorum
-        };
-        let Some(mut reader) = BackupReader::plain(Box::new(&file)).ok().filter(|reader| can_continue(&reader.head))
+        let Some(mut reader) =
+            BackupReader::plain(Box::new(&file)).ok().filter(|reader| can_continue(&reader.head, head))
         else {
             let reason =
                 "it is from another or an unknown cluster, has another prefix or consistency, or is not a plain backup";
@@ -166,6 +163,11 @@ fn list_part_files(directory: &Path) -> Vec<(PathBuf, ParsedBackupName)> {
     parts
 }
 
+/// Whether two headers have the same cluster, prefix and consistency, so that one backup can continue the other.
+fn can_continue(old: &BackupHeader, new: &BackupHeader) -> bool {
+    BackupSeries::of(old).is_certainly_same(&BackupSeries::of(new)) && old.without_quorum == new.without_quorum
+}
+
 /// The name of the newest part in a directory that `head` could continue.
 pub(crate) fn find_resumable(directory: &Path, head: &BackupHeader) -> Option<PathBuf> {
     let fits = |path: &PathBuf| {
@@ -178,6 +180,7 @@ pub(crate) fn find_resumable(directory: &Path, head: &BackupHeader) -> Option<Pa
 /// Removes the unlocked parts that are stale or belong to the new backup's series. Returns their paths.
 pub(crate) fn remove_leftovers(directory: &Path, head: &BackupHeader) -> Vec<PathBuf> {
     let new_series = BackupSeries::of(head);
+    // The new backup has just begun, so its header has the current time.
     let now_seconds = Duration::from_micros(head.micros()).as_secs();
     let is_obsolete = |parsed_name: &ParsedBackupName| {
         let is_superseded =

@@ -63,6 +63,7 @@ pub(crate) async fn dry_run_client(session: &Session, prefix: Option<&[u8]>) -> 
             return Ok(None);
         }
     };
+    // A file without keys has no prefix to check against the token's scope.
     let Some(prefix) = prefix else { return Ok(Some(client)) };
 
     match check_scope(&client, prefix).await {
@@ -141,10 +142,7 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
             Err(reason) => {
                 refusals.count += 1;
                 if refusals.examples.len() < MAX_LISTED_KEYS {
-                    // The node's message speaks of `ttl`, but in the user's file that field is `expires_at`.
-                    let is_expiry = matches!(reason, put::InvalidPut::Expired | put::InvalidPut::Ttl(_));
-                    let field = if is_expiry { "expires_at is too far in the future: " } else { "" };
-                    refusals.examples.push(format!("{}: {field}{reason}", line.key.escape_debug()));
+                    refusals.examples.push(describe_refusal(&line.key, &reason));
                 }
             }
         }
@@ -155,6 +153,13 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
         }
     }
     Ok(refusals)
+}
+
+fn describe_refusal(key: &str, reason: &put::InvalidPut) -> String {
+    // The node's message speaks of `ttl`, but in the user's file that field is `expires_at`.
+    let is_expiry = matches!(reason, put::InvalidPut::Expired | put::InvalidPut::Ttl(_));
+    let field = if is_expiry { "expires_at is too far in the future: " } else { "" };
+    format!("{}: {field}{reason}", key.escape_debug())
 }
 
 /// Whether a node accepts values of this size. The test is a put that cannot be applied: the node checks the token and
@@ -180,8 +185,12 @@ async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, C
             Ok(response) => return Ok(response.results.iter().all(|result| result.status != 413)),
             // An older node may not know these fields. The real writes then show what it accepts.
             Err(error) if error.problem().is_some_and(|problem| problem.status == 400) => return Ok(true),
-            Err(error) if is_retryable(&error) && attempts.back_off().await => {}
-            Err(error) => return Err(error.into()),
+            Err(error) => {
+                let may_retry = is_retryable(&error) && attempts.back_off().await;
+                if !may_retry {
+                    return Err(error.into());
+                }
+            }
         }
     }
 }

@@ -88,6 +88,7 @@ impl BatchSender {
         Ok(self.tally)
     }
 
+    /// Starts sending the queued batch, once fewer than [`MAX_IN_FLIGHT`] are in flight.
     async fn send(&mut self) -> Result<(), CommandError> {
         while self.in_flight.len() >= MAX_IN_FLIGHT {
             if let Some(done) = self.in_flight.next().await {
@@ -160,6 +161,9 @@ fn add_idempotency_key(operation: &mut BatchOperation) {
 impl WriteCounts {
     /// Counts the final results and leaves the operations to retry. Returns the reason if any remain.
     fn record_results(&mut self, operations: &mut Vec<BatchOperation>, results: Vec<BatchResult>) -> Option<String> {
+        const CONFLICT: u16 = 409;
+        const PRECONDITION_FAILED: u16 = 412;
+
         let mut to_retry = Vec::new();
         let mut retry_reason = None;
         for (operation, result) in std::mem::take(operations).into_iter().zip(results) {
@@ -167,16 +171,16 @@ impl WriteCounts {
             match result.status {
                 200..=299 => self.done += 1,
                 // The precondition failed without a current ETag, so the key is already gone, as the delete intended.
-                412 if is_delete && result.etag.is_none() => self.done += 1,
-                412 => {
+                PRECONDITION_FAILED if is_delete && result.etag.is_none() => self.done += 1,
+                PRECONDITION_FAILED => {
                     self.kept += 1;
                     if self.kept_keys.len() < MAX_LISTED_KEYS {
                         self.kept_keys.push(result.key);
                     }
                 }
-                // 409 means that the node rejected the request's timestamp as stale. The client renews the timestamp
-                // for the retry if that is safe.
-                status if is_temporary(status) || status == 409 => {
+                // A conflict means that the node rejected the request's timestamp as stale. The client renews the
+                // timestamp for the retry if that is safe.
+                status if is_temporary(status) || status == CONFLICT => {
                     retry_reason = Some(failure_reason(&result));
                     to_retry.push(operation);
                 }

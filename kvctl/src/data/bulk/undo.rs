@@ -132,15 +132,15 @@ impl<'a> UndoWriter<'a> {
     /// Makes the file durable, and returns the versions that may now be replaced.
     pub(crate) fn finish(mut self) -> Result<SavedVersions, CommandError> {
         self.write_page()?;
-        let mut versions = self.versions.into_inner().map_err(|error| temp_file_error(error.error()))?;
-        versions.rewind().map_err(|error| temp_file_error(&error))?;
+        let mut etag_file = self.versions.into_inner().map_err(|error| temp_file_error(error.error()))?;
+        etag_file.rewind().map_err(|error| temp_file_error(&error))?;
 
         let (checksum_line, last_line) = self.writer.end(clock::wall_micros());
         self.part.write(&map_pack_error(self.packer.pack(last_line))?)?;
         self.part.write(&map_pack_error(self.packer.finish())?)?;
         self.part.finish()?;
         self.task.done(&format!("{}: {}", pluralize(checksum_line.keys, "key"), self.path.display()));
-        Ok(SavedVersions { lines: BufReader::new(versions).lines(), next: None })
+        Ok(SavedVersions { lines: BufReader::new(etag_file).lines(), next: None })
     }
 }
 
@@ -160,6 +160,7 @@ impl SavedVersions {
         &mut self,
         is_wanted: impl FnOnce(&str) -> bool,
     ) -> Result<Option<(String, String)>, CommandError> {
+        // Each line is `KEY ETAG`. A line that was read but not wanted waits in `next` for a later call.
         if self.next.is_none()
             && let Some(line) = self.lines.next().transpose().map_err(|error| temp_file_error(&error))?
         {
@@ -182,12 +183,13 @@ pub(crate) fn add_restore_advice(
     result: Result<WriteCounts, CommandError>,
 ) -> Result<WriteCounts, CommandError> {
     let advice = format!("to bring the old values back: kvctl restore {}{flags}", quote_path(path));
-    result
-        .inspect(|_| session.ui.note(&advice))
-        .map_err(|error| error.hint("keep this undo file, and give the next run a new one").hint(advice))
+    let tally =
+        result.map_err(|error| error.hint("keep this undo file, and give the next run a new one").hint(&advice))?;
+    session.ui.note(&advice);
+    Ok(tally)
 }
 
-/// Fails if a write found another version than the saved one.
+/// Fails if a write found another version than the saved one. `tally` counts such keys as `kept`.
 pub(crate) fn check_conflicts(tally: &WriteCounts) -> Result<Exit, CommandError> {
     if tally.kept == 0 {
         return Ok(Exit::Ok);

@@ -41,6 +41,7 @@ const UNTIL_LEASE_DEADLINE: Duration = Duration::MAX;
 
 /// The main function of the guard process.
 pub(crate) async fn serve() -> io::Result<()> {
+    // The variable lists the inherited descriptors: for requests, for reports and, optionally, to the watchdog.
     let pipes = std::env::var(messages::PIPES_VARIABLE).unwrap_or_default();
     let mut pipes = pipes.split(' ');
     let (Some(input), Some(output)) = (pipes.next(), pipes.next()) else {
@@ -85,6 +86,7 @@ fn report(mut reports: &File, message: &GuardReport) {
     drop(messages::send(&mut reports, message));
 }
 
+/// Starts the command, and supervises it until the job has ended.
 async fn run_job(
     spec: &JobSpec,
     requests: &mut MessageReader,
@@ -170,8 +172,9 @@ impl LeftoverWait {
         Self { began, next_check: began, is_announced: false, terminated_at: None, has_sent_sigkill: false }
     }
 
-    /// Sends SIGTERM, and SIGKILL once that has had its time.
+    /// Sends SIGTERM, and SIGKILL in a later call once [`LEFTOVER_GRACE`] has passed.
     fn stop_overdue(&mut self, overdue: &[ProcessInfo], now: Instant, reports: &File) {
+        // A process that becomes overdue later starts again with SIGTERM.
         if overdue.is_empty() {
             self.terminated_at = None;
             self.has_sent_sigkill = false;
@@ -225,7 +228,7 @@ impl GuardedJob {
             let Some(exit_code) = self.exit_code else { continue };
             // Processes that outlive the command are awaited only if the job holds a lock.
             let wait = leftover_wait.get_or_insert_with(|| LeftoverWait::new(clock::monotonic_now()));
-            let keeps_waiting = has_children && self.lease.is_some() && self.check_leftovers(wait, reports);
+            let keeps_waiting = has_children && self.lease.is_some() && self.stop_or_await_leftovers(wait, reports);
             if !keeps_waiting {
                 return JobOutcome::Exited(exit_code);
             }
@@ -235,12 +238,8 @@ impl GuardedJob {
     /// Reaps the children that have exited, and returns whether any are left.
     fn has_children_after_reaping(&mut self) -> bool {
         loop {
-            // std reaps the command itself, because nix's `waitpid` cannot report a death by a real-time signal.
-            if self.exit_code.is_none()
-                && let Some(status) = self.command.try_wait().transpose()
-            {
-                let code = status.ok().and_then(shell_exit_code);
-                self.record_exit(code.unwrap_or(UNKNOWN_EXIT_CODE));
+            if self.exit_code.is_none() {
+                self.reap_command();
             }
 
             // `waitpid` reaps adopted orphans, and also the command if it has exited since the check above.
@@ -253,6 +252,16 @@ impl GuardedJob {
             if self.exit_code.is_none() && pid.as_raw() == self.command_pid() {
                 self.record_exit(code);
             }
+        }
+    }
+
+    /// Records the command's exit code if it has exited. This uses std, because nix's `waitpid` cannot report a death
+    /// by a real-time signal.
+    fn reap_command(&mut self) {
+        match self.command.try_wait() {
+            Ok(None) => {}
+            Ok(Some(status)) => self.record_exit(shell_exit_code(status).unwrap_or(UNKNOWN_EXIT_CODE)),
+            Err(_) => self.record_exit(UNKNOWN_EXIT_CODE),
         }
     }
 
@@ -301,7 +310,7 @@ impl GuardedJob {
     }
 
     /// Stops the overdue processes of a command that has exited. Returns whether the job still has any to wait for.
-    fn check_leftovers(&self, wait: &mut LeftoverWait, reports: &File) -> bool {
+    fn stop_or_await_leftovers(&self, wait: &mut LeftoverWait, reports: &File) -> bool {
         let now = clock::monotonic_now();
         if now < wait.next_check {
             return true;
@@ -313,6 +322,7 @@ impl GuardedJob {
         let (awaited, daemons): (Vec<_>, Vec<_>) = self.list_processes().into_iter().partition(is_awaited);
         if awaited.is_empty() {
             // A listing can miss a process whose parent exits meanwhile, so a second listing must confirm the first.
+            // An empty listing has missed one too, because the guard still has a child.
             let has_only_daemons = !daemons.is_empty() && !self.list_processes().iter().any(is_awaited);
             if !has_only_daemons {
                 return true;

@@ -165,6 +165,7 @@ impl Drop for JobHandle {
     fn drop(&mut self) {
         // As a subreaper, kvctl would inherit the job's daemons when the guard exits, and it would never reap them.
         drop(processes::set_subreaper(false));
+        // The request pipe is gone only if the guard is known to be dead.
         if self.requests.is_some() {
             self.stop(GRACE_ON_DROP);
         }

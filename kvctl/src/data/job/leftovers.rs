@@ -61,7 +61,8 @@ pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: Leftov
             spared.insert(process.pid);
         }
     }
-    if spared.len() == awaited.len() && only_daemons_feed(awaited, daemon_pipes) {
+    let are_all_spared = spared.len() == awaited.len();
+    if are_all_spared && only_daemons_feed(awaited, daemon_pipes) {
         return LeftoverAction::LeaveToDaemons;
     }
 

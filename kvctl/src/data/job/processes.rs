@@ -89,6 +89,7 @@ impl ProcessInfo {
         environment.split(|byte| *byte == 0).any(|variable| variable == entry.as_bytes())
     }
 
+    /// Returns the pipe that the process reads, if any. The input is `Unknown` if `/proc` does not show it.
     pub(super) fn standard_input(&self) -> StandardInput {
         let input = format!("/proc/{}/fd/0", self.pid);
         let Some(pipe) = PipeId::of(Path::new(&input)) else {

@@ -86,7 +86,7 @@ impl SignalListeners {
     }
 
     fn collect_group_signals(&mut self) {
-        let pending = self.read_probe();
+        let pending = self.read_probe_and_defer_sigint();
         if pending != 0 {
             self.sent_to_group |= pending;
             self.probe = GroupProbe::start();
@@ -95,7 +95,7 @@ impl SignalListeners {
 
     /// Returns the mask of handled signals that are pending in the probe (the idle process), and so were sent to the
     /// whole group.
-    fn read_probe(&self) -> u64 {
+    fn read_probe_and_defer_sigint(&self) -> u64 {
         let handled = self.streams.iter().fold(0, |mask, (signal, _)| mask | mask_of(*signal));
         let Some(GroupProbe(probe)) = &self.probe else { return 0 };
         let pending = read_mask(&probe.id().to_string(), PENDING_SIGNALS_FIELD).unwrap_or(0) & handled;
@@ -111,7 +111,7 @@ impl SignalListeners {
 impl Drop for SignalListeners {
     fn drop(&mut self) {
         // Ctrl-C also counts while kvctl waits for the lock or releases it.
-        self.read_probe();
+        self.read_probe_and_defer_sigint();
     }
 }
 

@@ -27,21 +27,23 @@ struct KnownKey {
 pub(super) struct ChangeTracker {
     known: BTreeMap<String, KnownKey>,
     /// Whether new keys belong to a first snapshot that the consumer does not want.
-    skips_new_keys: bool,
+    is_skipping_first_snapshot: bool,
 }
 
 impl ChangeTracker {
     pub(super) fn new(changes_only: bool) -> Self {
-        Self { known: BTreeMap::new(), skips_new_keys: changes_only }
+        Self { known: BTreeMap::new(), is_skipping_first_snapshot: changes_only }
     }
 
+    /// Updates the known keys, and returns the changes that are new to the consumer. A change without a value is a
+    /// delete.
     pub(super) fn apply(&mut self, event: &Event) -> Vec<KeyChange> {
         match event {
             Event::Put(item) => {
                 let old = self.known.insert(item.key.clone(), KnownKey { etag: item.etag.clone(), is_stale: false });
                 let is_change = match old {
                     Some(old) => old.etag != item.etag,
-                    None => !self.skips_new_keys,
+                    None => !self.is_skipping_first_snapshot,
                 };
                 if !is_change {
                     return Vec::new();
@@ -53,13 +55,14 @@ impl ChangeTracker {
                 Some(_) => vec![KeyChange { key: item.key.clone(), etag: item.etag.clone(), value: None }],
                 None => Vec::new(),
             },
+            // A snapshot of all values follows. Each key is stale until the snapshot repeats it.
             Event::Reset => {
                 self.known.values_mut().for_each(|known| known.is_stale = true);
                 Vec::new()
             }
             // A snapshot has ended. From now on a new key is a change, and a key that it did not repeat was deleted.
             Event::Complete => {
-                self.skips_new_keys = false;
+                self.is_skipping_first_snapshot = false;
                 let deleted = self.known.extract_if(.., |_, known| known.is_stale);
                 deleted.map(|(key, _)| KeyChange { key, etag: String::new(), value: None }).collect()
             }

@@ -97,12 +97,23 @@ pub(crate) async fn delete_prefix(
     if let Some(path) = undo_file {
         let saved = write_undo_file(session, &client, query, &path).await.map_err(undo::add_not_saved_hint)?;
         let deleted = delete_saved(session, BatchSender::new(client.deleting_prefix(prefix)), saved, count).await;
+        // Deleted keys can be restored without `--overwrite`.
         let restore_flags = "";
         return undo::add_restore_advice(session, &path, restore_flags, deleted).map(PrefixDeleteOutcome::Done);
     }
 
+    delete_listed(session, client, query, count).await.map(PrefixDeleteOutcome::Done)
+}
+
+/// Deletes every key that `query` lists, whatever its version. `count` is the total for the progress display.
+async fn delete_listed(
+    session: &Session,
+    client: Client,
+    query: ListQuery,
+    count: u64,
+) -> Result<WriteCounts, CommandError> {
     let task = session.ui.progress().task("delete");
-    let mut sender = BatchSender::new(client.deleting_prefix(prefix));
+    let mut sender = BatchSender::new(client.deleting_prefix(&query.prefix));
     let mut pages = PageCursor::new(client, query);
     while let Some(items) = pages.next().await? {
         for item in items {
@@ -112,7 +123,7 @@ pub(crate) async fn delete_prefix(
     }
     let tally = sender.finish().await?;
     task.done(&pluralize(tally.done, "key"));
-    Ok(PrefixDeleteOutcome::Done(tally))
+    Ok(tally)
 }
 
 fn offer_undo_file(session: &Session) -> Result<Option<PathBuf>, CommandError> {
@@ -144,6 +155,7 @@ async fn write_undo_file(
     file.finish()
 }
 
+/// Deletes each key of the undo file, unless it has changed since. `count` is the total for the progress display.
 async fn delete_saved(
     session: &Session,
     mut sender: BatchSender,

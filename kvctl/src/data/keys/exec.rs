@@ -35,7 +35,8 @@ pub(crate) async fn run(
     target: WatchedKeys<'_>,
     actions: &WatchActions<'_>,
 ) -> Result<Exit, CommandError> {
-    let mut file = actions.file.map(|path| WatchedFile::open(path, actions.script.is_some())).transpose()?;
+    let has_script = actions.script.is_some();
+    let mut file = actions.file.map(|path| WatchedFile::open(path, has_script)).transpose()?;
     let mut tracker = ChangeTracker::new(actions.changes_only);
     let mut is_first_event = true;
     let on_event = async |event: &Event| {
@@ -61,6 +62,8 @@ pub(crate) async fn run(
     match watch::run(session, target, with_values, on_event).await? {}
 }
 
+/// Writes a changed value to the file, and runs the script. Unless the script succeeds, the change stays marked as
+/// pending, so that the next watch runs the script again.
 async fn update_file(
     session: &Session,
     file: &mut WatchedFile<'_>,
@@ -75,13 +78,16 @@ async fn update_file(
     let value = STANDARD
         .decode(value)
         .map_err(|error| CommandError::failed("the server sent a change that cannot be read").because(&error))?;
-    if file.update(&value)? {
-        session.ui.note(format!("updated {}", file.path.display()));
-        if let Some(script) = script
-            && run_script(session, script, change).await?
-        {
-            file.mark_applied()?;
-        }
+    let has_changed = file.update(&value)?;
+    if !has_changed {
+        return Ok(());
+    }
+    session.ui.note(format!("updated {}", file.path.display()));
+
+    let Some(script) = script else { return Ok(()) };
+    let has_succeeded = run_script(session, script, change).await?;
+    if has_succeeded {
+        file.mark_applied()?;
     }
     Ok(())
 }

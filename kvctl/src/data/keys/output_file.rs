@@ -52,20 +52,27 @@ pub(super) fn check_replaceable(path: &Path) -> io::Result<PathBuf> {
     prepare_replacement(path).map(|(target, _)| target)
 }
 
+/// Returns the file that `path` leads to, and an empty temporary file beside it that can be renamed over it.
 fn prepare_replacement(path: &Path) -> io::Result<(PathBuf, TemporaryFile)> {
     let metadata = metadata_if_exists(path)?;
     if metadata.as_ref().is_some_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
-    // Unlike `canonicalize`, this also follows a dangling link.
+    let target = follow_links(path);
+    let temporary = TemporaryFile::beside(&target, metadata.as_ref())?;
+    Ok((target, temporary))
+}
+
+/// Follows symbolic links. Unlike `canonicalize`, this also follows a dangling link.
+fn follow_links(path: &Path) -> PathBuf {
     let mut target = path.to_owned();
     for _ in 0..MAX_LINKS {
         let Ok(link) = fs::read_link(&target) else { break };
+        // A relative link starts at the directory that holds it.
         target.pop();
         target.push(link);
     }
-    let temporary = TemporaryFile::beside(&target, metadata.as_ref())?;
-    Ok((target, temporary))
+    target
 }
 
 fn metadata_if_exists(path: &Path) -> io::Result<Option<Metadata>> {

@@ -25,6 +25,7 @@ pub(crate) enum WatchedKeys<'a> {
 }
 
 /// Hands every event to `each`, beginning with the current values if `with_values` is set.
+/// It also reports any loss of quorum, and returns only with an error.
 pub(crate) async fn run(
     session: &Session,
     target: WatchedKeys<'_>,

@@ -30,18 +30,22 @@ impl<'a> WatchedFile<'a> {
     pub(super) fn update(&mut self, value: &[u8]) -> Result<bool, CommandError> {
         let differs = !fs::read(self.path).is_ok_and(|current| current == value);
         if differs {
-            if let Some(marker) = &self.marker
-                && let Err(error) = File::create_new(marker)
-                && error.kind() != io::ErrorKind::AlreadyExists
-            {
-                return Err(write_error(self.path, &error));
-            }
+            self.mark_pending()?;
             output_file::replace_atomically(self.path, value).map_err(|error| write_error(self.path, &error))?;
         }
 
         // An earlier watch may have replaced the file without running the command. That change is reported once.
         let had_unapplied_change = std::mem::take(&mut self.has_unapplied_change);
         Ok(differs || had_unapplied_change)
+    }
+
+    /// Creates the marker, unless it exists or the watch has no command.
+    fn mark_pending(&self) -> Result<(), CommandError> {
+        let Some(marker) = &self.marker else { return Ok(()) };
+        match File::create_new(marker) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(write_error(self.path, &error)),
+            _ => Ok(()),
+        }
     }
 
     /// Records that the command has succeeded for the current contents.

@@ -18,6 +18,7 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that an attempt or a cleanup gets even if `--wait` is over.
 const MIN_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
+/// Acquires the lock, waiting for at most `wait`, or without a limit if that is `None`.
 pub(super) async fn acquire(
     session: &Session,
     client: &Client,
@@ -68,8 +69,9 @@ pub(super) async fn finish_cleanups(client: &Client) {
 pub(super) fn advice_after_loss(session: &Session, lock: &Lock) -> String {
     const DEFAULT: &str = "check the cluster, or use a longer --ttl";
     let Some(error) = lock.renewal_error() else { return format!("its work may be incomplete; {DEFAULT}") };
+    let is_token_rejected = error.problem().is_some_and(|problem| matches!(problem.status, 401 | 403));
     let advice = match session.context() {
-        Ok((_, context)) if error.problem().is_some_and(|problem| matches!(problem.status, 401 | 403)) => {
+        Ok((_, context)) if is_token_rejected => {
             format!("put a valid token into {}, which kvctl reads again while it runs", context.token_file.display())
         }
         Ok((_, context)) if error.is_untrusted() => {

@@ -26,6 +26,8 @@ pub(crate) async fn run(session: &Session, job: &LockedCommand<'_>) -> Result<u8
     result
 }
 
+/// Acquires the lock, runs the command and releases the lock. Returns the command's exit code, or a shell's code for
+/// the signal that ended the wait.
 async fn run_with(session: &Session, client: &kvclient::Client, job: &LockedCommand<'_>) -> Result<u8, CommandError> {
     let mut signals =
         SignalListeners::install().map_err(|error| CommandError::failed("cannot handle signals").because(&error))?;

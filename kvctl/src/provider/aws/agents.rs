@@ -68,12 +68,14 @@ impl SsmAgents<'_> {
         let sent_micros = clock::wall_micros();
         let output_id = new_output_id();
         let text = remote_command::request_script(self.clients.region(), &output_id, requests);
-        let changes = requests.iter().any(AgentRequest::has_side_effects);
-        let output = self.run(nodes, SsmScript { text: &text, purpose, limit: QUERY_TIMEOUT, changes }).await;
+        let has_side_effects = requests.iter().any(AgentRequest::has_side_effects);
+        let script = SsmScript { text: &text, purpose, limit: QUERY_TIMEOUT, changes: has_side_effects };
+        let outputs = self.run(nodes, script).await;
+
         let output_id = &output_id;
-        let reports = output.into_iter().map(|(node, output)| async move {
+        let reports = outputs.into_iter().map(|(node, output)| async move {
             let report = match output {
-                Ok(output) => self.parse_report(&node, &output, output_id, sent_micros).await,
+                Ok(first_output) => self.fetch_report(&node, &first_output, output_id, sent_micros).await,
                 Err(error) => Err(error),
             };
             (node, report)
@@ -111,7 +113,7 @@ impl SsmAgents<'_> {
 
         let journals = outputs.into_iter().map(|(node, output)| async move {
             let encoded = match output {
-                Ok(output) => self.fetch_full_output(&node, &output, output_id).await,
+                Ok(first_output) => self.fetch_full_output(&node, &first_output, output_id).await,
                 Err(error) => Err(error),
             };
             let journal = encoded.and_then(|encoded| remote_command::decode_text(&encoded).map_err(AgentError::from));
@@ -152,7 +154,8 @@ impl SsmAgents<'_> {
         self.run([node], script).await.remove(node).unwrap_or(Err(AgentError::NoInstance))
     }
 
-    async fn parse_report(
+    /// Fetches the rest of a request script's output, and parses the node's responses and its clock offset from it.
+    async fn fetch_report(
         &self,
         node: &NodeName,
         first_output: &str,
@@ -160,9 +163,9 @@ impl SsmAgents<'_> {
         sent_micros: u64,
     ) -> Result<AgentReport, AgentError> {
         let round_trip = RoundTrip { sent: sent_micros, answered: clock::wall_micros() };
-        let (responses, correction) =
-            remote_command::parse_responses(&self.fetch_full_output(node, first_output, output_id).await?)?;
-        Ok(AgentReport { responses, correction, round_trip })
+        let output = self.fetch_full_output(node, first_output, output_id).await?;
+        let (responses, clock_offset) = remote_command::parse_responses(&output)?;
+        Ok(AgentReport { responses, correction: clock_offset, round_trip })
     }
 
     /// Returns a script's complete output, fetching the chunks that follow the first.
@@ -202,20 +205,21 @@ impl SsmAgents<'_> {
         self.run(self.instances.keys(), script).await;
     }
 
+    /// Runs a script on the instances of `nodes`, and returns each node's output.
     async fn run<'a>(
         &self,
         nodes: impl IntoIterator<Item = &'a NodeName>,
         script: SsmScript<'_>,
     ) -> BTreeMap<NodeName, Result<String, AgentError>> {
-        let instance = |node: &NodeName| self.instances.get(node).cloned().flatten();
+        let instance_of = |node: &NodeName| self.instances.get(node).cloned().flatten();
         let node_instances: Vec<(NodeName, Option<String>)> =
-            nodes.into_iter().map(|node| (node.clone(), instance(node))).collect();
+            nodes.into_iter().map(|node| (node.clone(), instance_of(node))).collect();
         let instances: Vec<String> = node_instances.iter().filter_map(|(_, instance)| instance.clone()).collect();
-        let mut output = self.clients.run_script(&instances, script).await;
+        let mut output_by_instance = self.clients.run_script(&instances, script).await;
 
         let mut results = BTreeMap::new();
         for (node, instance) in node_instances {
-            let result = match instance.and_then(|instance| output.remove(&instance)) {
+            let result = match instance.and_then(|instance| output_by_instance.remove(&instance)) {
                 Some(result) => result.map_err(AgentError::from),
                 None => Err(AgentError::NoInstance),
             };

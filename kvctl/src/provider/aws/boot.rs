@@ -52,7 +52,7 @@ impl InstanceList<'_> {
     /// # Errors
     /// The script could not be started.
     pub async fn boot_again(&self, node: &NodeName, user_data: &str) -> Result<(), InstanceError> {
-        // `with_agent_retries` works on a list of nodes, which here has one element.
+        // `with_agent_retries` works on a list of nodes, which here has one element. So `started` is never `None`.
         let start =
             async |_: &[NodeName]| BTreeMap::from([(node.clone(), self.agents().boot_again(node, user_data).await)]);
         let started = self.with_agent_retries(from_ref(node), start).await.remove(node);

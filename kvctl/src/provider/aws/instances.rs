@@ -149,6 +149,7 @@ impl<'a> InstanceList<'a> {
             });
             metrics.insert(node, text);
         }
+        // The requests have left a temporary token on each instance.
         agents.clean_up().await;
         metrics
     }
@@ -256,6 +257,7 @@ pub async fn observe(
     desired: &[DesiredResource],
 ) -> Result<ObservedCluster, CloudFailure> {
     let observed = cloud.observe_only(kinds, network.cluster(), desired).await?;
+    // `observe_only` succeeds even if it could not read some kinds, and lists those in `unseen`.
     match observed.unseen.first() {
         Some(unseen) => {
             let action = unseen.action.clone();
@@ -272,6 +274,7 @@ pub(super) fn instance_ids(observed: &ObservedCluster, network: &Network) -> Ins
         |found: &&ObservedResource| !matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone);
     let instance = |node: &NodeName| {
         let mut instances = observed.of(Kind::Instance).filter(is_live);
+        // The role of an instance is the name of its node.
         instances.find(|found| found.role() == Some(node.as_str())).map(|found| found.id.clone())
     };
     network.nodes().iter().map(|node| (node.name.clone(), instance(&node.name))).collect()

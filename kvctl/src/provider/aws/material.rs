@@ -151,6 +151,7 @@ impl ClusterDirMaterial {
 }
 
 impl MaterialSource for ClusterDirMaterial {
+    /// Reads the secret of an SSM parameter. `role` is the parameter's path relative to the cluster.
     fn parameter(&self, role: &str) -> Result<Secret, MaterialError> {
         let missing = || MaterialError::Missing { what: format!("value for the parameter {role}") };
         let file = secret_file(&self.dir, role).ok_or_else(missing)?;
@@ -170,6 +171,7 @@ impl MaterialSource for ClusterDirMaterial {
         })
     }
 
+    /// Returns the local file with this digest: the kvnode binary, or the program of a scheduled job.
     fn artifact(&self, sha256: &str) -> Result<PathBuf, MaterialError> {
         if sha256 == self.sha256 {
             Ok(self.binary.clone())

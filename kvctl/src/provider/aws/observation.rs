@@ -28,7 +28,8 @@ pub(super) fn node_observations(
 ) -> BTreeMap<NodeName, NodeObservation> {
     // Compare clocks with NTP time if every instance has it, and otherwise with ours. Mixing the two references would
     // show skew where there is none.
-    let all_have_ntp = reported.values().flatten().all(|reported| reported.correction.is_some());
+    let has_ntp_offset = |report: &AgentReport| report.correction.is_some();
+    let all_have_ntp = reported.values().flatten().all(has_ntp_offset);
 
     let mut observations = BTreeMap::new();
     for (name, result) in reported {
@@ -41,6 +42,7 @@ pub(super) fn node_observations(
                 NodeObservation::Silent { why: format!("cannot read the load balancer's state: {failure}") }
             }
             (Ok(report), Ok(target_states)) => {
+                // A cluster without a load balancer has no target states.
                 let balancer = target_states.as_ref().map(|states| {
                     let registered = instance.and_then(|instance| states.get(instance));
                     registered.cloned().unwrap_or(TargetState::Out)

@@ -81,9 +81,10 @@ impl SessionManagerPlugin {
 
         let mut command = Command::new(&path);
         command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
-        let output = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output()).await;
-        let output = output.unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()));
-        let output = output.map_err(|source| Error::Unusable { path: path.clone(), source })?;
+        let output = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output())
+            .await
+            .unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()))
+            .map_err(|source| Error::Unusable { path: path.clone(), source })?;
         let reported = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         if !is_new_enough(&reported) {
             return Err(Error::TooOld { path, reported });

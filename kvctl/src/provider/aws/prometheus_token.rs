@@ -24,6 +24,7 @@ pub(crate) fn updated_list(dir: &ClusterDir, network: &Network) -> Result<Option
     Ok(Some(entries))
 }
 
+/// Derives the token's entry. The keyring's hash takes the place of the random bytes of other tokens.
 fn derive(dir: &ClusterDir) -> Result<Entry, Error> {
     let path = dir.keyring_file();
     let keyring = secrets::read_text(&path)?.ok_or(Error::Lost { path })?;

@@ -41,6 +41,7 @@ impl TunnelRelay {
     pub(crate) async fn start(port: u16, tunnel: SsmTunnel, opener: TunnelOpener) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let port = listener.local_addr()?.port();
+        // Dropping the relay closes this channel, which ends the task.
         let (stop, stopped) = oneshot::channel();
         Tasks::new().spawn("tunnel", async move {
             tokio::select! {

@@ -160,12 +160,12 @@ fn schedule(
     options: &BackupOptions,
     calendar: &str,
 ) -> Result<Exit, CommandError> {
-    let delivery = match &backup.unit_dir {
+    let destination = match &backup.unit_dir {
         Some(directory) => UnitDestination::Write(directory.clone()),
         None if backup.install => UnitDestination::Install,
         None => UnitDestination::Print,
     };
-    let units = schedule::run(session, options, calendar, &delivery)?;
+    let units = schedule::run(session, options, calendar, &destination)?;
 
     if session.is_machine_readable() {
         session.ui.json(&units)?;
@@ -173,12 +173,12 @@ fn schedule(
     }
 
     for unit in [&units.service, &units.timer] {
-        match delivery {
+        match destination {
             UnitDestination::Print => session.ui.line(format!("# {}\n{}", unit.path.display(), unit.text))?,
             _ => session.ui.outcome(format!("wrote {}", unit.path.display()))?,
         }
     }
-    if matches!(delivery, UnitDestination::Print) {
+    if matches!(destination, UnitDestination::Print) {
         session.ui.note("nothing was changed; to install and start this timer, add --install");
     }
     Ok(Exit::Ok)
