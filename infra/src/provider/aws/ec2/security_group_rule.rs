@@ -178,18 +178,19 @@ pub(crate) async fn create(
     spec: &SecurityGroupRule,
     _token: &str,
 ) -> Result<String, CloudFailure> {
-    // The action only labels the error for an unknown reference, so `AUTHORIZE_IN` serves both directions.
-    let resolved_spec = resolve_references(AUTHORIZE_IN, spec, cx.ids)?;
-    let (action, created_rules) = match spec.direction {
+    let action = match spec.direction {
+        Direction::In => AUTHORIZE_IN,
+        Direction::Out => AUTHORIZE_OUT,
+    };
+    let resolved_spec = resolve_references(action, spec, cx.ids)?;
+    let created_rules = match spec.direction {
         Direction::In => {
             let call = ingress_request(cx, spec)?.send();
-            let response = cx.clients.call(AUTHORIZE_IN, CallEffect::Idempotent, call).await?;
-            (AUTHORIZE_IN, response.security_group_rules)
+            cx.clients.call(action, CallEffect::Idempotent, call).await?.security_group_rules
         }
         Direction::Out => {
             let call = egress_request(cx, spec)?.send();
-            let response = cx.clients.call(AUTHORIZE_OUT, CallEffect::Idempotent, call).await?;
-            (AUTHORIZE_OUT, response.security_group_rules)
+            cx.clients.call(action, CallEffect::Idempotent, call).await?.security_group_rules
         }
     };
 
