@@ -134,6 +134,8 @@ impl UndoLog {
     }
 }
 
+/// Returns the action that reverts a record, or `None` if the resource has vanished or is already restored. `known`
+/// maps keys to current ids.
 fn reverse_action(
     record: &UndoRecord,
     observed: &ObservedCluster,
@@ -177,22 +179,31 @@ fn to_desired_resource(key: &ResourceKey, found: &ObservedResource) -> DesiredRe
     DesiredResource { key: key.clone(), name, tags, spec, needs: Vec::new() }
 }
 
+/// Returns the changes that restore the fields and tags of `before`. Tags that were added since then stay.
 fn differences(now: &ObservedResource, before: &ObservedResource) -> Vec<FieldDifference> {
-    let fields = now.spec.fields().into_iter().zip(before.spec.fields());
-    let fields = fields.filter(|(now, before)| now.value != before.value).map(|(now, before)| FieldDifference {
-        field: before.name.to_owned(),
-        from: now.value.to_string(),
-        to: before.value.to_string(),
-        on_change: before.on_change,
-    });
-    let tags = before.tags.iter().filter(|(tag, value)| now.tags.get(*tag) != Some(*value));
-    let tags = tags.map(|(tag, value)| FieldDifference {
-        field: format!("tag {tag}"),
-        from: now.tags.get(tag).cloned().unwrap_or_else(|| "none".to_owned()),
-        to: value.clone(),
-        on_change: OnChange::Configure,
-    });
-    fields.chain(tags).collect()
+    let mut changes = Vec::new();
+    for (current, original) in now.spec.fields().into_iter().zip(before.spec.fields()) {
+        if current.value != original.value {
+            changes.push(FieldDifference {
+                field: original.name.to_owned(),
+                from: current.value.to_string(),
+                to: original.value.to_string(),
+                on_change: original.on_change,
+            });
+        }
+    }
+
+    for (tag, value) in &before.tags {
+        if now.tags.get(tag) != Some(value) {
+            changes.push(FieldDifference {
+                field: format!("tag {tag}"),
+                from: now.tags.get(tag).cloned().unwrap_or_else(|| "none".to_owned()),
+                to: value.clone(),
+                on_change: OnChange::Configure,
+            });
+        }
+    }
+    changes
 }
 
 // Names of release 0.3.0.

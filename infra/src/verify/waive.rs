@@ -53,13 +53,7 @@ pub enum WaiveError {
 pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<WaivedReport, WaiveError> {
     let day = Day::parse(today).ok_or_else(|| WaiveError::NotADay { text: today.to_owned() })?;
 
-    let ids = || super::checks().map(|check| check.id).chain(exposure::explanations().map(|check| check.id));
-    let is_known = |waiver: &&Waiver| ids().any(|id| id == waiver.check);
-    let unknown: Vec<String> =
-        waivers.iter().filter(|waiver| !is_known(waiver)).map(|waiver| waiver.check.clone()).collect();
-    if !unknown.is_empty() {
-        return Err(WaiveError::UnknownChecks { ids: unknown });
-    }
+    refuse_unknown_checks(waivers)?;
 
     let (valid, expired): (Vec<&Waiver>, Vec<&Waiver>) = waivers.iter().partition(|waiver| day <= waiver.until);
     let mut waived = WaivedReport { report, waived: 0, expired: Vec::new(), unused: Vec::new() };
@@ -98,10 +92,23 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
     Ok(waived)
 }
 
+fn refuse_unknown_checks(waivers: &[Waiver]) -> Result<(), WaiveError> {
+    let ids = || super::checks().map(|check| check.id).chain(exposure::explanations().map(|check| check.id));
+    let is_known = |waiver: &&Waiver| ids().any(|id| id == waiver.check);
+    let unknown: Vec<String> =
+        waivers.iter().filter(|waiver| !is_known(waiver)).map(|waiver| waiver.check.clone()).collect();
+    if !unknown.is_empty() {
+        return Err(WaiveError::UnknownChecks { ids: unknown });
+    }
+    Ok(())
+}
+
 /// An unknown rule makes every exposure check undetermined. That ends when all unknown rules are waived.
 fn pass_checks_with_waived_unknowns(report: &mut VerifyReport) {
-    let mut unknown = report.findings.iter().filter(|finding| finding.status == FindingStatus::Unknown).peekable();
-    if unknown.peek().is_some() && unknown.all(|finding| finding.accepted.is_some()) {
+    let unknown_findings = || report.findings.iter().filter(|finding| finding.status == FindingStatus::Unknown);
+    let has_unknown_findings = unknown_findings().next().is_some();
+    let are_all_waived = unknown_findings().all(|finding| finding.accepted.is_some());
+    if has_unknown_findings && are_all_waived {
         for check in report.checks.iter_mut().filter(|check| check.outcome == CheckOutcome::Unknown) {
             check.outcome = CheckOutcome::Pass;
         }

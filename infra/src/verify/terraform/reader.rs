@@ -184,14 +184,17 @@ impl<'a> ResourceReader<'a> {
         self.ids_at(item, &[name], types)
     }
 
-    /// Like [`Self::ids`], for a path of block names, indexes and the attribute's name.
+    /// Returns the ids in the attribute at `path`: an empty list if it is unset, and `None` if they are unknown.
+    /// `path` consists of block names, indexes and the attribute's name.
     pub(super) fn ids_at(&self, item: &'a TerraformResource, path: &[&str], types: &[&str]) -> Option<Vec<String>> {
         let id = |value: &Value| value.as_str().map(|text| self.reference_to(text).to_string());
         match value_at_path(item, path) {
             Some(Value::Array(elements)) => {
-                elements.iter().map(id).collect::<Option<_>>().or_else(|| self.evaluated_ids(item, path))
+                let planned_ids: Option<Vec<String>> = elements.iter().map(id).collect();
+                planned_ids.or_else(|| self.evaluated_ids(item, path))
             }
             Some(scalar) => Some(id(scalar).into_iter().filter(|id| !id.is_empty()).collect()),
+            // An omitted attribute is unset in a state, but in a plan it may be unknown.
             None if !self.document.is_plan => Some(Vec::new()),
             None => self.evaluated_ids(item, path).or_else(|| self.referenced_ids(item, path, types)),
         }
@@ -202,7 +205,8 @@ impl<'a> ResourceReader<'a> {
         self.ids(item, name, types).filter(|ids| ids.len() == 1)?.pop()
     }
 
-    /// The ids that the source gives an attribute. One new id makes a plan omit a whole set, with its known ids.
+    /// Evaluates an attribute in the source, and returns its ids, or `None` if one is unknown. This recovers the known
+    /// ids of a set, which a plan omits entirely if one of its ids is new.
     fn evaluated_ids(&self, item: &TerraformResource, path: &[&str]) -> Option<Vec<String>> {
         let value = self.resolver.evaluate(item, path)?;
         let elements = if let PartialValue::List(elements, _) = &value {
@@ -211,7 +215,8 @@ impl<'a> ResourceReader<'a> {
             std::slice::from_ref(&value)
         };
         let id = |element: &PartialValue| match element.as_placeholder() {
-            Some((number, "id" | "arn", "")) => self.evaluator()?.resource(number).map(resource_id),
+            // The element is the future id or ARN of a resource, with no text after it.
+            Some((index, "id" | "arn", "")) => self.evaluator()?.resource(index).map(resource_id),
             _ => Some(self.reference_to(&element.known_text()?).to_string()),
         };
         elements.iter().filter(|element| **element != PartialValue::Null).map(id).collect()
@@ -239,7 +244,8 @@ impl<'a> ResourceReader<'a> {
         item.values.get(name).and_then(Value::as_bool).unwrap_or(default)
     }
 
-    /// Resolves an optional reference to one resource.
+    /// Resolves a reference to one resource of `types`, or returns `None` if it is unset. If its target is not certain,
+    /// records it as unknown and returns a placeholder.
     pub(super) fn optional_reference(
         &mut self,
         item: &'a TerraformResource,
@@ -274,7 +280,7 @@ impl<'a> ResourceReader<'a> {
         self.optional_reference(item, kind, path, types).unwrap_or_else(|| self.unknown_reference(item, kind, path))
     }
 
-    /// Resolves a list of references.
+    /// Resolves a list of references to resources of `types`. If some are unknown, records that and returns the rest.
     pub(super) fn references(
         &mut self,
         item: &'a TerraformResource,
@@ -283,20 +289,22 @@ impl<'a> ResourceReader<'a> {
         types: &[&str],
     ) -> BTreeSet<Reference> {
         match value_at_path(item, path) {
-            Some(Value::Array(all)) => {
-                if self.document.is_plan && all.contains(&Value::Null) {
+            Some(Value::Array(elements)) => {
+                let has_unknown_element = self.document.is_plan && elements.contains(&Value::Null);
+                if has_unknown_element {
                     self.record_unknown(kind, item, &path.join("."));
                 }
-                all.iter().filter_map(Value::as_str).map(|text| self.reference_to(text)).collect()
+                elements.iter().filter_map(Value::as_str).map(|text| self.reference_to(text)).collect()
             }
             Some(_) => BTreeSet::new(),
             None if self.document.is_plan => {
+                // A plan omits a list that is not known yet, so the configuration must show what it refers to.
                 let Some(targets) = self.resolver.targets(item, path, types) else { return BTreeSet::new() };
                 if targets.is_uncertain {
                     self.record_unknown(kind, item, &path.join("."));
                 }
-                let items = targets.items.iter().filter_map(|at| self.document.items.get(*at));
-                items.map(|item| Reference::Id(resource_id(item))).collect()
+                let resources = targets.items.iter().filter_map(|index| self.document.items.get(*index));
+                resources.map(|resource| Reference::Id(resource_id(resource))).collect()
             }
             None => BTreeSet::new(),
         }
@@ -481,8 +489,10 @@ fn cluster_resource_ids<'f>(found: &'f [ObservedResource], cluster: &str) -> BTr
             && name.strip_prefix(cluster).is_some_and(|rest| rest.starts_with(['-', '/']))
     };
     let is_direct_member = |resource: &&ObservedResource| {
-        resource.kind().identity() != IdentifiedBy::Content
-            && (resource.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster) || has_cluster_name(resource))
+        // A route or a rule, which is identified by its content, belongs to the cluster only through its parent.
+        let is_child = resource.kind().identity() == IdentifiedBy::Content;
+        let has_cluster_tag = resource.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
+        !is_child && (has_cluster_tag || has_cluster_name(resource))
     };
     let mut ids: BTreeSet<&str> = found.iter().filter(is_direct_member).map(|resource| resource.id.as_str()).collect();
 

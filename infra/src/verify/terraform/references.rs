@@ -88,6 +88,7 @@ impl ReferenceTargets {
         Self { items: Rc::default(), is_uncertain: true }
     }
 
+    /// Adds the targets of `other`. The sets are shared, so one is copied only if both have elements.
     fn add(&mut self, other: &Self) {
         if self.items.is_empty() {
             self.items = Rc::clone(&other.items);
@@ -156,10 +157,11 @@ impl<'a> ReferenceResolver<'a> {
             if let Some(key) = &item.key {
                 resolver.by_key.entry(key).or_default().insert(index);
             }
+            // The resource shows that each module instance on its path exists.
             for (depth, step) in item.modules.iter().enumerate() {
-                let call =
-                    resolver.module_instances.entry((module_path(&item.modules[..depth]), &step.name)).or_default();
-                call.insert(step.key.as_deref(), &item.modules[..=depth]);
+                let caller_path = module_path(&item.modules[..depth]);
+                let instances_of_call = resolver.module_instances.entry((caller_path, &step.name)).or_default();
+                instances_of_call.insert(step.key.as_deref(), &item.modules[..=depth]);
             }
         }
 
@@ -193,11 +195,17 @@ impl<'a> ReferenceResolver<'a> {
     /// The resources whose ids a value consists of, if the plan creates all of them.
     fn targets_in(&self, value: &PartialValue, types: &[&str]) -> Option<ReferenceTargets> {
         let ids = if let PartialValue::List(all, _) = value { all.as_slice() } else { std::slice::from_ref(value) };
-        let target = |id: &PartialValue| match id.as_placeholder()? {
-            (index, "id", "") if types.contains(&self.document.items.get(index)?.kind.as_str()) => Some(index),
-            _ => None,
-        };
-        Some(ReferenceTargets { items: Rc::new(ids.iter().map(target).collect::<Option<_>>()?), is_uncertain: false })
+        let mut indexes = BTreeSet::new();
+        for id in ids {
+            let (index, attribute, suffix) = id.as_placeholder()?;
+            let is_bare_id = attribute == "id" && suffix.is_empty();
+            let has_wanted_type = types.contains(&self.document.items.get(index)?.kind.as_str());
+            if !is_bare_id || !has_wanted_type {
+                return None;
+            }
+            indexes.insert(index);
+        }
+        Some(ReferenceTargets { items: Rc::new(indexes), is_uncertain: false })
     }
 
     /// Returns the resources of `types` to which an attribute refers, or `None` if it is unset. `path` consists of
@@ -209,12 +217,15 @@ impl<'a> ReferenceResolver<'a> {
         types: &[&str],
     ) -> Option<ReferenceTargets> {
         if let Some(value) = self.evaluate(item, path) {
-            let targets = self.targets_in(&value, types);
-            if targets.is_some() || value == PartialValue::Null {
-                return targets;
+            if value == PartialValue::Null {
+                return None;
+            }
+            if let Some(targets) = self.targets_in(&value, types) {
+                return Some(targets);
             }
         }
 
+        // The source gave no answer, so the attribute's expression is looked up in the plan's configuration.
         let Some((scope, resource)) = self.configuration_of(item) else { return Some(ReferenceTargets::uncertain()) };
         let mut expression = resource.get("expressions")?;
         for (depth, step) in path.iter().enumerate() {
@@ -248,7 +259,8 @@ impl<'a> ReferenceResolver<'a> {
         self.configuration_of(item).is_some_and(|(_, resource)| resource["expressions"].get(name).is_some())
     }
 
-    /// Resolves an expression that is listed in [`KEY_RESOLVED_EXPRESSIONS`].
+    /// Resolves an expression of [`KEY_RESOLVED_EXPRESSIONS`]: one segment of `item`'s own key, such as `a` in `a/b`,
+    /// is the key of the target. Returns `None` for any other expression.
     fn by_own_key(
         &self,
         scope: ExpressionScope<'a>,
@@ -267,7 +279,8 @@ impl<'a> ReferenceResolver<'a> {
             KeySegment::Last => segments.next_back(),
         }?;
 
-        let (kind, name) = references.iter().find(|reference| !reference.starts_with("each."))?.split_once('.')?;
+        let target_resource = references.iter().find(|reference| !reference.starts_with("each."))?;
+        let (kind, name) = target_resource.split_once('.')?;
         let instances = self.instances(scope, kind, name, InstanceIndex::Absent);
         if segment == KeySegment::FirstOrOnly && instances.items.len() == 1 {
             return Some(instances);
@@ -343,10 +356,11 @@ impl<'a> ReferenceResolver<'a> {
             },
         };
         let consumes_index = |position: usize| parts.get(position).is_none() && index.is_some();
+        let index_unused = |targets: ReferenceTargets| (targets, false);
 
         match parts.as_slice() {
             [TraversalSegment::Name("each"), TraversalSegment::Name("value"), ..] => {
-                Some((self.resolve_each_value(scope, types).unwrap_or_else(ReferenceTargets::uncertain), false))
+                Some(index_unused(self.resolve_each_value(scope, types).unwrap_or_else(ReferenceTargets::uncertain)))
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name), ..] => {
                 Some((self.resolve_variable(scope, name, key(key_position), types), consumes_index(key_position)))
@@ -357,13 +371,13 @@ impl<'a> ReferenceResolver<'a> {
                         (Some(instance.as_str()), *output, after)
                     }
                     [TraversalSegment::Name(output), after @ ..] => (None, *output, after),
-                    _ => return Some((ReferenceTargets::uncertain(), false)),
+                    _ => return Some(index_unused(ReferenceTargets::uncertain())),
                 };
                 let position = parts.len() - after_output.len();
                 let targets = self.resolve_output(scope, name, instance, output, types);
                 Some((self.filter_by_key(targets, key(position)), consumes_index(position)))
             }
-            [TraversalSegment::Name("local"), ..] => Some((ReferenceTargets::uncertain(), false)),
+            [TraversalSegment::Name("local"), ..] => Some(index_unused(ReferenceTargets::uncertain())),
             [TraversalSegment::Name(kind), TraversalSegment::Name(name), ..] if types.contains(kind) => {
                 Some((self.instances(scope, kind, name, key(key_position)), consumes_index(key_position)))
             }
@@ -537,7 +551,8 @@ fn expression_references(expression: &Value) -> Vec<&str> {
     all.filter_map(Value::as_str).collect()
 }
 
-/// Returns an expression's references without redundant prefixes: Terraform lists both `a.b.id` and `a.b`.
+/// Returns an expression's references without redundant prefixes. Terraform lists `a.b.id` and then `a.b`, so each
+/// reference is compared only with the earlier ones.
 fn longest_references(expression: &Value) -> Vec<&str> {
     let references = expression_references(expression);
     let mut kept: Vec<&str> = Vec::new();

@@ -164,23 +164,26 @@ fn route_table_association<'a>(reader: &mut ResourceReader<'a>, item: &'a Terraf
 
 fn read_vpc_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let endpoint_type = item.values.get("vpc_endpoint_type").and_then(Value::as_str).unwrap_or("Gateway");
-    if endpoint_type == "Interface" {
-        let kind = Kind::InterfaceEndpoint;
-        let spec = InterfaceEndpoint {
-            vpc: reader.required_reference(item, kind, &["vpc_id"], VPC),
-            service: reader.text(item, kind, "service_name"),
-            subnets: reader.references(item, kind, &["subnet_ids"], SUBNET),
-            groups: reader.references(item, kind, &["security_group_ids"], GROUP),
-            private_dns: reader.flag_or(item, "private_dns_enabled", false),
-        };
-        reader.add(item, Spec::InterfaceEndpoint(spec));
-        return;
+    match endpoint_type {
+        "Interface" => read_interface_endpoint(reader, item),
+        "Gateway" => read_gateway_endpoint(reader, item),
+        _ => reader.note(format!("{}: endpoints of type {endpoint_type} are not checked", item.address)),
     }
+}
 
-    if endpoint_type != "Gateway" {
-        return reader.note(format!("{}: endpoints of type {endpoint_type} are not checked", item.address));
-    }
+fn read_interface_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
+    let kind = Kind::InterfaceEndpoint;
+    let spec = InterfaceEndpoint {
+        vpc: reader.required_reference(item, kind, &["vpc_id"], VPC),
+        service: reader.text(item, kind, "service_name"),
+        subnets: reader.references(item, kind, &["subnet_ids"], SUBNET),
+        groups: reader.references(item, kind, &["security_group_ids"], GROUP),
+        private_dns: reader.flag_or(item, "private_dns_enabled", false),
+    };
+    reader.add(item, Spec::InterfaceEndpoint(spec));
+}
 
+fn read_gateway_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let mut tables = reader.references(item, Kind::GatewayEndpoint, &["route_table_ids"], TABLE);
     for association in reader.companions(item, "aws_vpc_endpoint_route_table_association", "vpc_endpoint_id") {
         tables.extend(reader.optional_reference(association, Kind::GatewayEndpoint, &["route_table_id"], TABLE));

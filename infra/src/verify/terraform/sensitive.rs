@@ -12,6 +12,8 @@ use crate::network::ProtocolPorts;
 use crate::resource::PortRange;
 use crate::verify::layers::groups::RuleTraffic;
 
+/// Returns the texts that would reveal a resource's sensitive values. It walks the values together with Terraform's
+/// marks, a tree of the same shape in which `true` means sensitive.
 pub(super) fn texts_of(item: &TerraformResource) -> Vec<String> {
     let values = Value::Object(item.values.clone());
     let mut texts = Vec::new();
@@ -39,18 +41,19 @@ pub(super) fn texts_of(item: &TerraformResource) -> Vec<String> {
 fn port_texts(rule: &Value, marks: &Value) -> Option<Vec<String>> {
     let protocol = normalize_protocol(rule.get("ip_protocol").or_else(|| rule.get("protocol"))?.as_str()?);
     let is_icmp = protocol.starts_with("icmp");
-    let names =
+    let [from_name, to_name] =
         if is_icmp && rule.get("icmp_type").is_some() { ["icmp_type", "icmp_code"] } else { ["from_port", "to_port"] };
-    let range = PortRange { from: read_number(rule, names[0])?, to: read_number(rule, names[1])? };
+    let range = PortRange { from: read_number(rule, from_name)?, to: read_number(rule, to_name)? };
     let is_all_traffic = protocol == "-1";
-    let has_sensitive_port = names.iter().any(|name| has_mark(marks_below(marks, name)));
+    let has_sensitive_port = has_mark(marks_below(marks, from_name)) || has_mark(marks_below(marks, to_name));
     if is_all_traffic || !has_sensitive_port {
         return None;
     }
 
     // Only the port numbers are needed, so TCP also stands for UDP.
     let packets = if is_icmp { ProtocolPorts::Icmp(range) } else { ProtocolPorts::Tcp(range) };
-    let traffic = RuleTraffic::of_packets(packets, Vec::new());
+    let no_remotes = Vec::new();
+    let traffic = RuleTraffic::of_packets(packets, no_remotes);
     let first = *traffic.ports.start();
     let last = *traffic.ports.end();
     // A finding about the ports outside the range would reveal the range through its neighbours.

@@ -100,6 +100,7 @@ fn read_role<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     }
 
     let trust = canonicalize_json(&reader.text(item, kind, "assume_role_policy"));
+    // An empty or null ARN means that the role has no boundary. An omitted one is not known, and gives `None`.
     let boundary = item
         .values
         .get("permissions_boundary")
@@ -118,7 +119,8 @@ fn read_instance_profile<'a>(reader: &mut ResourceReader<'a>, item: &'a Terrafor
 }
 
 fn read_bucket<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
-    // Older providers configure both settings in the bucket. Newer ones mirror the current values there.
+    // Older providers set versioning and encryption in the bucket itself. Newer ones only mirror the current values
+    // there, and set them through the separate resources below.
     let inline_setting = |path: &str| Value::Object(item.values.clone()).pointer(path).cloned();
     let mut versioned = inline_setting("/versioning/0/enabled") == Some(Value::Bool(true));
     let mut encrypted = inline_setting("/server_side_encryption_configuration/0/rule/0").is_some();

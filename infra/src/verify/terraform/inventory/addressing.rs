@@ -28,20 +28,21 @@ pub(super) struct PublicAddressing<'r, 'a> {
     /// The Elastic IPs that the plan changes. An instance still shows its own in the plan.
     changed_elastic_ips: BTreeSet<&'a str>,
     /// Whether an Elastic IP may be associated with any instance.
-    has_stray_elastic_ip: bool,
+    has_elastic_ip_of_unknown_owner: bool,
 }
 
 impl<'r, 'a> PublicAddressing<'r, 'a> {
+    /// Indexes the subnets, and finds the instances and interfaces that have an Elastic IP.
     pub(super) fn read(reader: &'r ResourceReader<'a>) -> Self {
         let document = reader.document();
         let subnets = document.data.iter().chain(&document.items).filter(|item| SUBNETS.contains(&item.kind.as_str()));
-        let changed = document.superseded.iter().filter(|item| item.kind.starts_with("aws_eip"));
+        let old_elastic_ips = document.superseded.iter().filter(|item| item.kind.starts_with("aws_eip"));
         let mut addressing = Self {
             reader,
             subnets: subnets.map(|item| (reader.id(item), item)).collect(),
             with_elastic_ip: BTreeSet::new(),
-            changed_elastic_ips: changed.filter_map(|item| item.text("public_ip")).collect(),
-            has_stray_elastic_ip: false,
+            changed_elastic_ips: old_elastic_ips.filter_map(|item| item.text("public_ip")).collect(),
+            has_elastic_ip_of_unknown_owner: false,
         };
 
         for item in &document.items {
@@ -53,7 +54,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
             for name in attributes {
                 match reader.ids(item, name, INTERFACE_OWNERS) {
                     Some(ids) => addressing.with_elastic_ip.extend(ids),
-                    None => addressing.has_stray_elastic_ip = true,
+                    None => addressing.has_elastic_ip_of_unknown_owner = true,
                 }
             }
         }
@@ -81,7 +82,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
             item.text("primary_network_interface_id").is_some_and(|id| self.with_elastic_ip.contains(id));
         if by_interface || self.with_elastic_ip.contains(&self.reader.id(item)) {
             Addressing::Public
-        } else if self.has_stray_elastic_ip && own == Addressing::Private {
+        } else if self.has_elastic_ip_of_unknown_owner && own == Addressing::Private {
             // The Elastic IP whose owner is not known may be this resource's.
             Addressing::Unknown
         } else {
@@ -89,7 +90,8 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         }
     }
 
-    /// `template` is what the instance's launch template asks for.
+    /// Whether an instance has a public IPv4 address. If it shows none yet, the first known answer counts: its own
+    /// request, that of its launch `template`, its subnet's default, or the request of the instance that it replaces.
     pub(super) fn instance_ipv4(
         &self,
         item: &'a TerraformResource,
@@ -110,6 +112,8 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         self.with_elastic_ips(item, own)
     }
 
+    /// Whether a resource has a public IPv6 address. The first known answer counts: its own attributes, its subnet's
+    /// default, or the addresses of the instance that it replaces.
     pub(super) fn ipv6(&self, item: &TerraformResource, subnet: Option<&str>) -> Addressing {
         if item.values.get("ipv6_address_count").and_then(Value::as_u64).is_some_and(|count| count > 0) {
             return Addressing::Public;

@@ -54,16 +54,16 @@ impl RuleCompletion<'_> {
             return item.values.get(block).and_then(Value::as_array).cloned().unwrap_or_default();
         };
         let mut completed = vec![serde_json::json!({}); written.len()];
-        for (values, block) in completed.iter_mut().zip(&written) {
+        for (values, instance) in completed.iter_mut().zip(&written) {
             for name in names {
-                self.fill(values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
+                self.fill(values, name, instance.attributes.get(*name).unwrap_or(&PartialValue::Null));
             }
         }
         completed
     }
 
-    /// Completes an inline rule from the blocks in the source that fit it, and returns the offset of the best one, or
-    /// of its `changed` attribute.
+    /// Returns one completed copy of the `planned` inline rule for each `written` block of the source that fits it.
+    /// Also returns the source offset of the best fit, or of its `changed` attribute.
     ///
     /// A plan lists blocks in another order than the source, and one unknown block may stand for several. If it is not
     /// certain which blocks are meant, the rule stays as it is.
@@ -138,6 +138,7 @@ impl RuleCompletion<'_> {
         let item = self.evaluator?.resource(number)?;
         let name = format!("{}.{attribute}", item.address);
         let is_network = NETWORK_TYPES.contains(&item.kind.as_str());
+        // The suffix is the text after the placeholder, such as `/32` in `"${aws_eip.nat.public_ip}/32"`.
         let address = match (attribute, suffix) {
             ("id", "") => return Some(item.address.clone()),
             ("default_security_group_id", "") => return Some(name),
@@ -162,15 +163,16 @@ enum BlockMatch {
     Different,
 }
 
-/// Compares a block with the values that the plan knows.
+/// Compares a block of the source with the known values of a planned rule. The match is only `Possible` if nothing
+/// differs but some of the block's values are unknown.
 fn match_block(planned: &Value, block: &NestedBlock) -> BlockMatch {
     let mut fit = BlockMatch::Certain;
     for name in LEGACY_RULE_ATTRIBUTES.iter().filter(|name| !is_omitted(planned, name)) {
         let normalize = |text: String| if *name == "protocol" { normalize_protocol(&text) } else { text };
-        let in_plan = planned[name].as_array().map_or(std::slice::from_ref(&planned[name]), Vec::as_slice);
-        let in_plan = in_plan.iter().filter(|value| !value.is_null());
+        let to_text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let planned_values = planned[name].as_array().map_or(std::slice::from_ref(&planned[name]), Vec::as_slice);
         let in_plan: BTreeSet<String> =
-            in_plan.map(|value| normalize(value.as_str().map_or_else(|| value.to_string(), str::to_owned))).collect();
+            planned_values.iter().filter(|value| !value.is_null()).map(to_text).map(normalize).collect();
         let in_source = match block.attributes.get(*name) {
             None | Some(PartialValue::Null) => &[][..],
             Some(PartialValue::List(items, _)) => items.as_slice(),
@@ -184,7 +186,7 @@ fn match_block(planned: &Value, block: &NestedBlock) -> BlockMatch {
         let source_texts: Option<BTreeSet<String>> =
             in_source.iter().map(|value| value.known_text().map(normalize)).collect();
         match source_texts {
-            Some(in_source) if in_source != in_plan => return BlockMatch::Different,
+            Some(texts) if texts != in_plan => return BlockMatch::Different,
             Some(_) => {}
             None => fit = BlockMatch::Possible,
         }

@@ -85,16 +85,18 @@ impl DeclaredRules<'_> {
         self.unknown.iter().all(|name| self.style.peers.contains(name))
     }
 
-    /// Identifies the rule for one peer, however its protocol and block are spelled.
+    /// Returns a key under which equal rules for `peer` match, however their protocol and CIDR block are spelled.
+    /// Returns `None` if the protocol or the ports are unknown or invalid.
     fn identity(&self, peer: &Peer) -> Option<(String, Peer)> {
         if !self.has_known_ports() {
             return None;
         }
 
-        let ports = RuleTraffic::of(&self.rule(peer.clone()), Vec::new())?;
-        let block = if let Peer::Cidr(text) = peer { text.parse::<IpNet>().ok() } else { None };
-        let peer = block.map_or_else(|| peer.clone(), |block| Peer::Cidr(block.trunc().to_string()));
-        Some((format!("{}/{}/{}", self.group, self.direction, ports.ports_label()), peer))
+        let no_remotes = Vec::new();
+        let traffic = RuleTraffic::of(&self.rule(peer.clone()), no_remotes)?;
+        let cidr = if let Peer::Cidr(text) = peer { text.parse::<IpNet>().ok() } else { None };
+        let canonical_peer = cidr.map_or_else(|| peer.clone(), |cidr| Peer::Cidr(cidr.trunc().to_string()));
+        Some((format!("{}/{}/{}", self.group, self.direction, traffic.ports_label()), canonical_peer))
     }
 }
 
@@ -156,12 +158,7 @@ pub(super) fn read<'a>(
         let group = groups
             .entry(rules.group.clone())
             .or_insert_with(|| foreign_group(rules, looked_up.get(rules.group.as_str()).copied()));
-        // A group of another configuration is labelled with its id, which must not be shown if it is sensitive.
-        let label_shows_id = group.label == group.id && group.id.starts_with("sg-");
-        if label_shows_id && rules.is_sensitive(&["security_group_id"]) {
-            group.label = unidentified_label(&rules.place());
-            group.has_sensitive_id = true;
-        }
+        hide_sensitive_id(group, rules);
         locations.extend(source.and_then(|source| Some((rules.place(), locate(rules, document, source)?))));
         add_rules(group, rules, &lists, &completion);
     }
@@ -174,6 +171,15 @@ pub(super) fn read<'a>(
         locations,
         looked_up_names: names.collect(),
         ..Inventory::default()
+    }
+}
+
+/// Relabels a group of another configuration, whose label is its id, if `rules` marks that id as sensitive.
+fn hide_sensitive_id(group: &mut InventoryGroup, rules: &DeclaredRules<'_>) {
+    let label_shows_id = group.label == group.id && group.id.starts_with("sg-");
+    if label_shows_id && rules.is_sensitive(&["security_group_id"]) {
+        group.label = unidentified_label(&rules.place());
+        group.has_sensitive_id = true;
     }
 }
 
@@ -201,15 +207,7 @@ fn drop_revoked<'a>(
     separate: &mut [DeclaredRules<'a>],
 ) -> Vec<String> {
     let document = reader.document();
-    let mut revoked = BTreeSet::new();
-    for item in document.items.iter().filter(|item| GROUP.contains(&item.kind.as_str())) {
-        let Some(old) = document.previous(item).filter(|old| old.text("id") == item.text("id")) else { continue };
-        for (name, direction) in INLINE_BLOCKS.into_iter().filter(|(name, _)| item.values.contains_key(*name)) {
-            let kept = identities(&inline_rules(reader, completion, item, name, direction));
-            let had = identities(&inline_rules(reader, completion, old, name, direction));
-            revoked.extend(had.into_iter().filter(|rule| !kept.contains(rule)));
-        }
-    }
+    let revoked = revoked_rules(reader, completion);
 
     let mut notes = Vec::new();
     let is_untouched = |item: &TerraformResource| item.text("id").is_some() && document.previous(item).is_none();
@@ -228,10 +226,28 @@ fn drop_revoked<'a>(
     notes
 }
 
+/// Returns the identities of the inline rules that the plan removes from the groups that it updates in place.
+fn revoked_rules(reader: &ResourceReader<'_>, completion: &mut RuleCompletion<'_>) -> BTreeSet<(String, Peer)> {
+    let document = reader.document();
+    let mut revoked = BTreeSet::new();
+    for item in document.items.iter().filter(|item| GROUP.contains(&item.kind.as_str())) {
+        let is_same_group = |old: &&TerraformResource| old.text("id") == item.text("id");
+        let Some(old) = document.previous(item).filter(is_same_group) else { continue };
+        let known_blocks = INLINE_BLOCKS.into_iter().filter(|(name, _)| item.values.contains_key(*name));
+        for (name, direction) in known_blocks {
+            let kept = identities(&inline_rules(reader, completion, item, name, direction));
+            let had = identities(&inline_rules(reader, completion, old, name, direction));
+            revoked.extend(had.into_iter().filter(|rule| !kept.contains(rule)));
+        }
+    }
+    revoked
+}
+
 fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {
     all.iter().flat_map(|rules| rules.peers.iter().filter_map(|peer| rules.identity(peer))).collect()
 }
 
+/// Reads a group resource without its known rules, which the caller adds.
 fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> InventoryGroup {
     let has_unknown_ingress = reader.has_unknown_blocks(item, "ingress");
 
@@ -256,7 +272,8 @@ fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
         label: item.address.clone(),
         unknown: if has_unknown_ingress { vec![format!("{}.ingress", item.address)] } else { Vec::new() },
         possible_rules: if has_unknown_egress { [ANY_V4, ANY_V6].map(any_egress).into() } else { Vec::new() },
-        // A default group is also used by every interface that names no group.
+        // `is_new` promises that nothing outside the plan uses the group. That does not hold for a VPC's default group,
+        // which every interface without a group uses.
         is_new: item.text("id").is_none() && item.kind == "aws_security_group",
         has_sensitive_name: item.is_sensitive(&["name"]) || item.is_sensitive(&["name_prefix"]),
         ..InventoryGroup::default()
@@ -327,13 +344,13 @@ fn add_rules(
         possible_peers.append(&mut known_peers);
     }
 
-    let unknown = if unknown.contains(&EXISTENCE) {
+    let what_is_unknown = if unknown.contains(&EXISTENCE) {
         format!("whether {} is turned off or left out of the plan", rules.item.address)
     } else {
         format!("{place}.{}", unknown.join(", "))
     };
     let worst_case =
-        |peer| PossibleRule { place: place.clone(), unknown: unknown.clone(), worst_case: rules.rule(peer) };
+        |peer| PossibleRule { place: place.clone(), unknown: what_is_unknown.clone(), worst_case: rules.rule(peer) };
     group.possible_rules.extend(possible_peers.into_iter().map(worst_case));
     group.rules.extend(known_peers.into_iter().map(|peer| (place.clone(), rules.rule(peer))));
     group.has_sensitive_ports |= rules.is_sensitive(&rules.style.ports);
@@ -386,7 +403,7 @@ fn separate_rules<'a>(reader: &ResourceReader<'a>, completion: &mut RuleCompleti
     declared.map(|rules| with_peers(reader, rules, &|_| true)).collect()
 }
 
-/// Reads a rule resource, except for its peers.
+/// Reads a rule resource, except for its peers. Returns `None` for a resource of any other type.
 fn rule_resource<'a>(
     reader: &ResourceReader<'a>,
     completion: &mut RuleCompletion<'_>,
@@ -398,8 +415,8 @@ fn rule_resource<'a>(
         _ => return None,
     };
 
-    let values =
-        completion.resource(item, &[&style.ports[..], &style.peers, &["security_group_id", "type", "self"]].concat());
+    let attributes = [&style.ports[..], &style.peers, &["security_group_id", "type", "self"]].concat();
+    let values = completion.resource(item, &attributes);
     let is_egress = item.kind.ends_with("egress_rule") || values["type"] == "egress";
     let direction = if is_egress { Direction::Out } else { Direction::In };
 
@@ -433,10 +450,11 @@ fn undecided_rules<'a>(
     completion: &mut RuleCompletion<'_>,
     item: &'a TerraformResource,
 ) -> Vec<DeclaredRules<'a>> {
+    let has_source = reader.evaluator().is_some();
     let mut declared = Vec::new();
     if let Some(mut rules) = rule_resource(reader, completion, item) {
         for name in rules.style.peers.into_iter().chain(rules.style.ports) {
-            let is_ignored_peer = reader.evaluator().is_none() && rules.style.peers.contains(&name);
+            let is_ignored_peer = !has_source && rules.style.peers.contains(&name);
             // `with_peers` takes an omitted value for an unknown one, so ignored and unset attributes become null.
             if is_omitted(&rules.values, name) && (is_ignored_peer || !reader.is_configured(item, name)) {
                 rules.values[name] = Value::Null;
@@ -464,7 +482,7 @@ fn undecided_rules<'a>(
     let inbound = declared.into_iter().filter(|rules| rules.direction == Direction::In);
     inbound
         .map(|rules| with_peers(reader, DeclaredRules { unknown: vec![EXISTENCE], ..rules }, &follow_no_references))
-        .filter(|rules| reader.evaluator().is_some() || !rules.peers.is_empty())
+        .filter(|rules| has_source || !rules.peers.is_empty())
         .collect()
 }
 
@@ -490,13 +508,7 @@ fn with_peers<'a>(
     let mut unknown = rules.unknown.clone();
     unknown.extend(rules.style.ports.into_iter().chain([v4, v6]).filter(|name| is_unknown(name)));
     let mut peers: Vec<Peer> = texts(v4).into_iter().chain(texts(v6)).map(Peer::Cidr).collect();
-    if values["self"] == true || values["self"] == "true" {
-        peers.push(Peer::Group(Reference::Id(rules.group.clone())));
-    }
-    let self_unknown_mark = rules.path("self").iter().fold(&rules.item.unknown, |marks, step| marks_below(marks, step));
-    if is_unknown("self") && *self_unknown_mark == true {
-        peers.push(Peer::Group(Reference::Id(format!("{UNKNOWN_GROUP} {}.self)", rules.place()))));
-    }
+    peers.extend(self_peers(&rules, is_unknown("self")));
 
     // A rule resource with CIDR blocks or `self` cannot also name a group, so an omitted group is unset, not unknown.
     let may_name_groups = is_inline || (peers.is_empty() && !is_unknown(v4));
@@ -527,4 +539,19 @@ fn with_peers<'a>(
     }
 
     DeclaredRules { peers, unknown, ..rules }
+}
+
+/// Returns the peers that `self` adds: the rules' own group if it is true, or an unknown group if it is unknown.
+fn self_peers(rules: &DeclaredRules<'_>, is_omitted_from_plan: bool) -> Vec<Peer> {
+    let mut peers = Vec::new();
+    // A value that was filled in from the source is a string.
+    if rules.values["self"] == true || rules.values["self"] == "true" {
+        peers.push(Peer::Group(Reference::Id(rules.group.clone())));
+    }
+
+    let unknown_mark = rules.path("self").iter().fold(&rules.item.unknown, |marks, step| marks_below(marks, step));
+    if is_omitted_from_plan && *unknown_mark == true {
+        peers.push(Peer::Group(Reference::Id(format!("{UNKNOWN_GROUP} {}.self)", rules.place()))));
+    }
+    peers
 }

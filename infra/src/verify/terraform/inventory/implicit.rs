@@ -50,6 +50,7 @@ pub(super) fn read<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
     }
     match source {
         Some(_) => group.rules.push((place, rule)),
+        // The source addresses are unknown, so the rule for everyone is only the worst case.
         None => group.possible_rules.push(PossibleRule { unknown: place.clone(), place, worst_case: rule }),
     }
     Some(group)
@@ -99,16 +100,18 @@ fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
             |setting: &&Value| setting["namespace"] == "aws:autoscaling:launchconfiguration" && setting["name"] == name;
         settings.iter().find(is_match).map(|setting| &setting["value"]).filter(|value| value.as_str() != Some(""))
     };
-    if option("EC2KeyName").is_none()
-        || option("DisableDefaultEC2SecurityGroup").and_then(Value::as_str) == Some("true")
-    {
+    let has_key = option("EC2KeyName").is_some();
+    let is_group_disabled = option("DisableDefaultEC2SecurityGroup").and_then(Value::as_str) == Some("true");
+    if !has_key || is_group_disabled {
         return None;
     }
 
     let Some(restriction) = option("SSHSourceRestriction") else {
         return Some(rule(SSH, SSH, Some(EVERYONE.to_owned())));
     };
-    match restriction.as_str().unwrap_or_default().split(',').map(str::trim).collect::<Vec<_>>()[..] {
+    // A restriction looks like `tcp, 22, 22, 10.0.0.0/8`.
+    let fields: Vec<&str> = restriction.as_str().unwrap_or_default().split(',').map(str::trim).collect();
+    match fields[..] {
         // A source without a prefix length is a security group.
         [_, _, _, source] if !source.contains('/') => None,
         [_protocol, from, to, source] => {

@@ -10,11 +10,15 @@ use crate::verify::exposure::inventory::{Inventory, InventoryGroup};
 /// Gives each prior group that the plan deletes the label of the new group with its name, as a `moved` block would.
 pub(super) fn follow_names(planned: &Inventory, prior: &mut Inventory) {
     let planned_ids: BTreeSet<&String> = planned.groups.iter().map(|group| &group.id).collect();
-    let created = labels_by_unique_name(planned.groups.iter().filter(|group| group.is_new));
-    let deleted = labels_by_unique_name(prior.groups.iter().filter(|group| !planned_ids.contains(&group.id)));
-    let moves: BTreeMap<&String, &String> =
-        deleted.iter().filter_map(|(name, old)| Some((old, created.get(name)?))).collect();
+    let new_label_by_name = labels_by_unique_name(planned.groups.iter().filter(|group| group.is_new));
+    let deleted_groups = prior.groups.iter().filter(|group| !planned_ids.contains(&group.id));
+    let old_label_by_name = labels_by_unique_name(deleted_groups);
+    let moves: BTreeMap<&String, &String> = old_label_by_name
+        .iter()
+        .filter_map(|(name, old_label)| Some((old_label, new_label_by_name.get(name)?)))
+        .collect();
     let reassigned_labels: BTreeSet<&String> = moves.values().copied().collect();
+
     for group in &mut prior.groups {
         match moves.get(&group.label) {
             Some(&label) if *label == group.label => {}

@@ -64,6 +64,8 @@ fn block_indexes(item: &TerraformResource, path: &[&str]) -> Vec<String> {
     (0..count).map(|index| index.to_string()).collect()
 }
 
+/// Returns one listener for each IP protocol that the resource accepts. There are none if its load balancer is unknown,
+/// or if its protocol, such as HTTP, is not one of a network load balancer.
 fn listeners<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<Listener> {
     let protocols: &[u8] = match item.text("protocol").unwrap_or_default().to_ascii_uppercase().as_str() {
         "TCP" | "TLS" => &[TCP],
@@ -83,7 +85,7 @@ fn listeners<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Ve
     protocols.iter().map(listener).collect()
 }
 
-/// The one target group of a listener, or its weighted ones.
+/// Returns the ids of a listener's single or weighted target groups, or `None` if one is unknown or none is found.
 fn forwarded_groups<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Option<Vec<String>> {
     const WEIGHTED: &[&str] = &["default_action", "0", "forward", "0", "target_group"];
 

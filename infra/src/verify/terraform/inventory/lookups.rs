@@ -73,6 +73,7 @@ fn matches(lookup: &TerraformResource, resource: &TerraformResource) -> bool {
         let actual = match filter["name"].as_str().unwrap_or_default() {
             "group-name" | "prefix-list-name" => resource.values.get("name"),
             "vpc-id" if resource.kind != "aws_vpc" => resource.values.get("vpc_id"),
+            // Any other filter is supported only for tags. An unsupported one matches nothing.
             name => name.strip_prefix("tag:").and_then(tag),
         };
         actual.zip(filter["values"].as_array()).is_some_and(|(actual, wanted)| wanted.contains(actual))
@@ -82,8 +83,8 @@ fn matches(lookup: &TerraformResource, resource: &TerraformResource) -> bool {
     let is_specific = lookup.text("id").or_else(|| lookup.text("name")).is_some()
         || !tags.is_empty()
         || filters.iter().any(|filter| filter["name"] != "vpc-id");
-    is_specific
-        && ATTRIBUTES.iter().all(|name| lookup.text(name).is_none_or(|wanted| resource.text(name) == Some(wanted)))
-        && tags.iter().all(|(key, wanted)| tag(key) == Some(wanted))
-        && filters.iter().all(meets_filter)
+    let has_wanted_attributes =
+        ATTRIBUTES.iter().all(|name| lookup.text(name).is_none_or(|wanted| resource.text(name) == Some(wanted)));
+    let has_wanted_tags = tags.iter().all(|(key, wanted)| tag(key) == Some(wanted));
+    is_specific && has_wanted_attributes && has_wanted_tags && filters.iter().all(meets_filter)
 }

@@ -95,6 +95,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
             "aws_lb" | "aws_alb" | "aws_elb" => members.extend(member_reader.load_balancer(item)),
             "aws_db_instance" => members.extend(member_reader.by_attribute_names(item)),
             LAUNCH_TEMPLATE | LAUNCH_CONFIGURATION if all_templates_resolved => members.push(unknown_member(item)),
+            // These types have no interfaces of their own. Attachments are applied below, once all members exist.
             "aws_vpc" | "aws_route" | GROUP_ATTACHMENT => {}
             kind if WITHOUT_INTERFACES.iter().any(|prefix| kind.starts_with(prefix)) => {}
             _ => {
@@ -127,7 +128,8 @@ fn in_subnets(member: GroupMember, subnets: Option<Vec<String>>) -> Vec<GroupMem
     }
 }
 
-/// The paths of those attributes that a resource has, at the top or in its first block of any name.
+/// Returns the paths at which a resource has an attribute of `names`, either with a value or marked as unknown. It
+/// searches the top level and the first nested block of each type.
 fn attribute_paths<'i>(item: &'i TerraformResource, names: &[&'i str]) -> Vec<Vec<&'i str>> {
     let mut paths = Vec::new();
     for &name in names {
@@ -169,7 +171,8 @@ fn ipv6_with_template(template: Option<&TerraformResource>, otherwise: Addressin
     result
 }
 
-/// The addresses of an instance or interface. It has none if one is sensitive, because a witness would reveal it.
+/// The addresses of an instance or interface. If one is sensitive, none is returned, because a finding's example packet
+/// would reveal it.
 fn visible_addresses(item: &TerraformResource) -> Vec<IpAddr> {
     if item.is_sensitive(&["private_ip"]) || item.is_sensitive(&["ipv6_addresses"]) {
         return Vec::new();
@@ -181,6 +184,8 @@ fn visible_addresses(item: &TerraformResource) -> Vec<IpAddr> {
 }
 
 impl<'a> MemberReader<'_, 'a> {
+    /// Reads an instance or a network interface. Its groups are its own, else those of its launch template, else the
+    /// default groups. `None` stands for unknown groups, and an empty list for unset ones.
     fn instance(&self, item: &'a TerraformResource) -> GroupMember {
         let has_block = |name: &str| item.values.get(name).is_some_and(|blocks| blocks.get(0).is_some());
         let is_new = item.text("id").is_none();
@@ -197,14 +202,13 @@ impl<'a> MemberReader<'_, 'a> {
             }
             groups = template.map_or(groups, |template| self.groups(template));
         }
+        if groups.as_ref().is_some_and(Vec::is_empty) {
+            groups = Some(self.default_groups());
+        }
 
         let mut subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
         if subnet.is_none() && !self.reader.is_configured(item, "subnet_id") {
             subnet = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS)?.pop());
-        }
-
-        if groups.as_ref().is_some_and(Vec::is_empty) {
-            groups = Some(self.default_groups());
         }
 
         // A separate interface gets a public IPv4 address only from an Elastic IP.
@@ -235,6 +239,7 @@ impl<'a> MemberReader<'_, 'a> {
             Addressing::public_if(item.flag("internal") != Some(true))
         };
         let is_dual_stack = item.text("ip_address_type").is_some_and(|kind| kind != "ipv4");
+        // `internal` applies to both address families.
         let ipv6 = if is_dual_stack { ipv4 } else { Addressing::Private };
 
         let member = GroupMember {
@@ -258,7 +263,8 @@ impl<'a> MemberReader<'_, 'a> {
         let setting_sources = || [Some(item), template, cluster].into_iter().flatten();
         let groups =
             setting_sources().map(|source| self.groups(source)).collect::<Option<Vec<_>>>().map(|all| all.concat());
-        if groups.as_ref().is_some_and(Vec::is_empty) {
+        let uses_no_groups = groups.as_ref().is_some_and(Vec::is_empty);
+        if uses_no_groups {
             return Vec::new();
         }
 

@@ -118,6 +118,8 @@ pub fn read_unit(
     let mut notes: Vec<String> =
         unchecked.map(|item| format!("{}: the ports that AWS opens for it are not checked", item.address)).collect();
 
+    // A configured block without planned instances was either left out by `-target` or turned off. It is undecided if
+    // nothing shows which.
     let mut undecided = Vec::new();
     if may_be_targeted && gap.is_none() {
         let omissions = omissions::find(&document, evaluator.as_ref());
@@ -135,18 +137,14 @@ pub fn read_unit(
     let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
     inventory.tolerates_unseen_groups = undecided_blocks == UndecidedBlocks::TurnedOff;
     if document.is_plan {
-        let mut prior = prior_inventory(&document, prior_resources);
-        // `keep_former_names` pairs the groups by label, so the prior labels must be moved first.
-        lineage::follow_names(&inventory, &mut prior);
-        lineage::keep_former_names(&mut inventory, &prior);
-        inventory.prior = Some(Box::new(prior));
+        attach_prior(&mut inventory, prior_inventory(&document, prior_resources));
     }
 
     if !unit.is_empty() {
         if gap.is_some() {
             notes.push(format!("the input for {unit} is not complete"));
         }
-        // A `denied` row may name an address in every unit.
+        // The address without the unit becomes an alias, so that one `denied` row can name a group in every unit.
         for group in &mut inventory.groups {
             group.aliases.extend(group.label.strip_prefix(&prefix).map(str::to_owned));
         }
@@ -155,6 +153,14 @@ pub fn read_unit(
     notes.extend(source.iter().flat_map(|source| source.notes.clone()));
     let taken = document.timestamp.clone();
     Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes, unparsed })
+}
+
+/// Matches the groups from before the plan to the planned ones, and stores `prior` in `inventory`.
+fn attach_prior(inventory: &mut Inventory, mut prior: Inventory) {
+    // `keep_former_names` pairs the groups by label, so the prior labels must be moved first.
+    lineage::follow_names(inventory, &mut prior);
+    lineage::keep_former_names(inventory, &prior);
+    inventory.prior = Some(Box::new(prior));
 }
 
 fn undecided_note(block: &str, has_source: bool, undecided_blocks: UndecidedBlocks) -> String {
@@ -168,6 +174,9 @@ fn undecided_note(block: &str, has_source: bool, undecided_blocks: UndecidedBloc
     )
 }
 
+/// Reads the groups, their members, the subnets and the listeners. If the source is available, each member gets a
+/// location in it, preferably that of the attribute that the plan changes.
+///
 /// `has_all_members` stays false, because resources of other configurations may use the groups too.
 fn read_inventory<'a>(
     reader: &ResourceReader<'a>,
@@ -193,9 +202,14 @@ fn read_inventory<'a>(
     inventory
 }
 
+/// Reads the inventory before the plan from `items`, the resources of the prior state.
 fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> Inventory {
     let state = TerraformJson { items, data: document.data.clone(), ..TerraformJson::default() };
-    let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None, &[], &mut Vec::new());
+    let reader = ResourceReader::new(&state, String::new());
+    let no_source = None;
+    let no_undecided_blocks = &[];
+    let mut discarded_notes = Vec::new();
+    let mut inventory = read_inventory(&reader, no_source, no_undecided_blocks, &mut discarded_notes);
 
     // Unknown rules that appear both before and after the plan count as unchanged. If the plan updates their resource,
     // they may differ, so they are dropped from the prior side and count as new.

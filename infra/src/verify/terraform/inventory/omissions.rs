@@ -61,10 +61,13 @@ impl OmissionSearch<'_> {
         }
     }
 
+    /// Compares the instances that a resource block must have with those in the plan. A missing one makes it certain
+    /// that the plan was targeted. `module_exists` is false if the block's module may be turned off.
     fn check_resource(&mut self, block: &Value, path: &[ModuleSegment], module_exists: bool) {
         let kind = block["type"].as_str().unwrap_or_default();
         let name = block["name"].as_str().unwrap_or_default();
         let affects_rules = kind.contains("security_group") || kind.contains("prefix_list");
+        // `planned` is sorted, so the instances of this block are adjacent, and `None` is the smallest key.
         let instances: Vec<Option<&str>> = self
             .planned
             .range((path, kind, name, None)..)
@@ -108,7 +111,8 @@ impl OmissionSearch<'_> {
         (!keys.is_empty()).then(|| keys.into_iter().collect())
     }
 
-    /// The keys that a block's instances must have, from the source or else from the plan's configuration.
+    /// The keys that a block's instances must have, from the source or else from the plan's configuration. Returns
+    /// `None` if they are unknown.
     fn instance_keys(&self, path: &[ModuleSegment], key: &str, block: &Value) -> Option<Vec<Option<String>>> {
         if let Some(evaluator) = self.evaluator.filter(|evaluator| evaluator.defines(path, key)) {
             return evaluator.instance_keys(path, key);
@@ -119,6 +123,7 @@ impl OmissionSearch<'_> {
         }
         match block.get("for_each_expression") {
             Some(each) => Some(each["constant_value"].as_object()?.keys().cloned().map(Some).collect()),
+            // A block without `count` or `for_each` has one instance, which has no key.
             None => Some(vec![None]),
         }
     }

@@ -51,9 +51,9 @@ pub(super) fn read<'a>(
 
     // Old entries are removed before the planned ones are added, because an updated entry is among both.
     for item in document.superseded.iter().filter(|item| item.kind == ENTRY) {
-        if let Some(list) =
-            item.text("prefix_list_id").and_then(|id| lists.get_mut(id)).filter(|list| !list.declares_entries)
-        {
+        let Some(list) = item.text("prefix_list_id").and_then(|id| lists.get_mut(id)) else { continue };
+        let has_only_copies = !list.declares_entries;
+        if has_only_copies {
             list.known.remove(item.text("cidr").unwrap_or_default());
         }
     }
@@ -66,7 +66,7 @@ pub(super) fn read<'a>(
             continue;
         };
         let list = lists.entry(id.clone()).or_default();
-        // The provider does not allow blocks beside separate entries.
+        // The provider does not allow inline blocks beside separate entries, so the list has no hidden dynamic ones.
         list.may_hide_entries = false;
         list.add(&completion.resource(item, &["cidr"])["cidr"]);
         list.is_sensitive |= item.is_sensitive(&["cidr"]);
@@ -104,6 +104,7 @@ fn looked_up_list(item: &TerraformResource) -> Option<(String, PrefixListEntries
     Some((item.text(id_attribute)?.to_owned(), list))
 }
 
+/// Reads the inline entries of a prefix list resource from the plan, and its unknown ones from the source.
 fn managed_list<'a>(
     reader: &ResourceReader<'a>,
     completion: &mut RuleCompletion<'_>,

@@ -19,8 +19,10 @@ pub(super) fn read_prior_resources(plan: &Value) -> Result<Vec<TerraformResource
     let mut by_address: BTreeMap<String, TerraformResource> =
         in_state.into_iter().map(|resource| (resource.address.clone(), resource)).collect();
 
-    // Drop the old addresses of moved resources, and the addresses at which the plan creates a resource.
+    // A deposed object is left over from an unfinished replacement, and has the same address as the current one.
     let changes = || array_items(plan, "resource_changes").filter(|change| change.get("deposed").is_none());
+
+    // Drop the old addresses of moved resources, and the addresses at which the plan creates a resource.
     for change in changes() {
         by_address.remove(change["previous_address"].as_str().unwrap_or_default());
         if change["change"]["actions"] == Value::from(vec!["create"]) {
@@ -46,27 +48,30 @@ pub(super) fn complete_document(
         return (document.items.is_empty() && document.data.is_empty()).then_some(InputGap::Empty);
     }
 
-    let actions: BTreeMap<&str, &Value> = array_items(json, "resource_changes")
+    let actions_by_address: BTreeMap<&str, &Value> = array_items(json, "resource_changes")
         .filter(|change| change["mode"] == "managed")
         .filter_map(|change| Some((change["address"].as_str()?, &change["change"]["actions"])))
         .collect();
+    let is_only = |actions: &Value, action: &str| actions[0] == action && actions.get(1).is_none();
+
     // A `removed` block leaves the resource as it is, but Terraform lists it among the planned ones without values.
-    let is_forgotten = |actions: &&Value| actions[0] == "forget" && actions.get(1).is_none();
-    document.items.retain(|item| !actions.get(item.address.as_str()).is_some_and(is_forgotten));
+    let is_forgotten =
+        |address: &str| actions_by_address.get(address).is_some_and(|actions| is_only(actions, "forget"));
+    document.items.retain(|item| !is_forgotten(&item.address));
 
     let planned: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
-    let is_removed = |actions: &Value| actions.get(1).is_none() && (actions[0] == "delete" || actions[0] == "forget");
+    let is_removed = |actions: &Value| is_only(actions, "delete") || is_only(actions, "forget");
     let has_deferred_changes = array_items(json, "deferred_changes").next().is_some();
     let lacks_planned_values =
-        actions.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
+        actions_by_address.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
     let mut is_partial = json["complete"] == false || has_deferred_changes || lacks_planned_values;
 
     // If a complete plan has planned values but no list of changes, those values alone say which resources remain.
-    let may_omit_existing = is_partial || planned.is_empty() || !actions.is_empty();
+    let may_omit_existing = is_partial || planned.is_empty() || !actions_by_address.is_empty();
     let mut kept = Vec::new();
     if may_omit_existing {
         for resource in prior.iter().filter(|resource| !planned.contains(resource.address.as_str())) {
-            let action = actions.get(resource.address.as_str());
+            let action = actions_by_address.get(resource.address.as_str());
             // A resource that still exists and has no action was left out of the plan.
             is_partial |= action.is_none();
             if action.is_none_or(|actions| actions[0] == "forget") {

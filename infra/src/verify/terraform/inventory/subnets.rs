@@ -96,14 +96,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
         main_tables.extend(reader.single_id(link, "vpc_id", VPCS).map(|vpc| (vpc, tables.named_by(link))));
     }
 
-    // A subnet of another configuration is known only through its associations.
-    let mut subnets = BTreeMap::new();
-    for id in tables.by_subnet.keys().chain(acls.by_subnet.keys()) {
-        let routes = tables.by_subnet.get(id).map(|table| tables.routes(table, IfUndescribed::Unknown));
-        let acl = acls.by_subnet.get(id).and_then(|acl| acls.entries(acl, IfUndescribed::Unknown));
-        subnets.insert(id.clone(), InventorySubnet { block: None, routes, acl });
-    }
-
+    let mut subnets = associated_subnets(&tables, &acls);
     for item in document.data.iter().chain(&document.items).filter(|item| SUBNETS.contains(&item.kind.as_str())) {
         let id = reader.id(item);
         let subnet = subnets.entry(id.clone()).or_default();
@@ -135,11 +128,26 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
     subnets
 }
 
+/// Returns the subnets that an association names. A subnet of another configuration is known only in this way.
+fn associated_subnets(
+    tables: &SubnetLists<'_, '_, RouteTarget>,
+    acls: &SubnetLists<'_, '_, SnapshotAclEntry>,
+) -> BTreeMap<String, InventorySubnet> {
+    let mut subnets = BTreeMap::new();
+    for id in tables.by_subnet.keys().chain(acls.by_subnet.keys()) {
+        let routes = tables.by_subnet.get(id).map(|table| tables.routes(table, IfUndescribed::Unknown));
+        let acl = acls.by_subnet.get(id).and_then(|acl| acls.entries(acl, IfUndescribed::Unknown));
+        subnets.insert(id.clone(), InventorySubnet { block: None, routes, acl });
+    }
+    subnets
+}
+
 fn of_type<'a>(items: &'a [TerraformResource], kind: &'static str) -> impl Iterator<Item = &'a TerraformResource> {
     items.iter().filter(move |item| item.kind == kind)
 }
 
 impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
+    /// Reads all route tables or all network ACLs, as `schema` says, with their rows and their subnets.
     fn read(reader: &'r ResourceReader<'a>, schema: ListSchema<Row>) -> Self {
         let mut lists = Self {
             reader,
@@ -156,7 +164,9 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         let mut items: Vec<&TerraformResource> =
             document.items.iter().filter(|item| item.kind == list_type || item.kind == default_list_type).collect();
         // New and changed lists come last and win: an unchanged ACL still lists a subnet that the plan moves away.
-        items.sort_by_key(|item| item.text("id").is_none() || document.previous(item).is_some());
+        let is_new_or_changed =
+            |item: &TerraformResource| item.text("id").is_none() || document.previous(item).is_some();
+        items.sort_by_key(|item| is_new_or_changed(item));
         items.into_iter().for_each(|item| lists.add_list(item));
         lists.add_separate_rows();
 
@@ -174,6 +184,7 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         lists
     }
 
+    /// Records a route table or an ACL with its inline rows, and the subnets that it names.
     fn add_list(&mut self, item: &'a TerraformResource) {
         let [_, default_list_type, _] = self.schema.types;
         let mut id = self.reader.id(item);
@@ -260,6 +271,7 @@ impl SubnetLists<'_, '_, RouteTarget> {
     fn routes(&self, table: &str, fallback: IfUndescribed) -> (String, BTreeMap<String, RouteTarget>) {
         let unknown = || RouteTarget::Other(UNKNOWN.to_owned());
         let mut routes = BTreeMap::new();
+        // The rows under `UNKNOWN` are those whose table is not known, so they need not belong to this one.
         if table != UNKNOWN
             && let Some(rows) = self.rows.get(table)
         {
@@ -306,12 +318,15 @@ fn first_text<'v>(values: &'v Value, names: &[&str]) -> Option<&'v str> {
     names.iter().find_map(|name| values[name].as_str().filter(|text| !text.is_empty()))
 }
 
+/// Returns a route's destination and target, or `None` if the destination is unknown.
 fn read_route(values: &Value, document: &TerraformJson) -> Option<(String, RouteTarget)> {
     let destination = first_text(values, &DESTINATION_ATTRIBUTES)?.to_owned();
-    let known = first_text(values, &["gateway_id", "nat_gateway_id"]);
-    let id = known.or_else(|| first_text(values, &OTHER_TARGET_ATTRIBUTES));
+    let gateway_id = first_text(values, &["gateway_id", "nat_gateway_id"]);
+    let id = gateway_id.or_else(|| first_text(values, &OTHER_TARGET_ATTRIBUTES));
     let reference = Reference::Id(id.unwrap_or(UNKNOWN).to_owned());
     let is_new_vpn = |item: &TerraformResource| item.kind == "aws_vpn_gateway" && item.text("id").is_none();
+    let is_omitted = |name: &str| values.get(name).is_none();
+
     let target = match id {
         Some(id) if id.starts_with("igw-") => RouteTarget::InternetGateway(reference),
         // An egress-only gateway is treated as a NAT gateway, because neither admits inbound connections.
@@ -319,10 +334,10 @@ fn read_route(values: &Value, document: &TerraformJson) -> Option<(String, Route
         Some(id) => RouteTarget::Other(id.to_owned()),
         // The target does not exist yet, so the attribute that the plan omits shows its kind. `gateway_id` means an
         // internet gateway only if the plan creates no VPN gateway, which uses the same attribute.
-        None if values.get("gateway_id").is_none() && !document.items.iter().any(is_new_vpn) => {
+        None if is_omitted("gateway_id") && !document.items.iter().any(is_new_vpn) => {
             RouteTarget::InternetGateway(reference)
         }
-        None if ["nat_gateway_id", "egress_only_gateway_id"].iter().any(|name| values.get(name).is_none()) => {
+        None if is_omitted("nat_gateway_id") || is_omitted("egress_only_gateway_id") => {
             RouteTarget::NatGateway(reference)
         }
         None => RouteTarget::Other(UNKNOWN.to_owned()),

@@ -15,7 +15,8 @@ impl AllGroups {
     #[must_use]
     pub fn merge(mut self, mut other: Self) -> Self {
         if let Some((prior, mut other_prior)) = self.inventory.prior.as_mut().zip(other.inventory.prior.take()) {
-            // A group's own unit repeats the rules of other units, even while those delete them.
+            // The unit that owns a group lists the rules of other units inline, even if their plans delete them. Such
+            // copies are therefore matched against the other unit's prior rules.
             drop_copies(&mut self.inventory.groups, &other_prior.groups);
             drop_copies(&mut other.inventory.groups, &prior.groups);
             merge_inventory(prior, std::mem::take(&mut *other_prior));
@@ -35,11 +36,15 @@ fn drop_copies(groups: &mut [InventoryGroup], others: &[InventoryGroup]) {
         (rule.direction, &rule.protocol, rule.ports, &rule.peer)
             == (other.direction, &other.protocol, other.ports, &other.peer)
     };
+    // A unit lists a group as foreign if it adds rules to the group without owning it.
     for foreign in others.iter().filter(|group| group.is_foreign) {
-        for group in groups.iter_mut().filter(|group| group.id == foreign.id && !group.is_foreign) {
-            let inline_prefix = format!("{}.", group.label);
+        for owned in groups.iter_mut().filter(|group| group.id == foreign.id && !group.is_foreign) {
+            let inline_prefix = format!("{}.", owned.label);
             let is_copy = |rule: &SecurityGroupRule| foreign.rules.iter().any(|(_, other)| is_same(rule, other));
-            group.rules.retain(|(place, rule)| !(place.starts_with(&inline_prefix) && is_copy(rule)));
+            owned.rules.retain(|(place, rule)| {
+                let is_inline_copy = place.starts_with(&inline_prefix) && is_copy(rule);
+                !is_inline_copy
+            });
         }
     }
 }

@@ -140,9 +140,9 @@ impl<'a> Evaluator<'a> {
     pub(in crate::verify::terraform) fn instance_keys(
         &self,
         path: &[ModuleSegment],
-        key: &str,
+        address: &str,
     ) -> Option<Vec<Option<String>>> {
-        let body = &self.source.module(path)?.block(key)?.body;
+        let body = &self.source.module(path)?.block(address)?.body;
         let argument =
             |body: &Body, name: &str| Some(self.evaluate(&EvaluationScope::of(path), expression_of(body, name)?));
         if let Some(count) = argument(body, "count") {
@@ -151,7 +151,10 @@ impl<'a> Evaluator<'a> {
         if let Some(for_each) = argument(body, "for_each") {
             let keys = match &for_each {
                 List(items, _) => items.to_vec(),
-                other => other.entries()?.0.into_iter().map(|(key, _)| key).collect(),
+                other => {
+                    let (entries, _order) = other.entries()?;
+                    entries.into_iter().map(|(key, _)| key).collect()
+                }
             };
             return keys.iter().map(|key| key.known_text().map(Some)).collect();
         }
@@ -169,11 +172,11 @@ impl<'a> Evaluator<'a> {
         let lifecycle = self.definition(item).and_then(|block| block.body.get_blocks("lifecycle").next());
         let is_keyword =
             |expression: &Expression, word: &str| expression.as_variable().is_some_and(|found| found.as_str() == word);
-        let ignored = lifecycle.and_then(|block| expression_of(&block.body, "ignore_changes"));
-        ignored.is_some_and(|list| {
-            is_keyword(list, "all")
-                || list.as_array().is_some_and(|list| list.iter().any(|expression| is_keyword(expression, name)))
-        })
+        let Some(ignored) = lifecycle.and_then(|block| expression_of(&block.body, "ignore_changes")) else {
+            return false;
+        };
+        let is_listed = ignored.as_array().is_some_and(|list| list.iter().any(|entry| is_keyword(entry, name)));
+        is_listed || is_keyword(ignored, "all")
     }
 
     /// Evaluates a resource's nested blocks of one name, whether they are static, dynamic or written as a list.
@@ -257,7 +260,7 @@ impl<'a> Evaluator<'a> {
         };
 
         // All instances share the collection, so it is cached under its expression's address in memory.
-        let collection = self.shared(path, format!("{for_each:p}"), || Some(self.evaluate(&scope, for_each)));
+        let collection = self.compute_once(path, format!("{for_each:p}"), || Some(self.evaluate(&scope, for_each)));
         let value = match collection {
             Map(entries) => entries.get(key).cloned().unwrap_or(Unknown),
             // In a set of strings, `each.value` equals `each.key`.
@@ -268,7 +271,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Computes a value of a module instance once. Terraform planned it without an error, so an error means unknown.
-    fn shared(
+    fn compute_once(
         &self,
         path: &[ModuleSegment],
         name: String,
@@ -279,7 +282,8 @@ impl<'a> Evaluator<'a> {
             return known.clone();
         }
 
-        // The value is computed in a scope of its own, so the bindings that it reads are not the caller's.
+        // `lowest_binding` tracks which bindings, such as `each`, the calling expression has read. It is restored,
+        // because `compute` reads those of another scope.
         let outer_lowest_binding = self.lowest_binding.get();
         let value = compute().filter(|value| *value != Error).unwrap_or(Unknown);
         self.lowest_binding.set(outer_lowest_binding);
@@ -376,8 +380,10 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates a function call. A provider's function, which has a namespace, is unknown.
     fn call(&self, scope: &EvaluationScope<'_>, call: &FuncCall) -> Option<PartialValue> {
         let mut args: Vec<PartialValue> = call.args.iter().map(|argument| self.evaluate(scope, argument)).collect();
+        // In `f(a, list...)`, the elements of the last argument are separate arguments.
         if call.args.expand_final() {
             let last = args.pop()?;
             args.extend_from_slice(last.ordered()?);
@@ -385,6 +391,7 @@ impl<'a> Evaluator<'a> {
         if call.name.is_namespaced() { None } else { functions::call(call.name.name.as_str(), &args) }
     }
 
+    /// Evaluates `[for ...]` to a list, or `{for ...}`, which has a key expression, to a map.
     fn for_expression(&self, scope: &EvaluationScope<'_>, each: &ForExpr) -> Option<PartialValue> {
         let (entries, order) = self.evaluate(scope, &each.intro.collection_expr).entries()?;
         // Grouping values by key with `...` is not supported, so the result is unknown.
@@ -395,6 +402,7 @@ impl<'a> Evaluator<'a> {
         let mut items = Vec::new();
         let mut keyed = BTreeMap::new();
         for (key, value) in entries {
+            // Without a key variable, the key is bound to the empty name, which no expression can refer to.
             let key_name = each.intro.key_var.as_ref().map_or("", |name| name.as_str());
             let scope = scope.clone().with(key_name, key).with(each.intro.value_var.as_str(), value);
             if let Some(condition) = &each.cond
@@ -435,7 +443,7 @@ impl<'a> Evaluator<'a> {
             kind => (format!("resource.{kind}.{name}"), 1),
         };
 
-        let value = self.shared(path, key.clone(), || match root {
+        let value = self.compute_once(path, key.clone(), || match root {
             "local" => Some(self.evaluate(&EvaluationScope::of(path), module.locals.get(name)?)),
             "var" => self.variable(path, name, &module.block(&key)?.body),
             "module" => self.module_instances(path, name, &module.block(&key)?.body),
@@ -476,6 +484,7 @@ impl<'a> Evaluator<'a> {
         Some(value)
     }
 
+    /// Evaluates `value[key]` or `value.key`. Returns `Error` where Terraform would fail, and `None` if it is unknown.
     fn member(&self, value: &PartialValue, key: &PartialValue) -> Option<PartialValue> {
         match value {
             _ if *key == Error => Some(Error),
@@ -483,25 +492,30 @@ impl<'a> Evaluator<'a> {
             List(items, Order::Indexed) => Some(items.get(key.parse::<usize>()?).cloned().unwrap_or(Error)),
             Map(all) => Some(all.get(&key.known_text()?).cloned().unwrap_or(Error)),
             Resource(number) => self.resource_attribute(*number, &key.known_text()?),
-            Module(path) => {
-                let key = format!("output.{}", key.known_text()?);
-                let body = &self.source.module(path)?.block(&key)?.body;
-                if is_sensitive(body) {
-                    return None;
-                }
-                let expression = expression_of(body, "value")?;
-                Some(self.shared(path, key, || Some(self.evaluate(&EvaluationScope::of(path), expression))))
-            }
+            Module(path) => self.module_output(path, &key.known_text()?),
             _ => None,
         }
     }
 
+    /// Evaluates an output of the module instance at `path`. A sensitive output is unknown.
+    fn module_output(&self, path: &[ModuleSegment], name: &str) -> Option<PartialValue> {
+        let key = format!("output.{name}");
+        let body = &self.source.module(path)?.block(&key)?.body;
+        if is_sensitive(body) {
+            return None;
+        }
+        let expression = expression_of(body, "value")?;
+        Some(self.compute_once(path, key, || Some(self.evaluate(&EvaluationScope::of(path), expression))))
+    }
+
+    /// Reads an attribute of resource `number` from the plan. One that AWS assigns during the apply becomes a
+    /// placeholder, and one that is sensitive or otherwise unknown gives `None`.
     fn resource_attribute(&self, number: usize, name: &str) -> Option<PartialValue> {
         let item = self.resource(number).filter(|item| !item.is_sensitive(&[name]))?;
         match item.values.get(name) {
             // A plan drops the unknown parts of a collection, which would then look absent.
             Some(_) if has_mark(&item.unknown[name]) => None,
-            // The JSON does not distinguish a list from a set.
+            // The JSON does not distinguish a list from a set, so the order of several elements is unknown.
             Some(Value::Array(all)) if all.len() > 1 => {
                 Some(PartialValue::list(all.iter().map(PartialValue::from_json).collect(), Order::Unknown))
             }
@@ -538,6 +552,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates `module.NAME`: a list with `count`, a map with `for_each`, or else its one instance. That is null if
+    /// OpenTofu's `enabled` turns the module off.
     fn module_instances(&self, path: &[ModuleSegment], name: &str, body: &Body) -> Option<PartialValue> {
         let instance = |key| Module([path, &[ModuleSegment { name: name.to_owned(), key }]].concat());
         let mut keys = self.instance_keys(path, &format!("module.{name}"))?.into_iter();
@@ -551,24 +567,28 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates a resource or data block: a list with `count`, a map with `for_each`, or else its one instance.
-    fn resource_instances(&self, path: &[ModuleSegment], key: &str, body: &Body) -> Option<PartialValue> {
-        let numbers = self.instances.get(&(path.to_vec(), key.to_owned())).map_or(&[][..], Vec::as_slice);
+    fn resource_instances(&self, path: &[ModuleSegment], address: &str, body: &Body) -> Option<PartialValue> {
+        let resource_indexes = self.instances.get(&(path.to_vec(), address.to_owned())).map_or(&[][..], Vec::as_slice);
         let Some(repetition) = expression_of(body, "count").or_else(|| expression_of(body, "for_each")) else {
-            return numbers.first().map(|number| Resource(*number));
+            return resource_indexes.first().map(|index| Resource(*index));
         };
 
         // A plan may lack the prior state, which lists data sources. Only `count = 0` proves that there are none.
-        let is_unlisted_data = numbers.is_empty() && key.starts_with("data.");
+        let is_unlisted_data = resource_indexes.is_empty() && address.starts_with("data.");
         if is_unlisted_data && self.evaluate(&EvaluationScope::of(path), repetition) != Number(0) {
             return None;
         }
 
-        let keyed = numbers.iter().map(|number| Some((self.resource(*number)?.key.clone()?, Resource(*number))));
-        let keyed: BTreeMap<String, PartialValue> = keyed.collect::<Option<_>>()?;
-        if body.has_attribute("for_each") {
-            return Some(PartialValue::map(keyed));
+        let mut by_instance_key = BTreeMap::new();
+        for &index in resource_indexes {
+            by_instance_key.insert(self.resource(index)?.key.clone()?, Resource(index));
         }
-        let items = (0..keyed.len()).map(|at| keyed.get(&at.to_string()).cloned());
+        if body.has_attribute("for_each") {
+            return Some(PartialValue::map(by_instance_key));
+        }
+
+        // With `count`, the instance keys are "0", "1" and so on.
+        let items = (0..by_instance_key.len()).map(|position| by_instance_key.get(&position.to_string()).cloned());
         Some(PartialValue::list(items.collect::<Option<_>>()?, Order::Indexed))
     }
 }

@@ -10,9 +10,10 @@ use hcl_edit::expr::BinaryOperator;
 use super::value::Order;
 use super::value::PartialValue::{self, Bool, Error, List, Map, Null, Number, Text, Unknown};
 
+/// Evaluates the function `name`. An error in an argument is the result, except in `try` and `can`, which catch it.
 pub(super) fn call(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
     match (name, args) {
-        // An unknown part may hide an error.
+        // A value with an unknown part may still turn out to be an error, so `try` and `can` are then unknown.
         ("try", _) => {
             let Some(chosen) = args.iter().find(|argument| **argument != Error) else { return Some(Error) };
             if chosen.has_unknown() { None } else { Some(chosen.clone()) }
@@ -28,7 +29,8 @@ pub(super) fn call(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
 fn select(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
     Some(match (name, args) {
         ("lookup", [Map(entries), key, default @ ..]) => {
-            entries.get(&key.known_text()?).or(default.first()).unwrap_or(&Error).clone()
+            let found = entries.get(&key.known_text()?);
+            found.or(default.first()).cloned().unwrap_or(Error)
         }
         ("element", [list, index]) => {
             let items = list.ordered()?;
@@ -48,12 +50,14 @@ fn select(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
         ("startswith", [text, start]) => Bool(text.known_text()?.starts_with(&start.known_text()?)),
         ("endswith", [text, end]) => Bool(text.known_text()?.ends_with(&end.known_text()?)),
         ("contains", [List(items, _), wanted]) => {
-            Bool(items.iter().map(|item| item.equals(wanted)).collect::<Option<Vec<_>>>()?.contains(&true))
+            let comparisons: Vec<bool> = items.iter().map(|item| item.equals(wanted)).collect::<Option<_>>()?;
+            Bool(comparisons.contains(&true))
         }
         _ => return None,
     })
 }
 
+/// Returns the first argument that is neither null nor empty. As in Terraform, it is an error if there is none.
 fn coalesce(args: &[PartialValue]) -> Option<PartialValue> {
     for argument in args {
         let is_blank = *argument == Null || argument.equals(&Text(String::new()))?;
@@ -64,6 +68,7 @@ fn coalesce(args: &[PartialValue]) -> Option<PartialValue> {
     Some(Error)
 }
 
+/// Evaluates `coalescelist`: the first list that is not empty. As in Terraform, it is an error if there is none.
 fn coalesce_lists(args: &[PartialValue]) -> Option<PartialValue> {
     for argument in args {
         let List(items, _) = argument else { return None };
@@ -152,6 +157,7 @@ fn flatten(value: &PartialValue) -> Option<PartialValue> {
     }
 }
 
+/// Evaluates the functions that build, split or convert strings.
 fn build_text(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
     Some(match (name, args) {
         ("tostring", [value]) => Text(value.to_text()?),
@@ -176,7 +182,7 @@ fn build_text(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
             let texts = items.iter().map(|value| format(pattern, std::slice::from_ref(value)));
             PartialValue::list(texts.collect::<Option<_>>()?, order.as_list())
         }
-        // A part of a block that AWS assigns is treated as the whole block.
+        // The block is a bare placeholder, which AWS has yet to assign. The whole block stands for its subnet.
         ("cidrsubnet", [block, _, _]) if matches!(block.as_placeholder(), Some((_, _, ""))) => block.clone(),
         _ => return None,
     })
@@ -188,9 +194,10 @@ fn format(pattern: &PartialValue, values: &[PartialValue]) -> Option<PartialValu
     let mut pieces = pattern.split('%');
     let mut values = values.iter();
     let mut text = pieces.next()?.to_owned();
-    for piece in pieces {
+    for after_percent in pieces {
+        let after_verb = after_percent.strip_prefix(['s', 'v', 'd'])?;
         text.push_str(&values.next()?.to_text()?);
-        text.push_str(piece.strip_prefix(['s', 'v', 'd'])?);
+        text.push_str(after_verb);
     }
     Some(Text(text))
 }
@@ -203,6 +210,7 @@ pub(super) fn operate(operator: BinaryOperator, left: &PartialValue, right: &Par
     match operator {
         BinaryOperator::And => all_true(&[left.clone(), right.clone()]),
         BinaryOperator::Or => any_true(&[left.clone(), right.clone()]),
+        // `&&` and `||` are unknown if an operand is an error. All other operators pass the error on.
         _ if *left == Error || *right == Error => Some(Error),
         BinaryOperator::Eq => left.equals(right).map(Bool),
         BinaryOperator::NotEq => left.equals(right).map(|is_equal| Bool(!is_equal)),

@@ -48,6 +48,8 @@ pub(super) struct ParsedModule {
 }
 
 impl ParsedModule {
+    /// Parses a module's files, given as path and text, and adds `path:line` to `unparsed` for each syntax error.
+    /// Terraform's override files are not applied; they only set `has_overrides`.
     fn parse(files: Vec<(String, String)>, unparsed: &mut Vec<String>) -> Self {
         let mut module = Self::default();
         for (path, text) in files {
@@ -120,11 +122,6 @@ impl ParsedModule {
 
 /// The files that the tool reads. Terraform ignores `main.tofu`, and OpenTofu reads it instead of `main.tf`.
 fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Vec<(String, String)> {
-    // This maps `dir/main.tofu` to `main.tf`, keeps a `.json` suffix, and gives `None` for a `.tf` file.
-    let shadowed_tf_name = |path: &str| {
-        let (rest, json) = path.strip_suffix(".json").map_or((path, ""), |rest| (rest, ".json"));
-        Some(format!("{}.tf{json}", rest.rsplit('/').next()?.strip_suffix(".tofu")?))
-    };
     let shadowed: BTreeSet<String> = files.iter().filter_map(|(path, _)| shadowed_tf_name(path)).collect();
 
     let tofu_file_count = shadowed.len();
@@ -135,6 +132,16 @@ fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Ve
         files.retain(|(path, _)| !shadowed.contains(path.rsplit('/').next().unwrap_or_default()));
     }
     files
+}
+
+/// Returns the name of the file that a `.tofu` file replaces: `main.tf` for `dir/main.tofu`, and `main.tf.json` for
+/// `dir/main.tofu.json`. Returns `None` for any other file.
+fn shadowed_tf_name(path: &str) -> Option<String> {
+    let name = path.rsplit('/').next()?;
+    match name.strip_suffix(".tofu.json") {
+        Some(stem) => Some(format!("{stem}.tf.json")),
+        None => name.strip_suffix(".tofu").map(|stem| format!("{stem}.tf")),
+    }
 }
 
 /// Parses a file, or returns the line of the error.
@@ -157,9 +164,10 @@ fn parse_file(original: &str) -> Result<Body, usize> {
             // A comment would swallow the next line.
             has_operator && !line.contains('#') && !line.contains("//")
         };
-        let adjacent_line_ends =
-            [text[..error_offset].rfind('\n'), text[error_offset..].find('\n').map(|line_end| error_offset + line_end)];
-        let Some(line_end) = adjacent_line_ends.into_iter().flatten().find(is_inside_expression) else { break };
+        let break_before_error = text[..error_offset].rfind('\n');
+        let break_after_error = text[error_offset..].find('\n').map(|distance| error_offset + distance);
+        let mut adjacent_breaks = break_before_error.into_iter().chain(break_after_error);
+        let Some(line_end) = adjacent_breaks.find(is_inside_expression) else { break };
         text.replace_range(line_end..=line_end, " ");
     }
     Err(original[..error_offset].matches('\n').count() + 1)
@@ -229,6 +237,8 @@ impl TerraformSource {
         self.module(&[]).is_some_and(|own| own.blocks_of("resource").chain(own.blocks_of("module")).count() == blocks)
     }
 
+    /// Parses the root module and all modules that it calls. A module's key joins the names of the calls that lead to
+    /// it, as in `network.subnets`, and is empty for the root.
     fn load(files: &dyn SourceFiles, document: &TerraformJson) -> Self {
         let manifest: Value =
             files.read_manifest().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();

@@ -142,22 +142,22 @@ impl PartialValue {
 
     /// The keys and values over which `for` and `dynamic` iterate, and the order of the result.
     pub(super) fn entries(&self) -> Option<(Vec<(Self, Self)>, Order)> {
-        let (items, order) = match self {
+        match self {
             Self::Map(map) => {
-                return Some((
-                    map.iter().map(|(key, value)| (Self::Text(key.clone()), value.clone())).collect(),
-                    Order::Indexed,
-                ));
+                let entries = map.iter().map(|(key, value)| (Self::Text(key.clone()), value.clone()));
+                Some((entries.collect(), Order::Indexed))
             }
-            Self::List(items, order) => (items, *order),
-            _ => return None,
-        };
-        let entry = |(item, index): (&Self, i64)| match order {
-            Order::Indexed => (Self::Number(index), item.clone()),
-            Order::Set => (item.clone(), item.clone()),
-            Order::Unknown => (Self::Unknown, item.clone()),
-        };
-        Some((items.iter().zip(0..).map(entry).collect(), order.as_list()))
+            Self::List(items, order) => {
+                // The key of a list's element is its index, while a set's element is its own key.
+                let entry = |(item, index): (&Self, i64)| match order {
+                    Order::Indexed => (Self::Number(index), item.clone()),
+                    Order::Set => (item.clone(), item.clone()),
+                    Order::Unknown => (Self::Unknown, item.clone()),
+                };
+                Some((items.iter().zip(0..).map(entry).collect(), order.as_list()))
+            }
+            _ => None,
+        }
     }
 
     /// Converts the value to a type constraint. `default` evaluates the defaults of optional attributes.
