@@ -117,7 +117,8 @@ pub fn find_restore_concerns<'a>(
         });
     }
     if is_future_dated(chosen, now_micros) {
-        // Once the date has passed, the store's own clock shows which file is really the newest.
+        // While the chosen backup's date is still ahead, any other may be newer. Afterwards, only one that was stored
+        // no earlier may be.
         let is_still_ahead = is_later(chosen.micros, now_micros);
         let may_be_newer = |entry: &BackupEntry| is_still_ahead || entry.modified_micros >= chosen.modified_micros;
         let alternative =
@@ -128,6 +129,7 @@ pub fn find_restore_concerns<'a>(
     if let Some(latest_drop) = drops::find(entries, &chosen.series).pop() {
         concerns.push(RestoreConcern::AfterDrop(latest_drop));
     }
+    // Keys may also have been lost together with the predecessor, which the chosen cluster's own series cannot show.
     if let Some(before) = newest_other(&|entry| is_predecessor(entry) && entry.series.prefix == chosen.series.prefix)
         && drops::is_sharp(before, chosen)
     {

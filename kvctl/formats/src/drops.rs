@@ -53,6 +53,7 @@ pub fn find<'a>(entries: impl IntoIterator<Item = &'a BackupEntry>, series: &Bac
     let mut history: Vec<&BackupEntry> = entries.into_iter().filter(is_reliable).collect();
     history.sort_by_key(|entry| entry.micros);
 
+    // A decline is a run of backups in which each has less than `DECLINE_PERCENT` of the keys of the one before.
     let declines = history.chunk_by(|old, new| is_below(DECLINE_PERCENT, old, new));
     let spans = declines.map(|decline| SharpDrop { before: decline[0], after: decline[decline.len() - 1] });
     spans.filter(|span| is_sharp(span.before, span.after)).collect()

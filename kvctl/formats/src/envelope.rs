@@ -215,6 +215,7 @@ pub fn unpack<'a>(mut source: Box<dyn Read + 'a>, identities: &Identities) -> Re
 fn decrypt<'a>(source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Box<dyn Read + 'a>, UnpackError> {
     let to_unpack_error = |error| match error {
         DecryptError::NoMatchingKeys => UnpackError::WrongKey,
+        // An error of the operating system is a failed read, which must not be reported as corruption.
         DecryptError::Io(error) if error.raw_os_error().is_some() => error.into(),
         _ => invalid_data_error("its age header is truncated or corrupt".to_owned()).into(),
     };

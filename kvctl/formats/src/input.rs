@@ -81,7 +81,7 @@ impl<R: Read> Read for BudgetedReader<R> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, self.message));
         }
         let count = self.source.read(buffer)?;
-        self.allowance.renew(remaining.saturating_sub(count as u64));
+        self.allowance.0.set(remaining.saturating_sub(count as u64));
         Ok(count)
     }
 }

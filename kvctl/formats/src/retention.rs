@@ -58,7 +58,8 @@ pub fn plan<'a: 'new, 'new>(
     keep: usize,
 ) -> RetentionPlan<'a, 'new> {
     let mut plan = RetentionPlan::default();
-    if exclusion_reason(new).is_some() {
+    let may_expire_others = exclusion_reason(new).is_none();
+    if !may_expire_others {
         return plan;
     }
 
@@ -93,6 +94,7 @@ pub fn plan<'a: 'new, 'new>(
         }
     }
 
+    // The backups were visited newest first, but are deleted oldest first.
     plan.expired.reverse();
     plan
 }

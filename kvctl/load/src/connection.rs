@@ -293,19 +293,21 @@ impl Connection {
             .map_err(|_| LoadFailure::Broken)
     }
 
+    /// Sends `request` and passes its response to `read`. Meanwhile it polls the driver, which does the I/O.
     async fn round_trip<T>(
         &mut self,
         request: Request<Full<Bytes>>,
         read: impl AsyncFnOnce(Response<Incoming>) -> Result<T, LoadFailure>,
     ) -> Result<T, LoadFailure> {
+        if self.closed {
+            return Err(LoadFailure::Broken);
+        }
+
         let sender = &mut self.sender;
         let exchange = async {
             sender.ready().await.map_err(|_| LoadFailure::Broken)?;
             read(sender.send_request(request).await.map_err(|_| LoadFailure::Broken)?).await
         };
-        if self.closed {
-            return Err(LoadFailure::Broken);
-        }
 
         let driver = &mut self.driver;
         let closed = &mut self.closed;

@@ -125,11 +125,14 @@ impl StallLoad<'_> {
         let run =
             StallRun { load: self, id: rand::random(), begun: clock::monotonic_now(), tallies: RefCell::default() };
         let clients = join_all((0..self.clients).map(|number| run.send_requests(number))).await;
+
         let tallies = run.tallies.take();
-        let share = |number| tallies.iter().skip(number).step_by(self.clients);
-        let reads =
-            clients.into_iter().enumerate().map(|(number, client)| verify_and_delete_counters(client, share(number)));
-        let wrong = join_all(reads).await.into_iter().sum();
+        let keys_of_client = |number| tallies.iter().skip(number).step_by(self.clients);
+        let checks = clients
+            .into_iter()
+            .enumerate()
+            .map(|(number, client)| verify_and_delete_counters(client, keys_of_client(number)));
+        let wrong = join_all(checks).await.into_iter().sum();
         CounterCheck { checked: tallies.values().filter(|tally| !tally.is_unordered).count(), wrong }
     }
 }

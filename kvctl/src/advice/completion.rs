@@ -48,6 +48,7 @@ pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Optio
             path.push(subcommand.get_name());
             positionals = subcommand.get_positionals().collect();
         } else if !word.starts_with('-') && !positionals.is_empty() {
+            // The word is the value of the next positional argument, which then needs no completion.
             positionals.remove(0);
         }
     }

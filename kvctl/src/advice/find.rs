@@ -83,10 +83,10 @@ fn word_at(text: &str, from: usize) -> Option<Word<'_>> {
     let rest = text[from..].strip_prefix(' ')?;
     let start = from + 1;
     let quote = rest.chars().next().filter(|letter| matches!(letter, '\'' | '"'));
-    if let Some(length) = quote.and_then(|quote| rest[1..].find(quote)) {
-        let end = start + length + 2; // Includes both quotes.
-        let ends_command = text[end..].starts_with(COMMAND_TERMINATORS);
-        return Some(Word { text: &rest[1..=length], end, quoted: true, ends_command });
+    if let Some((inside, after)) = quote.and_then(|quote| rest[1..].split_once(quote)) {
+        let end = text.len() - after.len();
+        let ends_command = after.starts_with(COMMAND_TERMINATORS);
+        return Some(Word { text: inside, end, quoted: true, ends_command });
     }
 
     let with_punctuation = rest.split(char::is_whitespace).next()?;
@@ -158,7 +158,8 @@ impl<'a> CommandScanner<'a> {
 
     /// Consumes a word. Returns false if it is not part of the command.
     fn consume(&mut self, word: &Word<'_>) -> bool {
-        if !word.quoted && word.text.len() > 1 && word.text.starts_with('-') {
+        let is_option = !word.quoted && word.text.len() > 1 && word.text.starts_with('-');
+        if is_option {
             self.add(word);
             self.consume_values(word);
             return true;
@@ -181,13 +182,14 @@ impl<'a> CommandScanner<'a> {
         self.add(word);
         self.found.names_cluster |= names_a_cluster(argument);
         // An argument that takes several values also matches the following words.
-        if argument.get_num_args().is_none_or(|count| count.max_values() <= 1) {
+        let takes_one_value = argument.get_num_args().is_none_or(|count| count.max_values() <= 1);
+        if takes_one_value {
             self.positionals.remove(0);
         }
         true
     }
 
-    /// Consumes the values of an option. An unknown option consumes none, since the command is invalid anyway.
+    /// Records the option `word` and consumes its values. An unknown one is skipped, as the command is invalid anyway.
     fn consume_values(&mut self, word: &Word<'_>) {
         let name = word.text.split('=').next().unwrap_or_default();
         let has_name = |argument: &&Arg| match name.strip_prefix("--") {
@@ -205,7 +207,8 @@ impl<'a> CommandScanner<'a> {
             argument.get_num_args().map_or((1, 1), |count| (count.min_values(), count.max_values()));
         for taken in 0..max_values {
             let Some(value) = word_at(self.text, self.found.place.end) else { return };
-            if taken >= min_values && !looks_like_an_argument(&value) {
+            let is_optional = taken >= min_values;
+            if is_optional && !looks_like_an_argument(&value) {
                 return;
             }
             self.add(&value);

@@ -146,9 +146,9 @@ impl HintCompleter {
         };
 
         // If a context's name differs from its cluster's, only `--context` can select it.
-        let same_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
+        let is_cluster_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
         match cluster_to_add {
-            Some(name) if found.concerns == ClusterSelection::Named && same_name(name) => {
+            Some(name) if found.concerns == ClusterSelection::Named && is_cluster_name(name) => {
                 output.push_str(&text[program_end..found.subcommand_end]);
                 output.push_str(&format!(" {name}"));
                 output.push_str(&text[found.subcommand_end..found.place.end]);

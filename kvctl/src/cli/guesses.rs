@@ -78,6 +78,8 @@ fn command_words<'a>(grammar: &Command, arguments: &'a [OsString]) -> Vec<&'a st
     words
 }
 
+/// Returns the commands that `words` may mean. A known guess has one answer. Otherwise the unknown word, which may
+/// follow a command group such as `cluster`, is looked up by its name and its synonyms.
 fn suggest(grammar: &Command, words: &[&str]) -> Vec<String> {
     let is_guessed = |guess: &str| words.starts_with(&guess.split(' ').collect::<Vec<_>>());
     if let Some((_, command)) = GUESSES.iter().find(|(guess, _)| is_guessed(guess)) {

@@ -34,10 +34,13 @@ pub(super) fn format(sample: &str, file_name: &str) -> Option<ImportFormat> {
     if table::has_header(sample) {
         return Some(ImportFormat::Csv);
     }
-    if lines.clone().find(|line| !line.starts_with('#')).is_some_and(|line| dotenv::split_assignment(line).is_some()) {
+
+    let first_statement = lines.clone().find(|line| !line.starts_with('#'));
+    if first_statement.and_then(dotenv::split_assignment).is_some() {
         return Some(ImportFormat::Env);
     }
 
-    // A file whose first line is broken gets its errors line by line.
-    (has_extension(&[".jsonl", ".ndjson"]) || lines.any(|line| line.starts_with("{\""))).then_some(ImportFormat::Lines)
+    // JSON lines are recognised even if the first one is broken, so that the user gets an error for that line.
+    let is_json_lines = has_extension(&[".jsonl", ".ndjson"]) || lines.any(|line| line.starts_with("{\""));
+    is_json_lines.then_some(ImportFormat::Lines)
 }

@@ -65,7 +65,8 @@ pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> 
     Ok(())
 }
 
-/// Parses a `.env` line that starts outside a quoted value.
+/// Parses a `.env` line that starts outside a quoted value, and records its entry or error. Returns a value only if the
+/// line leaves a quote open.
 fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'_>) -> Option<UnclosedValue> {
     if line.trim().is_empty() || line.trim_start().starts_with('#') {
         // With CR-only line endings, the whole file would otherwise pass as one comment.
@@ -122,6 +123,7 @@ fn starts_expansion(text: &str) -> bool {
 }
 
 /// Parses the part of a `.env` line that is inside a quoted value.
+/// Returns the value if it continues on the next line. Otherwise records the entry and returns `None`.
 fn parse_quoted(mut open: UnclosedValue, text: &str, collector: &mut EntryCollector<'_>) -> Option<UnclosedValue> {
     let mut rest = text.chars();
     while let Some(letter) = rest.next() {
@@ -142,13 +144,15 @@ fn parse_quoted(mut open: UnclosedValue, text: &str, collector: &mut EntryCollec
 
 /// Completes a quoted value. `after` is the text after its closing quote.
 fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector<'_>) -> Result<ImportEntry, String> {
-    let may_be_escaped = open.quote == '\'' && open.value.ends_with('\\');
-    // In `"{"#a":1}"` and `'a\' #b'`, the apparent comment is the rest of the value.
-    let is_cut_short = (may_be_escaped || after.starts_with('#')) && after.contains(open.quote);
     if after.contains('\r') {
         return Err(STRAY_CR.to_owned());
     }
-    if is_cut_short || after.trim_start().starts_with(|first| first != '#') {
+
+    let may_be_escaped = open.quote == '\'' && open.value.ends_with('\\');
+    // In `"{"#a":1}"` and `'a\' #b'`, the apparent comment is the rest of the value.
+    let is_cut_short = (may_be_escaped || after.starts_with('#')) && after.contains(open.quote);
+    let has_trailing_text = after.trim_start().starts_with(|first| first != '#');
+    if is_cut_short || has_trailing_text {
         return Err(TEXT_AFTER_QUOTE.to_owned());
     }
 

@@ -46,17 +46,18 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
             continue;
         }
 
-        let Some(active) = checker.as_mut().filter(|checker| checker.end.is_none()) else {
+        let unfinished_backup = checker.as_mut().filter(|verifier| verifier.end.is_none());
+        let Some(verifier) = unfinished_backup else {
             read_unverified_line(place, line, collector);
             continue;
         };
 
         // The last line may lack its ending here: parts of backups are cut out with all kinds of tools.
-        let checked = active.check_line(&[line, b"\n"].concat());
+        let checked = verifier.check_line(&[line, b"\n"].concat());
         match checked.map_err(|reason| Error::Damaged { line: number, reason, intact_lines })? {
-            Some(line) => collector.record(place, decode_backup_line(line)),
+            Some(entry) => collector.record(place, decode_backup_line(entry)),
             // A line without an entry is a header or a checksum. A checksum proves the lines up to here intact.
-            None if active.verified.keys > 0 => intact_lines = number,
+            None if verifier.verified.keys > 0 => intact_lines = number,
             None => {}
         }
     }
@@ -127,6 +128,8 @@ struct JsonObject {
 }
 
 impl JsonObject {
+    /// Adds a field. If it overwrites another value of a field that the import stores, its name is noted in `repeated`,
+    /// which makes the entry invalid.
     fn insert(&mut self, name: String, value: Value) {
         let is_stored = STORED_FIELDS.iter().any(|stored| name.eq_ignore_ascii_case(stored));
         let overwrites_data = is_stored && self.fields.get(&name).is_some_and(|earlier| *earlier != value);
@@ -228,11 +231,11 @@ fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
 /// An entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
 fn parse_consul_entry(
     place: InputPosition,
-    value: RawEntry,
+    entry: RawEntry,
     collector: &mut EntryCollector<'_>,
 ) -> Result<ImportEntry, String> {
     let mut fields: Fields =
-        into_fields(value)?.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+        into_fields(entry)?.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
     let key = take_string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?;
     // The field must be present, but Consul writes an empty value as null.
     if !fields.contains_key("value") {
@@ -348,12 +351,14 @@ impl<'de> Visitor<'de> for &mut DocumentVisitor<'_, '_> {
         Ok(())
     }
 
+    /// Reads an object, which is either one entry or a response of etcd with its entries under `kvs`.
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let mut object = JsonObject::default();
         let mut is_etcd = false;
         while let Some(name) = map.next_key::<String>()? {
             is_etcd |= name == "kvs" || name == "header";
             if name == "kvs" && !self.in_etcd_kvs {
+                // This visitor reads the array itself, so that only one entry is in memory at a time.
                 self.in_etcd_kvs = true;
                 map.next_value_seed(&mut *self)?;
                 self.in_etcd_kvs = false;

@@ -127,11 +127,11 @@ impl CsvDialect {
 fn unquote<'a>(mut text: &'a [u8], cell: &mut Vec<u8>) -> Option<&'a [u8]> {
     while let Some(quote) = text.iter().position(|byte| *byte == b'"') {
         cell.extend_from_slice(&text[..quote]);
-        if text.get(quote + 1) != Some(&b'"') {
-            return Some(&text[quote + 1..]);
-        }
+        let after_quote = &text[quote + 1..];
+        // A doubled quote stands for a literal one, and any other quote closes the cell.
+        let Some(after_pair) = after_quote.strip_prefix(b"\"") else { return Some(after_quote) };
         cell.push(b'"');
-        text = &text[quote + 2..];
+        text = after_pair;
     }
     cell.extend_from_slice(text);
     None

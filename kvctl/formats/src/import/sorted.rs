@@ -15,6 +15,7 @@ pub(super) const BYTES_PER_PASS: usize = 64 << 20;
 /// Memory of an index entry besides its key.
 const ENTRY_BYTES: usize = 80;
 
+/// Copies the last line of each key to `out`, in key order. The index of one pass takes about `budget` bytes.
 pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget: usize) -> io::Result<()> {
     let mut next_start = Some(Vec::new());
     let mut buffer = Vec::new();

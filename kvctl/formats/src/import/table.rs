@@ -125,10 +125,13 @@ pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryColl
 
 /// Whether a cell has backslashes, and all of them could be escapes of MySQL, Spark or PostgreSQL's text format.
 fn looks_escaped(cell: &CsvCell, separator: u8) -> bool {
-    // A doubled quote shows that the writer follows RFC 4180.
-    if !cell.bytes.contains(&b'\\') || (cell.is_quoted && cell.bytes.contains(&b'"')) {
+    // A quote inside a quoted cell was written doubled, so its writer does not escape with backslashes.
+    let follows_rfc_4180 = cell.is_quoted && cell.bytes.contains(&b'"');
+    if follows_rfc_4180 || !cell.bytes.contains(&b'\\') {
         return false;
     }
+
+    // A backslash may escape itself, a quote or a line break. Tab-separated formats also have `\n`, `\r` and `\t`.
     let escapes: &[u8] = if separator == b'\t' { b"\\\"\r\nnrt" } else { b"\\\"\r\n" };
     let mut bytes = cell.bytes.iter();
     // `any` advances to just after the next backslash.
@@ -146,6 +149,7 @@ fn keeps_quotes(cell: &CsvCell) -> bool {
 }
 
 impl CsvLayout {
+    /// Warns about a missing header and unknown columns, and fails if a known column appears twice.
     fn check(&self, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
         if self.header_line == NO_HEADER {
             collector.warn("there is no header row (key,value), so the first row is imported as data".to_owned());
@@ -167,14 +171,16 @@ impl CsvLayout {
         let place = InputPosition::Line(row.first_line);
         match row.cells.iter().map(|cell| decode_utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>() {
             Ok(cells) if self.is_header(&cells) => collector.warn_at(place, "a repeated header is skipped"),
-            cells => collector.record(place, cells.and_then(|cells| self.entry(&cells, collector))),
+            Ok(cells) => collector.record(place, self.entry(&cells, collector)),
+            Err(reason) => collector.record(place, Err(reason)),
         }
-        let mut stored =
+
+        let mut key_and_value =
             row.cells.iter().zip(&self.names).filter(|(_, name)| REQUIRED_COLUMNS.contains(&name.as_str()));
-        if stored.clone().any(|(cell, _)| keeps_quotes(cell)) {
+        if key_and_value.clone().any(|(cell, _)| keeps_quotes(cell)) {
             collector.warn_at(place, KEPT_QUOTES);
         }
-        if stored.any(|(cell, _)| looks_escaped(cell, self.separator)) {
+        if key_and_value.any(|(cell, _)| looks_escaped(cell, self.separator)) {
             collector.warn_at(place, KEPT_BACKSLASHES);
         }
     }

@@ -69,6 +69,8 @@ impl RetentionModel {
         format!("{:08x}", self.cluster)
     }
 
+    /// Stores a backup of the current keys. If its name has a key count, also applies retention and checks each
+    /// deletion.
     fn back_up(&mut self, kind: BackupKind, keep: usize) {
         const OVERHEAD_BYTES: u64 = 2000;
         const BYTES_PER_KEY: u64 = 100;

@@ -120,6 +120,7 @@ pub(crate) struct WatchEvents {
 }
 
 impl WatchEvents {
+    /// Reads the response until `wanted` appears, and discards the text up to and including it.
     async fn skip_past(&mut self, wanted: &str) -> Result<(), LoadFailure> {
         loop {
             if let Some(at) = self.text.find(wanted) {
@@ -127,6 +128,7 @@ impl WatchEvents {
                 return Ok(());
             }
             let next = async { self.body.frame().await.ok_or(LoadFailure::Broken)?.map_err(to_load_failure) };
+            // The connection must be polled for frames to arrive. It completes only when it has closed.
             let frame = tokio::select! {
                 biased;
                 frame = with_timeout(WATCH_TIMEOUT, next) => frame?,

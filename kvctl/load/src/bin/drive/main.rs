@@ -127,6 +127,7 @@ async fn run_job(job: &BenchmarkJob, targets: &[LoadTarget]) -> Result<Value, Er
 fn build_load_plan(job: &BenchmarkJob) -> Result<LoadPlan, Error> {
     Ok(LoadPlan {
         connections: job.connections,
+        // A job without a mix fills the store or runs a task, and neither reads this field.
         mix: job.mix.as_deref().unwrap_or("put").parse()?,
         value_size: job.size,
         keys: job.keys,
@@ -209,6 +210,7 @@ async fn drive<C: BatchClient>(job: &BenchmarkJob, targets: &[LoadTarget]) -> Re
     let (measured, cpu_micros) = tokio::join!(load::run_with::<C>(targets, &plan), cpu_time(job, &plan));
     let mut summary = summary_json(job, &(measured.puts.clone() + &measured.gets), cpu_micros?);
     summary["errors"] = measured.errors().into();
+    // For each endpoint, this is the longest stall of the clients of all other endpoints.
     summary["gaps"] = measured.gaps_without.iter().map(Duration::as_secs_f64).collect();
     Ok(summary)
 }

@@ -114,6 +114,7 @@ fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     Ok(if is_arm == target.network.has_arm_processors() { sha256 } else { None })
 }
 
+/// Records the digest of the kvnode that new instances get, with their CPU architecture. `None` clears the digest.
 pub(crate) fn record_binary(target: &AwsTarget, sha256: Option<&str>) -> Result<(), CommandError> {
     if recorded_digest(target)?.as_deref() == sha256 {
         return Ok(());
@@ -165,6 +166,7 @@ impl BinarySelector<'_> {
     }
 
     /// Returns the kvctl for the nodes' backups: one from this machine, else the one that they already have.
+    /// Returns `None` if the cluster takes no backups.
     pub(crate) async fn select_kvctl(&self, kvnode: &Path) -> Result<Option<HashedBinary>, CommandError> {
         let Self { session, target, .. } = self;
         let local = target.network.has_backups().then(|| find_kvctl(session, target, kvnode));
@@ -202,6 +204,8 @@ impl BinarySelector<'_> {
         Ok(Some((path, digest)))
     }
 
+    /// Returns the kvnode that the cluster runs, from this machine or else from the cluster's bucket. If neither has
+    /// it, warns and returns this machine's own kvnode.
     async fn fetch_cluster_kvnode(&self) -> Result<HashedBinary, CommandError> {
         let (path, digest) = find_cluster_kvnode(self.session, self.target)?;
         if path.is_file() {

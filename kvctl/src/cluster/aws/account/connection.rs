@@ -148,6 +148,7 @@ impl AwsTarget {
     /// # Errors
     /// See [`AwsTarget::connect`].
     pub(crate) async fn connect_without_binary(&self, session: &Session) -> Result<AwsConnection, CommandError> {
+        // An empty path and digest stand for a kvnode that was not found.
         let binary = binaries::find_cluster_kvnode(session, self).unwrap_or_default();
         let mut connected = self.connect_to_account(session).await?.with_binaries(self, binary);
         let (_, digest) = &connected.binary;

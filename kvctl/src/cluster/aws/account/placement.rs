@@ -72,6 +72,7 @@ pub(crate) async fn place_in_vpc(
     if purpose != PlacementPurpose::Inspect {
         refuse_other_vpc(&target)?;
     }
+    // A cluster that gets a VPC of its own has nothing to look up.
     let Some(id) = requested.vpc_id() else { return Ok(target) };
     if purpose == PlacementPurpose::Inspect && requested.is_placed() {
         return Ok(target);
@@ -87,7 +88,8 @@ pub(crate) async fn place_in_vpc(
     let mut network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
 
     let (names, subnets) = nodes_without_fixed_address(&network, requested, &vpc);
-    if names.is_empty() {
+    let are_all_addresses_fixed = names.is_empty();
+    if are_all_addresses_fixed {
         return Ok(AwsTarget { network, ..target });
     }
 
@@ -111,6 +113,8 @@ pub(crate) async fn place_in_vpc(
                 probe_addresses(connected.cloud.clients(), requested.cluster(), id, &group_name, tags, &subnets);
             let free = Box::pin(probe).await;
             let free = free.map_err(|failure| failure::from_call(&failure, requested, failure::DURING_UP))?;
+
+            // The second placement gives the nodes the addresses that EC2 has picked.
             vpc.nodes.extend(names.into_iter().zip(free));
             network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
         }

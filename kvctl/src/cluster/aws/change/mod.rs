@@ -94,6 +94,7 @@ impl<'a> NodeChange<'a> {
             nodes.extend_from_slice(&discarded.instances);
         }
 
+        // A maintenance notice needs no attention if the change removes its instance anyway.
         let replaced_or_leaving = [&transition.outdated[..], &transition.leaving].concat();
         for notice in maintenance.notices.iter().filter(|notice| !notice.concerns(&replaced_or_leaving)) {
             session.ui.note(notice.to_string());
@@ -110,13 +111,14 @@ impl<'a> NodeChange<'a> {
 
         change.preview_ring(observed).await;
         if change.is_pending() {
-            change.preview.obstacle =
-                staging_obstacle(&change.transition, &change.existing, connected, observed).or(change.preview.obstacle);
+            let obstacle_in_first_stage = staging_obstacle(&change.transition, &change.existing, connected, observed);
+            change.preview.obstacle = obstacle_in_first_stage.or(change.preview.obstacle);
         }
         Ok(change)
     }
 
-    /// Asks the nodes how the ring would change, if it may have to.
+    /// Asks the nodes how the ring would change, if it may have to, and stores their answer in the preview. If the ring
+    /// must change and the query fails, the failure is stored as an obstacle to stages.
     async fn preview_ring(&mut self, observed: &ObservedCluster) {
         let healthy_targets =
             observed.of(Kind::TargetRegistration).filter(|found| found.condition == ResourceStatus::Ready).count();
@@ -167,7 +169,8 @@ impl<'a> NodeChange<'a> {
         if self.is_staged() { None } else { plan.outage(self.target.network.replicas()) }
     }
 
-    /// Decides between a staged change and `plan`, which applies everything at once.
+    /// Decides between a staged change and `plan`, which applies everything at once. Afterwards, `is_staged` tells
+    /// which was chosen.
     ///
     /// # Errors
     /// The change cannot be staged and `--accept-outage` is missing (exit 13). Nothing was changed.
@@ -220,6 +223,8 @@ impl<'a> NodeChange<'a> {
         Err(refusal.hint(format!("it cannot be done in stages: {why}")))
     }
 
+    /// Fails if volumes are to be replaced while an obstacle prevents stages, or if discarding instances risks an
+    /// outage that the operator has not accepted.
     fn check_repairs(&self, accept_outage: bool) -> Result<(), CommandError> {
         let discarded = &self.preview.discard;
         if !discarded.volumes.is_empty()
@@ -275,7 +280,10 @@ fn staging_obstacle(
             return Some(format!("old and new zones do not fit side by side: {}", reasons.join("; ")));
         }
     };
-    let stopped = Plan::stage(&connected.resources(&interim), observed, &[]).stopped_nodes().join(", ");
+
+    // The first stage replaces no node, so a node that it would stop is stopped by an unrelated change.
+    let first_stage = Plan::stage(&connected.resources(&interim), observed, &[]);
+    let stopped = first_stage.stopped_nodes().join(", ");
     (!stopped.is_empty()).then(|| format!("another change stops {stopped}; make that one separately"))
 }
 
