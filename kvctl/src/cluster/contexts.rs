@@ -67,7 +67,8 @@ pub(crate) async fn add(session: &Session, contexts: &Contexts, options: &NewCon
     name.parse::<ClusterName>()
         .map_err(|error| CommandError::usage(format!("{name:?} is not a valid context name")).because(&error))?;
     let existing_provider = contexts.contexts.get(name).map(|context| context.provider.as_str());
-    if contexts.others.contains(name) || existing_provider.is_some_and(|provider| provider != REMOTE) {
+    let is_cluster_without_context = contexts.others.contains(name);
+    if is_cluster_without_context || existing_provider.is_some_and(|provider| provider != REMOTE) {
         return Err(CommandError::new(
             Exit::Refused,
             format!("{name} is already the name of a cluster created on this machine"),

@@ -54,9 +54,8 @@ async fn load_cluster(
 ) -> Result<AwsTarget, CommandError> {
     let target = Box::pin(resolve_current(session, request, secrets)).await?;
     let region = target.network.region();
-    if request.file.is_none()
-        && target.pinned.is_none()
-        && let Some(configured) = configured_region().await.filter(|configured| configured != region)
+    let uses_default_region = request.file.is_none() && target.pinned.is_none();
+    if uses_default_region && let Some(configured) = configured_region().await.filter(|configured| configured != region)
     {
         session.ui.warn(format!(
             "warning: without a file the region is {region}, although your AWS configuration names {configured}\n         \

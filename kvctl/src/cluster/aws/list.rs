@@ -18,11 +18,11 @@ use crate::ui::pluralize;
 
 /// Returns the known AWS clusters, sorted by name.
 pub(crate) fn clusters(session: &Session) -> Result<Vec<ListedCluster>, CommandError> {
-    let homes = AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?;
-    let to_row = |home: &AwsClusterDir| {
-        ListedCluster::new(&home.label, "aws", format!("aws {}", home.describe_location()), Some(&home.dir))
+    let state_dirs = AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?;
+    let to_row = |entry: &AwsClusterDir| {
+        ListedCluster::new(&entry.label, "aws", format!("aws {}", entry.describe_location()), Some(&entry.dir))
     };
-    Ok(homes.known().iter().map(to_row).collect())
+    Ok(state_dirs.known().iter().map(to_row).collect())
 }
 
 /// Searches regions, by default the configured one, for clusters that this machine does not know.
@@ -30,15 +30,17 @@ pub(crate) fn clusters(session: &Session) -> Result<Vec<ListedCluster>, CommandE
 /// # Errors
 /// A region is invalid or cannot be read. A partial list would look like a complete one.
 pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Vec<ListedCluster>, CommandError> {
-    let homes = AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?;
+    let state_dirs = AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?;
     let mut regions: BTreeSet<Option<&str>> = regions.iter().map(|region| Some(region.as_str())).collect();
     if regions.is_empty() {
-        regions.insert(None);
+        let configured_region = None;
+        regions.insert(configured_region);
     }
 
     let mut rows = Vec::new();
     for region in regions {
-        let network = connection::network_in_region(region, None).await?;
+        let profile = None;
+        let network = connection::network_in_region(region, profile).await?;
         let clients = AwsClients::connect(&connection::client_options(session, &network)).await;
         let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
         let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
@@ -52,8 +54,8 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
 
         for (name, resources) in found {
             let is_same =
-                |home: &AwsClusterDir| home.dir.cluster().as_str() == name && home.is_in(region, Some(&account));
-            if homes.known().iter().any(is_same) {
+                |entry: &AwsClusterDir| entry.dir.cluster().as_str() == name && entry.is_in(region, Some(&account));
+            if state_dirs.known().iter().any(is_same) {
                 continue;
             }
             let instances = pluralize(resources.running_instances, "running instance");

@@ -73,8 +73,9 @@ async fn roll(
     let driver = find_instances(session, target, &change).await?;
     let rolled = rolled_nodes(target, options, unfinished.as_ref());
 
+    let changes_secrets = change.certificates && !options.abandon;
     match transaction {
-        Some(transaction) if change.certificates && !options.abandon => transaction.lock_secrets().await?,
+        Some(transaction) if changes_secrets => transaction.lock_secrets().await?,
         Some(transaction) => transaction.lock().await?,
         None => {}
     }

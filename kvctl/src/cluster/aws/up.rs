@@ -39,6 +39,7 @@ pub(super) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
     }
 }
 
+/// Checks and confirms the change, records it under the lock, and applies it. A failure warns of what keeps running.
 async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOptions) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, transaction } = command;
     let began = clock::monotonic_now();
@@ -128,7 +129,7 @@ async fn finish<'a>(
     let AwsCommand { session, target, transaction } = command;
     let connected = engine.connection();
 
-    // The nodes may begin to serve even if the wait fails, so the record comes first.
+    // The nodes may begin to store data even if the wait for them fails, so the cluster is recorded as started first.
     let awaits_first_start = false;
     binaries::record_first_start(target, awaits_first_start)?;
     let endpoint = connected.endpoint(target, stage).await?;

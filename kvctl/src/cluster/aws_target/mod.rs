@@ -87,6 +87,7 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
     Ok(AwsTarget { dir: state_entry.dir.clone(), pinned: state_entry.pinned.clone(), name, network, state_entry })
 }
 
+/// Returns the cluster's saved network and its directory. Only the default cluster needs no saved specification.
 fn load_saved(request: &ClusterRequest, aws_dirs: &AwsClusterDirs) -> Result<(Network, AwsClusterDir), CommandError> {
     if let Some(state_entry) = aws_dirs.find_by_label(&request.label) {
         let path = saved_spec_file(&state_entry.dir);
@@ -155,9 +156,11 @@ impl AwsTarget {
     }
 
     /// The IAM policy that an operator of the cluster needs, or one part of it.
+    /// With `shared`, it also covers the Parameter Store secrets of release 0.3.0 and the key of `share --kms-key`.
     pub(crate) fn operator_policy(&self, part: Option<desired::PolicyPart>, shared: bool) -> serde_json::Value {
         let pinned = self.pinned.as_ref().map(|location| location.account.as_str());
-        let account = pinned.or(self.network.draft().account.as_deref()).unwrap_or("*");
+        let any_account = "*";
+        let account = pinned.or(self.network.draft().account.as_deref()).unwrap_or(any_account);
         match part {
             Some(part) => part.policy(&self.network, account, shared),
             None => operator_policy(&self.network, account, shared),

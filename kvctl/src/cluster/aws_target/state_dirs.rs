@@ -79,8 +79,10 @@ impl AwsClusterDirs {
         labels.sort_unstable();
         labels.dedup();
 
-        let aws_dirs = labels.iter().map(|label| load_entry(&dir, label, contexts));
-        let known = aws_dirs.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
+        let mut known = Vec::new();
+        for label in &labels {
+            known.extend(load_entry(&dir, label, contexts)?);
+        }
         Ok(Self { dir, known })
     }
 
@@ -102,14 +104,13 @@ impl AwsClusterDirs {
         match candidates[..] {
             [] => Ok(self.allocate(&cluster, region, account)),
             [entry] => Ok(entry.clone()),
-            _ => candidates
-                .iter()
-                .find(|entry| Some(entry.label.as_str()) == named)
-                .map(|entry| (*entry).clone())
-                .ok_or_else(|| {
+            _ => {
+                let chosen = candidates.iter().copied().find(|entry| Some(entry.label.as_str()) == named);
+                chosen.cloned().ok_or_else(|| {
                     ambiguous_name_error(&cluster, &candidates)
                         .hint("choose one with `account` in cluster.yaml, or give its name on the command line")
-                }),
+                })
+            }
         }
     }
 

@@ -71,12 +71,12 @@ async fn rotate(
     let kvctl_token = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
     let mut entries = secrets::read_tokens(dir)?;
     let current = entries.iter().find(|entry| entry.owner() == name).map(|entry| (entry.role, entry.terms()));
-    let Some((role, terms)) = current else {
+    let Some((role, old_terms)) = current else {
         return Err(CommandError::usage(format!("{name} has no token")).hint("see: kvctl token list"));
     };
 
     let token = secrets::new_token(role)?;
-    let terms = new_terms(name, terms, rotation, clock::wall_seconds())?;
+    let terms = new_terms(name, old_terms, rotation, clock::wall_seconds())?;
     replace_token(&mut entries, name, token.hash(), kvctl_token)?;
     for entry in entries.iter_mut().filter(|entry| entry.owner() == name) {
         *entry = entry.clone().with_terms(terms);
@@ -117,7 +117,17 @@ async fn rotate(
     }
 
     await_token_loaded(cluster, &token, &format!("kvctl token revoke {previous_name}")).await?;
-    let revoked = find_generations(&entries, &previous_name);
+    revoke_previous(session, cluster, entries, &previous_name).await
+}
+
+/// Removes the old token, which `entries` lists as `previous_name`, from every node.
+async fn revoke_previous(
+    session: &Session,
+    cluster: &SyncedCluster<'_>,
+    mut entries: Vec<Entry>,
+    previous_name: &str,
+) -> Result<(), CommandError> {
+    let revoked = find_generations(&entries, previous_name);
     // `revoked` includes copies of the old token under other names. kvctl's own entry stays even if it is such a copy.
     entries.retain(|entry| entry.owner() == ADMIN_TOKEN || !revoked.contains(entry));
     deliver_revocation(session, cluster, &entries).await?;
@@ -186,7 +196,7 @@ fn replace_token(
         }
         None => {
             entries.retain(|entry| entry.owner() != name);
-            // Keep the rest of the name, which holds the token's key prefix.
+            // An entry's name is its owner followed by the token's key prefix, and only the owner changes.
             entries.push(Entry { name: current.name.replacen(name, &previous_name, 1), ..current.clone() });
         }
     }

@@ -65,7 +65,8 @@ impl Rotation<'_> {
         AffectedCredentials::of_plan(&self.cluster.certificate_plan(), &[AffectedCredentials::Trust])
     }
 
-    /// Confirms the current files. Certificates that are due are renewed, because an expired one would block every step.
+    /// Delivers the current files and has every node confirm them. Certificates that are due are renewed first, because
+    /// an expired one would block every step.
     async fn check_nodes(&self) -> Result<(), CommandError> {
         let dir = self.cluster.dir();
         match renewal::find_due(dir, self.cluster.certificate_plan(), secrets::now_seconds()) {
@@ -73,7 +74,10 @@ impl Rotation<'_> {
                 self.step("renewing the certificates", &self.all_certificates(), &|| secrets::renew_planned(dir, &due))
                     .await?
             }
-            None => self.step("checking the nodes' credentials", &AffectedCredentials::Trust, &|| Ok(())).await?,
+            None => {
+                let change_nothing = || Ok(());
+                self.step("checking the nodes' credentials", &AffectedCredentials::Trust, &change_nothing).await?
+            }
         };
         Ok(())
     }
@@ -86,9 +90,8 @@ impl Rotation<'_> {
             return self.session.ui.line("would add a gossip key, switch to it, and remove all others");
         }
         self.check_nodes().await?;
-        for (title, keyring) in
-            ["adding the new key", "switching to the new key", "removing the old key"].iter().zip(keyrings)
-        {
+        let step_titles = ["adding the new key", "switching to the new key", "removing the old key"];
+        for (title, keyring) in step_titles.iter().zip(keyrings) {
             self.step(title, &AffectedCredentials::Trust, &|| rotation::write_keyring(dir, &keyring)).await?;
         }
         if self.session.is_machine_readable() {
@@ -97,6 +100,8 @@ impl Rotation<'_> {
         self.session.ui.outcome("The gossip key is replaced. Peer connections made with the old key alone are closed.")
     }
 
+    /// Makes the nodes trust a new CA, and pauses until the clients have it too. With `finish`, it goes on to reissue
+    /// the certificates and remove the old CA.
     async fn rotate_ca(&self, finish: bool, dry_run: bool) -> Result<(), CommandError> {
         let dir = self.cluster.dir();
         let _lock = dir.lock()?;
@@ -137,10 +142,12 @@ impl Rotation<'_> {
         self.report_ca(finishes_now)
     }
 
+    /// Reissues all certificates from the new CA, then distrusts the old one. `phase` is where this run began.
     async fn switch_ca(&self, phase: CaPhase) -> Result<(), CommandError> {
         let dir = self.cluster.dir();
         let plan = self.cluster.certificate_plan();
-        if phase != CaPhase::Retiring {
+        let is_already_reissued = phase == CaPhase::Retiring;
+        if !is_already_reissued {
             let reissue = || rotation::sign_with_new_ca(dir).and_then(|()| secrets::renew_planned(dir, &plan));
             let change = self.step("issuing certificates from the new CA", &self.all_certificates(), &reissue).await?;
             if plan.balancer.is_some() {

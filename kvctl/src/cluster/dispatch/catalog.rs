@@ -50,7 +50,8 @@ pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError
     Ok(rows)
 }
 
-/// The rows of one provider, by default AWS. There they include the clusters in `regions` that this machine lacks.
+/// Lists the clusters of one provider, by default AWS. For AWS, it also searches `regions` for clusters that this
+/// machine does not know.
 pub(crate) async fn list_with_provider(
     session: &Session,
     provider: Option<Provider>,

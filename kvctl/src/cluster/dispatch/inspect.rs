@@ -74,7 +74,8 @@ pub(crate) struct LockHolder {
     pub(crate) is_lease: bool,
 }
 
-/// Describes the command that holds the cluster's lock. Any other problem is left for the waiting command to report.
+/// Describes the command that holds the cluster's lock. Returns `None` if the lock is free, and also if it cannot be
+/// checked, because the waiting command then reports that problem itself.
 pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Option<LockHolder> {
     let holder_from_error = |error: CommandError| {
         error.is_contended().then(|| LockHolder { description: error.message().to_owned(), is_lease: false })

@@ -125,6 +125,7 @@ pub(crate) async fn status(session: &Session, target: &Target) -> Result<Exit, C
         return remote::status(session, context).await;
     }
     let provider = target.provider()?;
+    // If the admin token is lost but the user has given another, this check has already printed the status.
     if let Some(exit) = check_given_token(session, target).await? {
         return Ok(exit);
     }

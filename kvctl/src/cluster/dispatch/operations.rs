@@ -120,6 +120,7 @@ pub(crate) async fn logs(
 /// Fails if the target's name is no cluster, but a node of the selected one.
 fn refuse_node_as_cluster(session: &Session, target: &Target) -> Result<(), CommandError> {
     let name = &target.request.label;
+    // The lookups below must not change which cluster the command's hints name.
     let session = &session.detached();
     let has_node = |cluster: ClusterHandle| cluster.nodes().iter().any(|node| node.name.as_str() == name);
     let names_cluster = ClusterHandle::recorded(session, target).is_ok();

@@ -101,7 +101,8 @@ impl fmt::Display for NodeChangePreview {
             )?;
         }
 
-        match self.monthly_difference.filter(|difference| difference.abs() >= 1.0) {
+        let is_at_least_a_dollar = |difference: &f64| difference.abs() >= 1.0;
+        match self.monthly_difference.filter(is_at_least_a_dollar) {
             Some(difference) => line("cost", format!("{difference:+.0} USD a month from this change")),
             None => Ok(()),
         }

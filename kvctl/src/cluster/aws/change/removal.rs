@@ -35,7 +35,9 @@ impl NodeChange<'_> {
     /// Deletes the instances and volumes that are being repaired.
     pub(super) async fn discard_broken(&self, command: AwsCommand<'_>, timeout: Duration) -> Result<(), CommandError> {
         let discarded = &self.preview.discard;
-        Box::pin(discarded.check_again(self.session, self.target)).await?;
+        Box::pin(discarded.recheck_data_loss(self.session, self.target)).await?;
+
+        // The request is not saved, so the command that resumes it must repeat the flags.
         let flags = discarded.instances.iter().map(|node| match discarded.volumes.contains(node) {
             true => format!("--replace-volume {node}"),
             false => format!("--replace-instance {node}"),
@@ -71,6 +73,8 @@ impl NodeChange<'_> {
         if is_fatal(&error) {
             return Err(error);
         }
+
+        // The failure is tolerated only if nothing but deletions is left once the retired zones are detached.
         let only_deletions_remain = self.detach_retired_zones(command, engine.timeout()).await?;
         if !only_deletions_remain {
             return Err(error);
@@ -105,6 +109,8 @@ impl NodeChange<'_> {
         Ok(only_detaches)
     }
 
+    /// Terminates the instances of the nodes in `instances`, then deletes the volumes of those among them that are in
+    /// `volumes`. An error advises the command line `resume`.
     async fn discard(
         &self,
         command: AwsCommand<'_>,

@@ -38,7 +38,7 @@ pub(super) struct DiscardedResources {
 
 impl DiscardedResources {
     /// Repeats the check for data loss, because another node may have failed during the plan or the prompt.
-    pub(super) async fn check_again(&self, session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
+    pub(super) async fn recheck_data_loss(&self, session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
         if !self.needs_quorum {
             return Ok(());
         }
@@ -57,7 +57,8 @@ pub(super) struct RepairPlanner<'a> {
 }
 
 impl RepairPlanner<'_> {
-    /// Marks the instances that a roll replaces in `origin`, and returns what is discarded instead.
+    /// Returns the instances and volumes to discard at once. Healthy instances are left to a roll instead, by marking
+    /// them in `origin`, the saved state from which the change starts.
     ///
     /// # Errors
     /// The request is invalid (exit 2), or may lose data (exit 13).
@@ -115,6 +116,7 @@ impl RepairPlanner<'_> {
         Ok(discarded)
     }
 
+    /// Returns each node that the request names once, in the cluster's order. Fails for an unknown node.
     fn requested_nodes(&self) -> Result<Vec<NodeName>, CommandError> {
         let request = self.request;
         let requested = [&request.instances[..], &request.volumes].concat();
@@ -159,7 +161,8 @@ impl RepairPlanner<'_> {
         Ok(latest.id)
     }
 
-    /// Finds the nodes whose instance has outlived its volume. Only a first boot formats a new volume.
+    /// Finds the nodes whose instance has outlived its volume. They need a new instance too, because only a first boot
+    /// formats a new volume.
     async fn find_instances_without_volume(&self) -> Result<Vec<NodeName>, CommandError> {
         let mut nodes = Vec::new();
         for node in self.target.network.nodes().iter().map(|node| &node.name) {
@@ -167,7 +170,7 @@ impl RepairPlanner<'_> {
                 continue;
             }
             let Some(instance) = self.observed.of_node(Kind::Instance, node).next() else { continue };
-            // The volume may only have lost its tags.
+            // A volume that has lost its tags is not observed either, so the instance's devices are checked.
             let is_gone = lacks_device(self.connected.cloud.clients(), &instance.id, DATA_DEVICE).await;
             if is_gone.map_err(|failure| failure::from_call(&failure, &self.target.network, CommandStage::Untouched))? {
                 nodes.push(node.clone());

@@ -66,7 +66,20 @@ impl NodeChange<'_> {
             target.retire_nodes(&transition.leaving)?;
         }
 
-        // The ring is as desired now, so only the pending replacements of instances stay on record.
+        self.finish_replacements(command, engine, boots, &current.absent).await?;
+        Ok(StagesOutcome::Complete)
+    }
+
+    /// Records that only replacements of instances remain, and runs their roll if one is needed. The roll first waits
+    /// for the nodes in `started`.
+    async fn finish_replacements(
+        &self,
+        command: AwsCommand<'_>,
+        engine: &impl StageEngine,
+        boots: &BootMonitor<'_>,
+        started: &[NodeName],
+    ) -> Result<(), CommandError> {
+        let Self { target, transition, .. } = self;
         let mut remaining = TransitionState {
             images: transition.origin.images.clone(),
             replaced: transition.origin.replaced.clone(),
@@ -74,7 +87,7 @@ impl NodeChange<'_> {
         };
         save_transition(target, &remaining, target.network.existing())?;
         if self.needs_roll
-            && let Err(error) = Box::pin(self.roll(command, engine, boots, &current.absent)).await
+            && let Err(error) = Box::pin(self.roll(command, engine, boots, started)).await
         {
             // A later `up` must not carry out a `--replace-instance` or `--refresh-image` that was refused.
             if error.exit() == Exit::Refused {
@@ -84,7 +97,7 @@ impl NodeChange<'_> {
             }
             return Err(error);
         }
-        Ok(StagesOutcome::Complete)
+        Ok(())
     }
 
     /// Whether an earlier run finished the ring change. The leaving zones must not be built up again then.
@@ -128,7 +141,8 @@ impl NodeChange<'_> {
         // A joining node needs this stage even if its instance runs, because an interrupted run may not have created
         // its load balancer resources.
         let adds_nodes = self.preview.ring.as_ref().is_some_and(|ring| !ring.add.is_empty());
-        if adds_nodes || !transition.absent.is_empty() {
+        let lacks_running_instances = !transition.absent.is_empty();
+        if adds_nodes || lacks_running_instances {
             let (_, outdated_and_down) = transition.serving_and_idle();
             let scope = StageScope {
                 replaced: &outdated_and_down,
@@ -178,12 +192,12 @@ impl NodeChange<'_> {
         let booting_node = RefCell::new(already_replaced.cloned());
         let replace_node = async |node: &NodeName| {
             booting_node.replace(None);
-            let NodeTransition { mut outdated, absent, .. } = self.observe().await?;
-            outdated.retain(|name| name == node);
-            let scope = StageScope { replaced: &outdated, absent: &absent, ..StageScope::default() };
+            let NodeTransition { outdated: mut to_replace, absent, .. } = self.observe().await?;
+            to_replace.retain(|name| name == node);
+            let scope = StageScope { replaced: &to_replace, absent: &absent, ..StageScope::default() };
             Box::pin(engine.apply_stage(AwsCommand { session: &uninterruptible, ..command }, scope)).await?;
             booting_node.replace(Some(node.clone()));
-            let has_new_instance = !outdated.is_empty() || absent.contains(node);
+            let has_new_instance = !to_replace.is_empty() || absent.contains(node);
             Ok(has_new_instance)
         };
 
@@ -192,7 +206,8 @@ impl NodeChange<'_> {
             // Finish the interrupted replacement separately. If the specification has changed since, that node is
             // outdated again afterwards.
             if in_progress.is_some() {
-                replace::run(session, target, &[], timeout, &replace_node).await?;
+                let no_further_nodes = &[];
+                replace::run(session, target, no_further_nodes, timeout, &replace_node).await?;
             }
             replace::run(session, target, &self.observe().await?.outdated, timeout, &replace_node).await
         };

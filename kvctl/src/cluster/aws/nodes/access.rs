@@ -28,10 +28,11 @@ pub(crate) async fn open(session: &Session, access: ApiAccess<'_>) -> Result<Opt
     let Some((name, context)) = access.context(session).filter(|(_, context)| context.aws.is_some()) else {
         return Ok(None);
     };
-    if access == ApiAccess::Keys
+
+    let can_use_balancer = access == ApiAccess::Keys
         && is_balancer_reachable(session, &context).await
-        && is_balancer_trusted(session, &context).await
-    {
+        && is_balancer_trusted(session, &context).await;
+    if can_use_balancer {
         return Ok(None);
     }
     let tunnels = match access {

@@ -129,13 +129,13 @@ impl<'a> BootMonitor<'a> {
     pub(crate) async fn retry_failed(
         &self,
         before: &ObservedCluster,
-        failed: &FailedBoots,
+        FailedBoots(failure_by_node): &FailedBoots,
     ) -> Result<(), CommandError> {
         let instances = &self.instances(before);
         let mut retries = Vec::new();
         for resource in &self.connected.desired {
             let Spec::Instance(spec) = &resource.spec else { continue };
-            let Some(node) = failed.0.keys().find(|node| node.as_str() == resource.key.role) else { continue };
+            let Some(node) = failure_by_node.keys().find(|node| node.as_str() == resource.key.role) else { continue };
             retries.push(async move {
                 instances.boot_again(node, &spec.user_data).await.map_err(|error| (node.clone(), error))
             });
@@ -161,7 +161,7 @@ impl<'a> BootMonitor<'a> {
         is_awaited: impl Fn(&NodeName) -> bool,
     ) -> Result<T, CommandError> {
         let watching = async {
-            let mut explained = BTreeSet::new();
+            let mut explained: BTreeSet<NodeName> = BTreeSet::new();
             loop {
                 clock::sleep(POLL_INTERVAL).await;
                 // Ignore AWS errors here, because `work` reports them.
@@ -171,8 +171,8 @@ impl<'a> BootMonitor<'a> {
                     return boot_error(&failed);
                 }
 
-                // Each node's failure is explained only once.
-                failed.retain(|node, _| explained.insert(node.clone()));
+                failed.retain(|node, _| !explained.contains(node));
+                explained.extend(failed.keys().cloned());
                 if !failed.is_empty() {
                     self.session.ui.warn(boot_error(&failed).message());
                 }
@@ -202,7 +202,8 @@ impl<'a> BootMonitor<'a> {
         wait.run(self.session, async || self.wait_reason().await).await
     }
 
-    /// Describes the first reason that a node is not serving yet. Returns `None` if all nodes serve.
+    /// Describes the first reason that a node is not serving yet. Returns `None` if all nodes serve, and an error
+    /// if a boot has failed.
     async fn wait_reason(&self) -> Result<Option<String>, CommandError> {
         let has_balancer = self.target.network.has_load_balancer();
         let kinds = if has_balancer { &[Kind::Instance, Kind::TargetRegistration][..] } else { &[Kind::Instance] };
@@ -221,7 +222,11 @@ impl<'a> BootMonitor<'a> {
             _ => format!("the first boot of {node} has not started"),
         });
         let failed = failures(boots);
-        if failed.is_empty() { Ok(booting.or(unhealthy)) } else { Err(boot_error(&failed)) }
+        if !failed.is_empty() {
+            return Err(boot_error(&failed));
+        }
+        // An unfinished boot is the more precise reason, because it also keeps its target unhealthy.
+        Ok(booting.or(unhealthy))
     }
 }
 

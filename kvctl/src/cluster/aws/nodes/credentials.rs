@@ -96,6 +96,7 @@ impl PendingItems {
         let paths_of = |entry: &String| match entry.as_str() {
             TOKENS_ENTRY => vec![entry.clone()],
             TRUST_ENTRY => vec!["ca.pem".to_owned(), "gossip-keyring".to_owned()],
+            // The load balancer's certificate is imported into ACM, and has no parameter.
             BALANCER_ENTRY => Vec::new(),
             node => vec![format!("{node}/certificate.pem"), format!("{node}/key.pem")],
         };
@@ -207,6 +208,17 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     let time_scale = session.settings.aws.haste;
     let instances =
         InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await.map_err(failed)?;
+    let running = reload_instances(&instances, &pending).await?;
+
+    // A failed reimport stays pending, so that the next delivery repeats it.
+    pending.entries.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
+    pending.save(&target.dir)?;
+    reimported.map_err(failed)?;
+    Ok(running)
+}
+
+/// Makes the instances reload the pending items, and returns the running nodes. Fails if an instance was missed.
+async fn reload_instances(instances: &InstanceList<'_>, pending: &PendingItems) -> Result<Vec<String>, CommandError> {
     let nodes = pending.nodes();
     let mut reloads = Vec::new();
     // A reload of the trust files includes every node's certificate.
@@ -236,10 +248,6 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
         return Err(failure::from_unresponsive(Exit::Partial, &missed).hint(hint));
     }
 
-    // A failed reimport stays pending, so that the next delivery repeats it.
-    pending.entries.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
-    pending.save(&target.dir)?;
-    reimported.map_err(failed)?;
     Ok(running.into_iter().collect())
 }
 
@@ -250,7 +258,8 @@ pub(crate) async fn with_retries<T>(
 ) -> Result<T, CloudFailure> {
     let clock = RunClock::start(session.settings.aws.haste);
     let mut wait = FIRST_RETRY_DELAY;
-    for _ in 1..MAX_ATTEMPTS {
+    let attempts_before_last = MAX_ATTEMPTS - 1;
+    for _ in 0..attempts_before_last {
         match call().await {
             Err(failure) if matches!(failure.class, FailureClass::Throttled | FailureClass::Transient) => {
                 clock.sleep(wait).await;

@@ -59,9 +59,11 @@ impl JobChange {
 /// The cluster's directory cannot be written.
 pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> Result<JobChange, CommandError> {
     let jobs = |network: &Network| [network.has_backups(), network.has_alerts(), network.has_prometheus()];
+    // A new cluster has no saved specification, so all its jobs count as off.
     let before = read_network(&saved_spec_file(&target.dir)).as_ref().map(jobs).unwrap_or_default();
     let after = jobs(&target.network);
-    if before == after || observed.of(Kind::Instance).next().is_none() {
+    let has_instances = observed.of(Kind::Instance).next().is_some();
+    if before == after || !has_instances {
         return Ok(JobChange { stops_a_job: false, starts_a_job: false });
     }
     write_private(&marker_file(target), b"").map_err(crate::state::Error::from)?;

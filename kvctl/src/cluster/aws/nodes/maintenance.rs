@@ -67,13 +67,7 @@ impl MaintenanceReport {
     /// Reads the notices. It never fails, because an older policy may deny the reads.
     pub(crate) async fn read(clients: &AwsClients, network: &Network, observed: &ObservedCluster) -> Self {
         let mut report = Self::default();
-        for node in network.nodes().iter().map(|node| &node.name).filter(|node| !observed.has_usable_volume(node)) {
-            if let Some(volume) = observed.of_node(Kind::Volume, node).next() {
-                let message = format!("the volume of {node} ({}) has failed", volume.id);
-                let advice = format!("to rebuild it from the other replicas: kvctl cluster up --replace-volume {node}");
-                report.add(NoticeKind::VolumeFailed, vec![node.clone()], message, advice);
-            }
-        }
+        report.add_failed_volumes(network, observed);
 
         let mut node_by_instance = BTreeMap::new();
         let mut nodes_by_image: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
@@ -110,6 +104,17 @@ impl MaintenanceReport {
         }
 
         report
+    }
+
+    /// Adds a notice for each node whose volume exists but is not usable.
+    fn add_failed_volumes(&mut self, network: &Network, observed: &ObservedCluster) {
+        for node in network.nodes().iter().map(|node| &node.name).filter(|node| !observed.has_usable_volume(node)) {
+            if let Some(volume) = observed.of_node(Kind::Volume, node).next() {
+                let message = format!("the volume of {node} ({}) has failed", volume.id);
+                let advice = format!("to rebuild it from the other replicas: kvctl cluster up --replace-volume {node}");
+                self.add(NoticeKind::VolumeFailed, vec![node.clone()], message, advice);
+            }
+        }
     }
 
     /// Whether EC2 reports that the node's instance or volume is broken.

@@ -69,19 +69,7 @@ pub(crate) async fn run(
     timeout: Duration,
     replace: impl AsyncFn(&NodeName) -> Result<bool, CommandError>,
 ) -> Result<(), CommandError> {
-    let options = JournalOptions { start_stopped: true, ..JournalOptions::default() };
-    let mut journal = match journal_file::load(&target.dir)? {
-        Some(journal) if is_replacement(&journal) => journal,
-        Some(journal) => return Err(unfinished_error(&journal)),
-        None => RollJournal::new(
-            format!("{ROLL_ID_PREFIX}{}", journal_file::new_id()?),
-            journal_file::now_rfc3339(),
-            RollChange::default(),
-            options,
-            Vec::new(),
-        ),
-    };
-
+    let mut journal = resume_or_start_journal(target)?;
     let instances = RefCell::new(Rc::new(roll_driver::find_instances(session, target, &RollChange::default()).await?));
     let driver = ReplacementDriver { session, target, instances, replace };
     let observation = driver.observe().await;
@@ -109,6 +97,22 @@ pub(crate) async fn run(
         RollOutcome::Done => discard_journal(&target.dir),
         outcome => Err(stopped_error(&outcome, run.journal())),
     }
+}
+
+/// Returns the journal of an interrupted replacement, or an empty one. Fails if another kind of roll is unfinished.
+fn resume_or_start_journal(target: &AwsTarget) -> Result<RollJournal, CommandError> {
+    let options = JournalOptions { start_stopped: true, ..JournalOptions::default() };
+    Ok(match journal_file::load(&target.dir)? {
+        Some(journal) if is_replacement(&journal) => journal,
+        Some(journal) => return Err(unfinished_error(&journal)),
+        None => RollJournal::new(
+            format!("{ROLL_ID_PREFIX}{}", journal_file::new_id()?),
+            journal_file::now_rfc3339(),
+            RollChange::default(),
+            options,
+            Vec::new(),
+        ),
+    })
 }
 
 fn stopped_error(outcome: &RollOutcome, journal: &RollJournal) -> CommandError {

@@ -50,6 +50,7 @@ impl SsmTunnels {
         let (ca_pem, token) = read_credentials(dir)?;
         let clients = self.open.iter().zip(self.endpoints()).map(|((node, _), endpoint)| {
             let mut config = Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.clone()));
+            // The endpoint's host name must resolve to the tunnel's local end.
             config.names = loopback_mapping(&endpoint).into_iter().collect();
             config.timeout = timeout;
             let client = Client::new(&config).map_err(|error| CommandError::unusable(&ca_file(dir), &error))?;
@@ -97,11 +98,11 @@ impl SessionStarter {
         let mut failures = Vec::new();
         for node in nodes {
             match self.open(&instances, node, port).await {
-                Ok(tunnel) if port != PROMETHEUS_PORT || is_prometheus_ready(&tunnel).await => return Ok(tunnel),
-                Ok(_) => {
+                Ok(tunnel) if port == PROMETHEUS_PORT && !is_prometheus_ready(&tunnel).await => {
                     let why = "its Prometheus is not ready; see there: journalctl -u kvstore-prometheus".to_owned();
                     failures.push((node.name.clone(), InstanceError { why, agentless: false }));
                 }
+                Ok(tunnel) => return Ok(tunnel),
                 Err(why) => failures.push((node.name.clone(), why)),
             }
         }
@@ -248,6 +249,7 @@ pub(crate) async fn tunnel_to_responsive_nodes(
     open_first_responding_group(&starter, &instances, target, zone_count).await.map(Some)
 }
 
+/// Opens tunnels to `port` of all `nodes` at once. Also returns the nodes that could not be reached.
 async fn open(
     starter: &Arc<SessionStarter>,
     instances: &InstanceList<'_>,
@@ -257,19 +259,20 @@ async fn open(
     const ANY_FREE_PORT: u16 = 0;
     let attempts = nodes.iter().map(|node| async move {
         let tunnel = starter.open(instances, node, port).await?;
-        let opener = Arc::clone(starter).into_opener(vec![AwsNode::clone(node)], port);
-        let relay = TunnelRelay::start(ANY_FREE_PORT, tunnel, opener).await;
+        let reopen_tunnel = Arc::clone(starter).into_opener(vec![AwsNode::clone(node)], port);
+        let relay = TunnelRelay::start(ANY_FREE_PORT, tunnel, reopen_tunnel).await;
         relay.map_err(|error| InstanceError { why: format!("cannot open a local port: {error}"), agentless: false })
     });
-    let mut open = Vec::new();
+
+    let mut relays = Vec::new();
     let mut failures = Vec::new();
     for (node, opened) in nodes.iter().zip(join_all(attempts).await) {
         match opened {
-            Ok(tunnel) => open.push((node.name.clone(), tunnel)),
+            Ok(relay) => relays.push((node.name.clone(), relay)),
             Err(why) => failures.push((node.name.clone(), why)),
         }
     }
-    (SsmTunnels { open }, failures)
+    (SsmTunnels { open: relays }, failures)
 }
 
 /// Selects up to [`MAX_TUNNELS`] nodes, round-robin over the zones.

@@ -16,7 +16,7 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 
 use super::progress::{PlanProgress, ProgressState};
-use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure;
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
@@ -118,18 +118,7 @@ pub(crate) async fn apply_plan_with_wait_flag(
     let run_clock = RunClock::start(session.settings.aws.haste);
     // From here on, the first Ctrl-C lets the running steps finish.
     session.interruption.end_orderly();
-    let random = SysRng
-        .try_next_u64()
-        .map_err(|error| CommandError::failed("cannot get random bytes from the operating system").because(&error))?;
-    let options = apply::ApplyOptions {
-        nonce: format!("{random:016x}"),
-        // The lineage, a hash of the CA certificate, lets EC2 recognise a repeated request for a volume. Only a new
-        // volume needs it, and a machine that just repairs or deletes may lack the certificate.
-        lineage: target.lineage().unwrap_or_default(),
-        seed: random,
-        deadline: Some(timeout),
-        ..apply::ApplyOptions::default()
-    };
+    let options = new_apply_options(target, timeout)?;
 
     let shows_total = session.ui.is_short(Stream::Stderr) && !plan.is_empty();
     let display = Mutex::new(ApplyDisplay {
@@ -161,5 +150,24 @@ pub(crate) async fn apply_plan_with_wait_flag(
         return Err(error);
     }
     let outcome = outcome.map_err(|error| CommandError::failed(error.to_string()).hint("this plan was not started"))?;
-    failure::from_outcome(&outcome, resume, &target.network).map_or(Ok(outcome.done.len()), Err)
+    if let Some(error) = failure::from_outcome(&outcome, resume, &target.network) {
+        return Err(error);
+    }
+    Ok(outcome.done.len())
+}
+
+/// Returns the options for one run of a plan, with a fresh random nonce and seed.
+fn new_apply_options(target: &AwsTarget, timeout: Duration) -> Result<apply::ApplyOptions, CommandError> {
+    let random = SysRng
+        .try_next_u64()
+        .map_err(|error| CommandError::failed("cannot get random bytes from the operating system").because(&error))?;
+    Ok(apply::ApplyOptions {
+        nonce: format!("{random:016x}"),
+        // The lineage, a hash of the CA certificate, lets EC2 recognise a repeated request for a volume. Only a new
+        // volume needs it, and a machine that just repairs or deletes may lack the certificate.
+        lineage: target.lineage().unwrap_or_default(),
+        seed: random,
+        deadline: Some(timeout),
+        ..apply::ApplyOptions::default()
+    })
 }

@@ -36,7 +36,10 @@ pub(crate) async fn exclude(
     }
     // An object's id starts with its bucket's name.
     let stays = |id: &str| notes.iter().any(|note| id.split('/').next() == Some(note.name.as_str()));
-    observed.found.retain(|found| !(matches!(found.kind(), Kind::Bucket | Kind::Object) && stays(&found.id)));
+    observed.found.retain(|found| match found.kind() {
+        Kind::Bucket | Kind::Object => !stays(&found.id),
+        _ => true,
+    });
     Ok(notes)
 }
 

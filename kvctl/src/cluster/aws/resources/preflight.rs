@@ -42,7 +42,9 @@ fn plan_requires_preflight(plan: &Plan) -> bool {
     needs_preflight(plan) || plan.steps.iter().any(changes_profile)
 }
 
+/// Checks what the cluster uses but does not create, such as an existing VPC, roles, the image and AWS's services.
 async fn check_referenced_resources(clients: &AwsClients, network: &Network, plan: &Plan) -> PreflightReport {
+    // The preflight reads what the owner of an existing VPC has set up, and this finds what hinders traffic there.
     let obstacles = |owner_resources: &[ObservedResource]| {
         owner::find_traffic_obstacles(network, owner_resources)
             .iter()
@@ -81,6 +83,10 @@ pub(crate) fn refuse_problems(report: &PreflightReport) -> Result<(), CommandErr
     }
 
     let lacks_access = has(PreflightTopic::Credentials) || has(PreflightTopic::Permission);
-    let error = CommandError::new(if lacks_access { Exit::Credentials } else { Exit::Refused }, lines.join("\n"));
-    Err(fixes.into_iter().fold(error, CommandError::hint).hint(CommandStage::Untouched.hint()))
+    let exit = if lacks_access { Exit::Credentials } else { Exit::Refused };
+    let mut error = CommandError::new(exit, lines.join("\n"));
+    for fix in fixes {
+        error = error.hint(fix);
+    }
+    Err(error.hint(CommandStage::Untouched.hint()))
 }

@@ -48,7 +48,8 @@ impl Remains {
         let own = observed.found.iter().filter(|found| found.cluster() == Some(observed.cluster.as_str()));
         let volume_gib = own.map(|found| if let Spec::Volume(volume) = &found.spec { volume.gib } else { 0 }).sum();
         let state::StoredState { bucket, secrets } = transaction.stored_state().await;
-        let monthly_cost = pricing::monthly_cost_of_kept(volume_gib, secrets.len().try_into().unwrap_or(u32::MAX));
+        let secret_count = u32::try_from(secrets.len()).unwrap_or(u32::MAX);
+        let monthly_cost = pricing::monthly_cost_of_kept(volume_gib, secret_count);
         Self { state_buckets: Vec::from_iter(bucket), secrets, volume_gib, monthly_cost, keeps_other_bucket }
     }
 

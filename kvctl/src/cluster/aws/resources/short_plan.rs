@@ -84,7 +84,8 @@ pub(crate) fn render_names<'a, K: Ord>(
     let mut text = String::new();
     for (kind, names) in by_kind {
         let count = names.len();
-        let names = Vec::from_iter(BTreeSet::from_iter(names)).join(", ");
+        let distinct_names = BTreeSet::from_iter(names);
+        let names = Vec::from_iter(distinct_names).join(", ");
         text.push_str(&format!("{label:<8} {count} {}: {names}\n", noun(kind, count)));
     }
     text

@@ -52,11 +52,11 @@ impl BackupBucket {
     }
 
     pub(crate) async fn connect(session: &Session, name: &str) -> Result<Self, CommandError> {
-        let access = session.aws_access.clone().or_else(|| access_of_context(session));
-        let cluster_region = access.as_ref().map(|(region, _)| region.clone());
+        let (cluster_region, cluster_profile) =
+            session.aws_access.clone().or_else(|| access_of_context(session)).unzip();
         let region = aws::configured_region().await.or(cluster_region);
         let mut options = AwsOptions::new(region.as_deref().unwrap_or(FALLBACK_REGION));
-        options.profile = access.and_then(|(_, profile)| profile);
+        options.profile = cluster_profile.flatten();
         crate::cluster::aws::account::connection::apply_settings(session, &mut options);
         let objects = BucketClient::connect(options, name).await;
         let objects = objects.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
@@ -76,10 +76,10 @@ impl BackupBucket {
         let mut start = 0;
         let end = object.size.min(limit);
         while start < end {
-            let bytes =
-                self.objects.read(&object, start..end.min(start + DOWNLOAD_CHUNK_BYTES)).await.map_err(failed)?;
+            let chunk_end = end.min(start + DOWNLOAD_CHUNK_BYTES);
+            let bytes = self.objects.read(&object, start..chunk_end).await.map_err(failed)?;
             out.write_all(&bytes).map_err(|error| CommandError::failed("cannot store the download").because(&error))?;
-            start += DOWNLOAD_CHUNK_BYTES;
+            start = chunk_end;
         }
         Ok(true)
     }

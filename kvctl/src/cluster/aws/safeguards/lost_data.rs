@@ -52,7 +52,9 @@ pub(crate) async fn require_consent(
         return Ok(());
     }
     let mut lost = LostData::new(&target.dir, EVIDENCE);
-    if existing(observed, Kind::Bucket).any(|bucket| bucket.role() == Some(Bucket::BACKUPS_ROLE)) {
+    let has_backup_bucket = existing(observed, Kind::Bucket).any(|bucket| bucket.role() == Some(Bucket::BACKUPS_ROLE));
+    if has_backup_bucket {
+        // The refusal names the newest backup: the one that this machine knows of, or a daily one from the bucket.
         match Box::pin(backups::find_newest(session, target, &connected.caller.account)).await {
             Ok(daily) => lost.backup = lost.backup.into_iter().chain(daily).max_by_key(|backup| backup.taken),
             Err(error) => session.ui.warn(format!("warning: {}", error.message())),

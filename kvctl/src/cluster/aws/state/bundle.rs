@@ -40,11 +40,12 @@ pub(super) enum FileSet {
 
 impl FileSet {
     fn contains(self, name: &str) -> bool {
-        let is_allowed = |file: &str| !file.contains('/') && [".pem", ".domain"].iter().any(|end| file.ends_with(end));
+        let is_certificate_file =
+            |file: &str| !file.contains('/') && [".pem", ".domain"].iter().any(|end| file.ends_with(end));
         match self {
             Self::Public => PUBLIC_FILES.contains(&name),
             Self::Secret => {
-                SHARED_FILES.contains(&name) || name.strip_prefix(CERTIFICATE_PREFIX).is_some_and(is_allowed)
+                SHARED_FILES.contains(&name) || name.strip_prefix(CERTIFICATE_PREFIX).is_some_and(is_certificate_file)
             }
         }
     }

@@ -87,14 +87,17 @@ pub(super) fn saved_target(session: &Session, target: &AwsTarget) -> Result<Opti
     resolve(session, &ClusterRequest::recorded(&target.state_entry.label)).map(Some)
 }
 
+/// Returns the directory's configuration as the record stores it, without this machine's AWS profile. Returns `None`
+/// if no specification is saved.
 pub(super) fn read_config(session: &Session, target: &AwsTarget) -> Result<Option<ClusterConfig>, CommandError> {
     let Some(saved) = saved_target(session, target)? else { return Ok(None) };
-    let context = Contexts::load(&session.settings.state_dir)?.contexts.remove(&saved.state_entry.label);
+    let contexts = Contexts::load(&session.settings.state_dir)?.contexts;
+    let context = contexts.get(&saved.state_entry.label);
     Ok(Some(ClusterConfig {
         network: NetworkSpec { profile: None, ..saved.network.settled_draft() },
         existing: saved.network.existing().clone(),
         engine: saved.pinned.map(|place| place.engine).unwrap_or_default(),
-        endpoint: context.and_then(|context| context.endpoints.into_iter().next()),
+        endpoint: context.and_then(|context| context.endpoints.first().cloned()),
         files: FileSet::Public.read(&target.dir)?,
     }))
 }
@@ -107,6 +110,8 @@ pub(super) fn write_config(
     config: &ClusterConfig,
 ) -> Result<(), CommandError> {
     save_context::check_writable(session, &target.state_entry.label)?;
+
+    // A new directory has no saved specification yet, so the profile comes from the command's own.
     let local = read_network(&saved_spec_file(&target.dir)).unwrap_or_else(|_| target.network.clone());
     let spec = NetworkSpec { profile: local.draft().profile.clone(), ..config.network.clone() };
     let network =

@@ -70,7 +70,7 @@ impl StatePlan {
             Some(false) => "protect  deletion protection is turned OFF\n",
             None => "",
         };
-        [if self.shares_secrets { secrets } else { "" }, protection].concat()
+        if self.shares_secrets { format!("{secrets}{protection}") } else { protection.to_owned() }
     }
 }
 

@@ -33,6 +33,7 @@ impl RemoteState {
             return Ok(());
         }
 
+        // The record holds the secrets only if they are shared. Otherwise it gets just their digest.
         let mut encrypted = self.record.secrets.clone();
         if let Some(encrypted) = &mut encrypted
             && let Some(changed_secrets) = &changed_secrets
@@ -96,9 +97,9 @@ impl RemoteState {
 
     /// Keeps the copy in Parameter Store current until the cluster is migrated, so that 0.3.0 can still use it.
     async fn publish_shared_parameters(&mut self, config: &ClusterConfig) -> Result<(), CommandError> {
-        let Some(seen) = &self.parameters else { return Ok(()) };
-        let seen_revision = seen.revision.clone();
-        let kms_key = seen.key.clone();
+        let Some(copy) = &self.parameter_store_copy else { return Ok(()) };
+        let seen_revision = copy.revision.clone();
+        let kms_key = copy.key.clone();
         let text = StateBundle::new(config, &self.target.dir, kms_key.clone())?.to_json();
         let next = ParameterRevision { revision: SharedStateStore::revision(&text), key: kms_key };
         if next.revision == seen_revision {
@@ -120,7 +121,7 @@ impl RemoteState {
 
         store.write(&text, next.key.as_deref()).await.map_err(failed)?;
         save_json(&self.target.dir, REVISION_FILE, &next)?;
-        self.parameters = Some(next);
+        self.parameter_store_copy = Some(next);
         Ok(())
     }
 
@@ -133,15 +134,16 @@ impl RemoteState {
             return Err(CommandError::new(Exit::Credentials, message).hint(POLICY_HINT));
         }
 
+        // The KMS key protects the data key in Secrets Manager. By default it stays the one that was used before.
         let kms_key = kms_key
             .or_else(|| self.record.secrets.as_ref()?.kms_key.clone())
-            .or_else(|| self.parameters.as_ref()?.key.clone());
+            .or_else(|| self.parameter_store_copy.as_ref()?.key.clone());
 
         // The record lists the name before the secret exists, so that an interrupted run leaves no unknown secret.
         let key_name = format!("{}{:016x}", self.key_prefix(), rand::random::<u64>());
         self.write(|record| record.key_names.push(key_name.clone())).await?;
-        let key: [u8; 32] = rand::random();
-        let value = Secret::new(hex::encode(key));
+        let data_key: [u8; 32] = rand::random();
+        let value = Secret::new(hex::encode(data_key));
         let mut tags = self.store.bucket.tags.clone();
         tags.insert("Name".to_owned(), key_name.clone());
         let created = Box::pin(self.clients().create_secret(&key_name, &value, kms_key.as_deref(), &tags)).await;
@@ -155,10 +157,10 @@ impl RemoteState {
 
         let files = FileSet::Secret.read(&self.target.dir)?;
         let nonce = rand::random();
-        let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, key, nonce) };
+        let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, data_key, nonce) };
         self.write_state(self.local_config()?, Some(&files), Some(shared)).await?;
-        self.data_key = Some(key);
-        self.parameters = None;
+        self.data_key = Some(data_key);
+        self.parameter_store_copy = None;
 
         self.delete_unused_keys().await?;
         // Without the notice, 0.3.0 would conclude that sharing has stopped, and continue with its old tokens.
@@ -173,9 +175,12 @@ impl RemoteState {
             return Err(CommandError::failed(message).hint("run this first: kvctl cluster up"));
         }
 
-        // `publish` writes to Parameter Store if the revision differs from the last seen one, as an empty one does.
-        let seen = self.parameters.get_or_insert(ParameterRevision { revision: String::new(), key: None });
-        seen.key = kms_key.or(seen.key.take());
+        // `publish` updates only a known copy that is outdated. An empty revision makes it write the first one.
+        let unwritten = ParameterRevision { revision: String::new(), key: None };
+        let copy = self.parameter_store_copy.get_or_insert(unwritten);
+        if kms_key.is_some() {
+            copy.key = kms_key;
+        }
         Box::pin(self.publish()).await
     }
 
@@ -187,7 +192,7 @@ impl RemoteState {
             self.mark_config_current()?;
         }
 
-        let is_in_parameter_store = self.parameters.take().is_some();
+        let is_in_parameter_store = self.parameter_store_copy.take().is_some();
         if is_in_parameter_store {
             // The deletion of the parameters below needs the lock too.
             self.lock().await?;
@@ -221,12 +226,14 @@ impl RemoteState {
     async fn clear_shared_parameters(&self, notice: Option<&str>) -> Result<(), CommandError> {
         let store = self.parameter_store();
         let failed = |failure| self.call_error(&failure);
-        match notice {
-            Some(notice) if store.exists().await.map_err(failed)? => {
-                store.write(&Secret::new(notice.to_owned()), None).await.map_err(failed)?;
+        if let Some(notice) = notice {
+            let was_shared = store.exists().await.map_err(failed)?;
+            if was_shared {
+                let kms_key = None;
+                store.write(&Secret::new(notice.to_owned()), kms_key).await.map_err(failed)?;
             }
-            Some(_) => {}
-            None => store.withdraw().await.map_err(failed)?,
+        } else {
+            store.withdraw().await.map_err(failed)?;
         }
         Ok(embedded::remove(&self.target.dir.root().join(REVISION_FILE))?)
     }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use infra::provider::FailureClass;
-use infra::provider::aws::SharedStateStore;
+use infra::provider::aws::{Secret, SharedStateStore};
 use infra::terraform::secret_paths;
 use kvnode_runtime::clock;
 
@@ -60,6 +60,8 @@ pub(crate) async fn resolve_current(
         Err(error) if secrets != SecretUse::Required => warn_of_stale_cache(session, error.message()),
         other => other?,
     }
+
+    // The refresh may have changed the saved specification, so the cluster is loaded again.
     resolve(session, request)
 }
 
@@ -71,7 +73,8 @@ pub(crate) async fn refresh_specification(session: &Session, request: &ClusterRe
 
 /// Updates the directory with its secrets if the cluster has a record, and warns if that fails.
 pub(crate) async fn refresh_credentials(session: &Session, target: &AwsTarget) {
-    if !CachedVersions::load(&target.dir).is_ok_and(|cached| cached.config.is_some()) {
+    let has_seen_record = CachedVersions::load(&target.dir).is_ok_and(|cached| cached.config.is_some());
+    if !has_seen_record {
         return;
     }
     let refresh = Box::pin(async { RemoteState::connect(session, target).await?.refresh(SecretUse::Required).await });
@@ -114,6 +117,7 @@ impl RemoteState {
 
         if let Some(encrypted) = self.record.secrets.clone() {
             if let Err(error) = self.pull_encrypted(&encrypted, &cached).await {
+                // `pull_encrypted` sets `data_key` as soon as it has read the key.
                 let is_key_unreadable = self.data_key.is_none();
                 if secrets == SecretUse::Required && is_key_unreadable {
                     // The nodes have only some of the secrets. They are not marked current, so they are not published.
@@ -122,14 +126,18 @@ impl RemoteState {
                 return Err(error);
             }
         } else {
-            self.parameters = Box::pin(self.pull_shared_parameters(&cached)).await?;
-            if self.parameters.is_none() {
+            self.parameter_store_copy = Box::pin(self.pull_shared_parameters(&cached)).await?;
+            if self.parameter_store_copy.is_none() {
                 Box::pin(self.pull_node_parameters(&cached)).await?;
             }
         }
 
         self.has_current_secrets = true;
-        if cached.secrets == self.record.secrets_digest { Ok(()) } else { self.mark_secrets_current() }
+        let is_new_version = cached.secrets != self.record.secrets_digest;
+        if is_new_version {
+            self.mark_secrets_current()?;
+        }
+        Ok(())
     }
 
     /// Fetches the nodes' secrets after the shared ones failed with `error`. Returns that error if the nodes have none.
@@ -163,21 +171,32 @@ impl RemoteState {
         })
     }
 
+    /// Writes the record's specification to the directory, unless the directory already has that version.
     async fn pull_config(&self, cached: &CachedVersions) -> Result<(), CommandError> {
         let Self { session, target, connected, .. } = self;
         let saved = cache::saved_target(session, target)?;
-        match &self.record.config {
-            Some(config) if cached.config == Some(digest(config)) && saved.is_some() => {}
-            Some(config) => cache::write_config(session, target, &connected.caller, config)?,
-            // 0.3.0 recorded no binary. Its last `up` or upgrade uploaded the newest one.
-            None => match connected.cloud.newest_binary(&target.network.bucket(&connected.caller.account)).await {
-                // A later step reports a bucket that is foreign or cannot be read.
-                Err(failure) if matches!(failure.class, FailureClass::Denied | FailureClass::Invalid) => {}
-                Err(failure) => return Err(self.call_error(&failure)),
-                Ok(newest) => binaries::record_binary(saved.as_ref().unwrap_or(target), newest.as_deref())?,
-            },
+
+        if let Some(config) = &self.record.config {
+            let is_up_to_date = cached.config == Some(digest(config)) && saved.is_some();
+            if !is_up_to_date {
+                cache::write_config(session, target, &connected.caller, config)?;
+            }
+        } else {
+            self.record_newest_binary(saved.as_ref().unwrap_or(target)).await?;
         }
         self.mark_config_current()
+    }
+
+    /// Notes the newest uploaded kvnode as the binary of `cluster`. Release 0.3.0 kept no record, but its last `up` or
+    /// upgrade uploaded that one.
+    async fn record_newest_binary(&self, cluster: &AwsTarget) -> Result<(), CommandError> {
+        let bucket = self.target.network.bucket(&self.connected.caller.account);
+        match self.connected.cloud.newest_binary(&bucket).await {
+            Ok(newest) => binaries::record_binary(cluster, newest.as_deref()),
+            // A later step reports a bucket that is foreign or cannot be read.
+            Err(failure) if matches!(failure.class, FailureClass::Denied | FailureClass::Invalid) => Ok(()),
+            Err(failure) => Err(self.call_error(&failure)),
+        }
     }
 
     async fn pull_encrypted(&mut self, shared: &EncryptedSecrets, cached: &CachedVersions) -> Result<(), CommandError> {
@@ -198,6 +217,7 @@ impl RemoteState {
         latest.is_some_and(|latest| cached.secrets.as_ref() == Some(latest) || digest(local) == *latest)
     }
 
+    /// Makes `files` the directory's secrets. Unpublished local changes that would be lost are first saved to a file.
     fn replace_secrets(&self, files: &StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
         let dir = &self.target.dir;
         let ui = &self.session.ui;
@@ -221,20 +241,9 @@ impl RemoteState {
     /// Fetches what 0.3.0 shared. Returns `None` if there is nothing, or nothing for this operator.
     async fn pull_shared_parameters(&self, cached: &CachedVersions) -> Result<Option<ParameterRevision>, CommandError> {
         let Self { session, target, connected, .. } = self;
-        let store = self.parameter_store();
         let seen = load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?;
         let was_fetched_before = seen.is_some();
-        let read = async {
-            let is_shared = was_fetched_before || store.exists().await?;
-            if is_shared { store.read().await } else { Ok(None) }
-        };
-        let text = match read.await {
-            // An operator who has never used the shared secrets need not have access to them.
-            Err(failure) if failure.class == FailureClass::Denied && !was_fetched_before => None,
-            text => text.map_err(|failure| self.call_error(&failure))?,
-        };
-
-        let Some(text) = text.filter(|text| text.expose() != MOVED_NOTICE) else {
+        let Some(text) = self.read_shared_bundle(was_fetched_before).await? else {
             embedded::remove(&target.dir.root().join(REVISION_FILE))?;
             return Ok(None);
         };
@@ -250,14 +259,32 @@ impl RemoteState {
             return Ok(Some(current));
         }
 
+        // The bundle does not include the endpoint, so the load balancer is looked up.
         let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
         let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
-        let (files, secrets) = bundle::split(files, &target.dir)?;
-        let config = ClusterConfig { network, existing, engine, endpoint, files };
+        let (public_files, secrets) = bundle::split(files, &target.dir)?;
+        let config = ClusterConfig { network, existing, engine, endpoint, files: public_files };
         cache::write_config(session, target, &connected.caller, &config)?;
         self.replace_secrets(&secrets, cached)?;
         save_json(&target.dir, REVISION_FILE, &current)?;
         Ok(Some(current))
+    }
+
+    /// Reads the document that 0.3.0 shared. Returns `None` if there is none, or none for this operator.
+    async fn read_shared_bundle(&self, was_fetched_before: bool) -> Result<Option<Secret>, CommandError> {
+        let store = self.parameter_store();
+        let read = async {
+            let is_shared = was_fetched_before || store.exists().await?;
+            if is_shared { store.read().await } else { Ok(None) }
+        };
+        let text = match read.await {
+            // An operator who has never used the shared secrets need not have access to them.
+            Err(failure) if failure.class == FailureClass::Denied && !was_fetched_before => None,
+            text => text.map_err(|failure| self.call_error(&failure))?,
+        };
+
+        // A notice takes the place of secrets that have moved to the record.
+        Ok(text.filter(|text| text.expose() != MOVED_NOTICE))
     }
 
     /// Fetches the secrets that the nodes read, for a cluster that is not shared.
@@ -282,8 +309,19 @@ impl RemoteState {
             return if has_outdated_secrets { Err(self.outdated_secrets_error()) } else { Ok(()) };
         };
 
+        // kvctl 0.1 kept the secrets in another directory. They are copied here, so the directory is read again.
         state_dir::copy_legacy_secrets(&target.state_entry)?;
-        let mut files = FileSet::Secret.read(&target.dir)?;
+        let mut files = self.read_secrets_of_same_ca(&fetched)?;
+        self.claim_directory()?;
+        files.extend(fetched);
+        let is_new_directory = local.is_empty();
+        self.take_over_delivery(&mut files, is_new_directory)?;
+        self.replace_secrets(&files, cached)
+    }
+
+    /// Returns the directory's secrets. Fails if their CA is not that of `fetched`.
+    fn read_secrets_of_same_ca(&self, fetched: &StateFiles) -> Result<StateFiles, CommandError> {
+        let files = FileSet::Secret.read(&self.target.dir)?;
         if let Some(local_ca) = files.get(CA_FILE)
             && let Some(nodes_ca) = fetched.get(CA_FILE)
             && local_ca.trim() != nodes_ca.trim()
@@ -291,18 +329,21 @@ impl RemoteState {
             return Err(self.outdated_secrets_error());
         }
 
+        Ok(files)
+    }
+
+    /// Ties the directory to this account and region, so that a cluster of the same name elsewhere does not get its
+    /// secrets.
+    fn claim_directory(&self) -> Result<(), CommandError> {
+        let target = &self.target;
         let is_location_unrecorded = target.pinned.is_none() && self.record.config.is_none();
         if is_location_unrecorded {
-            // Claim the directory, so that a cluster of the same name in another region does not get these secrets.
             let account = self.store.account.clone();
             let region = target.network.region().to_owned();
             state_dir::save_location(&target.state_entry, &AwsLocation { account, region, engine: AwsEngine::Sdk })?;
         }
 
-        files.extend(fetched);
-        let is_new_directory = local.is_empty();
-        self.take_over_delivery(&mut files, is_new_directory)?;
-        self.replace_secrets(&files, cached)
+        Ok(())
     }
 
     async fn read_tokens_parameter(&self) -> Result<Option<String>, CommandError> {
@@ -321,7 +362,8 @@ impl RemoteState {
             return Ok(());
         }
 
-        // The first read may have missed a recent write.
+        // Parameter Store may still return the old list just after a write. A differing list is therefore read again
+        // before it overwrites the local one. An equal list overwrites nothing, so one read was enough above.
         let test_speedup = self.session.settings.aws.haste;
         clock::sleep(REREAD_DELAY.div_f64(test_speedup)).await;
         if let Some(list) = self.read_tokens_parameter().await? {
@@ -350,7 +392,9 @@ impl RemoteState {
             self.session.ui.warn(format!("warning: {message}, which is discarded; check: kvctl token list"));
         }
 
-        files.entry(UNDELIVERED_FILE.to_owned()).or_default().extend([TOKENS, "\n"]);
+        let undelivered_items = files.entry(UNDELIVERED_FILE.to_owned()).or_default();
+        undelivered_items.push_str(TOKENS);
+        undelivered_items.push('\n');
         Ok(())
     }
 
@@ -362,10 +406,11 @@ impl RemoteState {
         for secret in secret_paths(network) {
             let value = self.clients().read_parameter(&network.parameter(&secret)).await;
             let value = value.map_err(|failure| self.call_error(&failure))?;
-            let path = material::secret_file(dir, &secret).unwrap_or_default();
+            let local_file = material::secret_file(dir, &secret);
             let is_in_every_cluster = COMMON_PARAMETERS.contains(&secret.as_str());
 
             if let Some(value) = value
+                && let Some(path) = &local_file
                 && let Ok(file_name) = path.strip_prefix(dir.root())
             {
                 files.insert(file_name.display().to_string(), value.expose().to_owned());

@@ -53,7 +53,7 @@ pub(super) struct RemoteState {
     /// Whether the directory's secrets are current. Otherwise they must not be published.
     pub(super) has_current_secrets: bool,
     /// Set if the secrets are shared in Parameter Store, as 0.3.0 did it.
-    pub(super) parameters: Option<ParameterRevision>,
+    pub(super) parameter_store_copy: Option<ParameterRevision>,
     pub(super) data_key: Option<DataKey>,
     etag: Option<String>,
     /// Whether the last write failed because S3 did not find the record. The lock's renewal may have made that write.
@@ -74,6 +74,7 @@ fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordS
     let tags =
         draft.tags.clone().into_iter().chain(standard_tags.map(|(key, value)| (key.to_owned(), value.to_owned())));
 
+    // The bucket gets the same policy as Terraform's state bucket, under its own name.
     let mut backend = StateBackend::of(&target.network, account);
     backend.bucket.clone_from(&name);
     // The policy requires TLS, so it would lock out a plain HTTP endpoint.
@@ -96,7 +97,7 @@ impl RemoteState {
             status: LockStatus::NotHeld,
             has_bucket: false,
             has_current_secrets: false,
-            parameters: None,
+            parameter_store_copy: None,
             data_key: None,
             etag: None,
             is_missing: false,
@@ -111,6 +112,7 @@ impl RemoteState {
         SharedStateStore::of(self.clients(), self.target.network.shared_path())
     }
 
+    /// Converts a failed AWS call. A command locks before its first change, so until then the cluster is untouched.
     pub(super) fn call_error(&self, failure: &CloudFailure) -> CommandError {
         let stage = match self.status {
             LockStatus::NotHeld => CommandStage::Untouched,
@@ -148,8 +150,11 @@ impl RemoteState {
             )),
             _ => self.call_error(&failure),
         })?;
-        self.data_key = hex::decode(text.expose()).ok().and_then(|bytes| bytes.try_into().ok());
-        self.data_key.ok_or_else(|| self.corrupt_error())
+
+        let bytes = hex::decode(text.expose()).ok();
+        let key = bytes.and_then(|bytes| DataKey::try_from(bytes).ok()).ok_or_else(|| self.corrupt_error())?;
+        self.data_key = Some(key);
+        Ok(key)
     }
 
     /// Identifies this directory. A copy of it in another place is another owner.
@@ -210,6 +215,14 @@ impl RemoteState {
             return Ok(());
         }
 
+        let lock = self.prepare_lock()?;
+        self.write(|record| record.lock = Some(lock)).await?;
+        self.status = LockStatus::Held;
+        Ok(())
+    }
+
+    /// Saves this directory's claim, and returns the lock to write to the record. Warns if it replaces an expired one.
+    fn prepare_lock(&self) -> Result<StateLock, CommandError> {
         // The owner id includes this random number. Reusing the number of a killed command takes over its lock.
         if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
             save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
@@ -223,10 +236,7 @@ impl RemoteState {
         }
 
         // `write` sets the expiry.
-        let lock = StateLock { owner, holder, since: journal_file::now_rfc3339(), expires_at: 0 };
-        self.write(|record| record.lock = Some(lock)).await?;
-        self.status = LockStatus::Held;
-        Ok(())
+        Ok(StateLock { owner, holder, since: journal_file::now_rfc3339(), expires_at: 0 })
     }
 
     async fn pause(&self) {
@@ -261,7 +271,7 @@ impl RemoteState {
         self.write(|_| ()).await
     }
 
-    /// Changes the record and renews the lock in it.
+    /// Changes the record and renews the lock in it. If S3 keeps rejecting the write, a held lock counts as lost.
     pub(super) async fn write(&mut self, change: impl FnOnce(&mut StateRecord)) -> Result<(), CommandError> {
         if self.status == LockStatus::Lost {
             return Err(self.conflict_error());
@@ -298,6 +308,7 @@ impl RemoteState {
             let is_changed_by_other_operator = etag != self.etag && !has_own_lock;
             if is_changed_by_other_operator {
                 if self.status == LockStatus::NotHeld {
+                    // This error names the lock's holder, which the general one below cannot.
                     self.refuse_locked(&current)?;
                 }
                 break;
@@ -317,6 +328,7 @@ impl RemoteState {
     /// Releases the lock. A failure is only a warning, because the lock expires.
     pub(super) async fn unlock(&mut self) {
         let released = self.write(|record| record.lock = None).await;
+        // A rejected write sets the status to `Lost`, and then there is nothing left to release.
         if let Err(error) = released
             && self.status == LockStatus::Held
         {

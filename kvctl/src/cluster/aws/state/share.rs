@@ -26,8 +26,8 @@ pub(crate) async fn run(
     remote.load().await?;
 
     // These few calls finish even after a signal, so that the lock is released.
-    let _cleanup = session.interruption.postpone_abort();
-    let done = match options {
+    let _abort_postponed = session.interruption.postpone_abort();
+    let outcome = match options {
         ShareOptions { fetch: true, .. } => Box::pin(fetch(&mut remote)).await,
         ShareOptions { stop: true, .. } => Box::pin(stop(&mut remote)).await,
         _ => Box::pin(share(&mut remote, options.kms_key.clone())).await,
@@ -36,9 +36,9 @@ pub(crate) async fn run(
         remote.unlock().await;
     }
 
-    let text = done?;
+    let text = outcome?;
     let name = target.name.as_str();
-    let path = if remote.parameters.is_some() { target.network.shared_path() } else { remote.store.url() };
+    let path = if remote.parameter_store_copy.is_some() { target.network.shared_path() } else { remote.store.url() };
     match session.is_machine_readable() {
         true => session.ui.json(&serde_json::json!({ "cluster": name, "path": path, "shared": !options.stop }))?,
         false => session.ui.outcome(text)?,
@@ -46,23 +46,25 @@ pub(crate) async fn run(
     Ok(Exit::Ok)
 }
 
+/// Shares the secrets after a prompt, and returns the message for the operator.
 async fn share(remote: &mut RemoteState, kms_key: Option<String>) -> Result<String, CommandError> {
     remote.refuse_locked(&remote.record)?;
     remote.pull(SecretUse::All).await?;
     remote.require_all_secrets()?;
     let name = remote.target.name.to_string();
-    if remote.parameters.is_some() {
+    if remote.parameter_store_copy.is_some() {
         remote.session.ui.warn("warning: afterwards, colleagues need this release of kvctl and its IAM policy");
     }
     let what = format!("This gives the CA key and the admin token to anyone who can read the secrets {name}.shared/*");
     remote.session.ui.confirm(&what, &name)?;
 
-    match remote.share(kms_key.clone()).await? {
+    let key_creation = remote.share(kms_key.clone()).await?;
+    if let Err(failure) = key_creation {
         // Without access to Secrets Manager, Parameter Store is used, unless the record already holds the secrets.
-        Err(failure) if failure.class == FailureClass::Denied && remote.record.secrets.is_none() => {
+        if failure.class == FailureClass::Denied && remote.record.secrets.is_none() {
             return Box::pin(share_in_parameter_store(remote, kms_key, &failure)).await;
         }
-        shared => shared.map_err(|failure| remote.call_error(&failure))?,
+        return Err(remote.call_error(&failure));
     }
     Ok(format!(
         "{name} is shared in {}, with its key in Secrets Manager.\n  policy of the operators' role    kvctl aws policy \
@@ -71,6 +73,7 @@ async fn share(remote: &mut RemoteState, kms_key: Option<String>) -> Result<Stri
     ))
 }
 
+/// Shares the secrets in Parameter Store after Secrets Manager's `denial`, and returns the message for the operator.
 async fn share_in_parameter_store(
     remote: &mut RemoteState,
     kms_key: Option<String>,
@@ -79,7 +82,8 @@ async fn share_in_parameter_store(
     let name = remote.target.name.to_string();
     let path = remote.target.network.shared_path();
     let risk = "where read-only roles may read them";
-    if remote.parameters.is_none() {
+    let is_new_risk = remote.parameter_store_copy.is_none();
+    if is_new_risk {
         let what = format!("{} is not allowed, so the secrets go to Parameter Store, {risk}", denial.action);
         remote.session.ui.confirm(&what, &name)?;
     }
@@ -102,8 +106,8 @@ async fn fetch(remote: &mut RemoteState) -> Result<String, CommandError> {
     }
     remote.pull(SecretUse::All).await?;
 
-    let RemoteState { session, target, connected, record, parameters, .. } = &*remote;
-    let is_shared = record.secrets.is_some() || parameters.is_some();
+    let RemoteState { session, target, connected, record, parameter_store_copy, .. } = &*remote;
+    let is_shared = record.secrets.is_some() || parameter_store_copy.is_some();
     let saved = match cache::saved_target(session, target)? {
         Some(saved) if is_shared => saved,
         _ => {
@@ -120,6 +124,7 @@ async fn fetch(remote: &mut RemoteState) -> Result<String, CommandError> {
     Ok(format!("This machine can operate {} now.\n  see it    kvctl cluster status", target.name))
 }
 
+/// Deletes the shared secrets in AWS, and returns the message for the operator.
 async fn stop(remote: &mut RemoteState) -> Result<String, CommandError> {
     remote.refuse_locked(&remote.record)?;
     let name = remote.target.name.to_string();
@@ -127,7 +132,8 @@ async fn stop(remote: &mut RemoteState) -> Result<String, CommandError> {
     if let Err(error) = remote.pull(SecretUse::All).await {
         let Some(shared) = &remote.record.secrets else { return Err(error) };
         let key = Box::pin(remote.clients().read_secret(&shared.key_name)).await;
-        if !key.is_err_and(|failure| failure.class == FailureClass::Gone) {
+        let is_key_gone = key.is_err_and(|failure| failure.class == FailureClass::Gone);
+        if !is_key_gone {
             return Err(error);
         }
         remote.session.ui.confirm("This gives up the shared secrets, whose key no longer exists", &name)?;

@@ -55,7 +55,7 @@ pub(crate) async fn in_transaction<T>(
     let _lock = cache::lock_cache(&target.dir)?;
     Box::pin(begin(&mut remote, secrets)).await?;
 
-    let _cleanup = session.interruption.postpone_abort();
+    let _abort_postponed = session.interruption.postpone_abort();
     let transaction = &Transaction { remote: Mutex::new(remote) };
     let mut command = Box::pin(command(AwsCommand { session, target, transaction }));
     let result = tokio::select! {
@@ -63,7 +63,7 @@ pub(crate) async fn in_transaction<T>(
         () = await_abort(session, &transaction.remote) => Err(session.interruption.abort_error()),
         result = &mut command => result,
         lost = Box::pin(renew_until_lost(session, &transaction.remote)) => {
-            // Stop as after Ctrl-C, so that Terraform saves its state and no node stays drained.
+            // `accept` requests a stop as Ctrl-C does, so that Terraform saves its state and no node stays drained.
             let stops_gracefully = session.interruption.accept();
             if stops_gracefully {
                 // The lost lock is reported, whatever the command returns.
@@ -84,7 +84,10 @@ pub(crate) async fn in_transaction<T>(
     if remote.status == LockStatus::Held {
         remote.unlock().await;
     }
-    result.and_then(|value| published.map(|()| value))
+
+    let value = result?;
+    published?;
+    Ok(value)
 }
 
 /// Waits for an abort, and then for a write of the record that is in flight: it may be the one that takes the lock.
@@ -102,6 +105,7 @@ pub(crate) async fn check_unlocked(session: &Session, request: &ClusterRequest) 
     remote.refuse_locked(&remote.record)
 }
 
+/// Updates the directory from the record. Fails if another operator holds the lock or has changed the specification.
 async fn begin(remote: &mut RemoteState, secrets: SecretUse) -> Result<(), CommandError> {
     let specification = |remote: &RemoteState| {
         let config = cache::read_config(&remote.session, &remote.target)?;

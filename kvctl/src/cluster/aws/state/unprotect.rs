@@ -35,9 +35,11 @@ async fn turn_off(AwsCommand { session, target, transaction }: AwsCommand<'_>) -
 
     let mut remote = transaction.remote.lock().await;
     let recorded = remote.record.config.as_ref().and_then(|recorded| recorded.network.deletion_protection);
-    if recorded != Some(true) && config.network.deletion_protection != Some(true) {
+    let is_protected = recorded == Some(true) || config.network.deletion_protection == Some(true);
+    if !is_protected {
         return Ok(false);
     }
+
     session.ui.confirm(&format!("This allows deleting cluster {name}"), name)?;
     remote.lock().await?;
     config.network.deletion_protection = Some(false);

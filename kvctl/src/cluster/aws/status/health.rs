@@ -37,6 +37,7 @@ pub(crate) async fn assess(session: &Session, target: &AwsTarget) -> Result<Opti
     assess_with_clients(&tunnels.clients(&target.dir, REQUEST_TIMEOUT)?, target).await.map(Some)
 }
 
+/// Asks the nodes for their health. Only a refused token is an error; any other failure is part of the assessment.
 async fn assess_with_clients(clients: &NodeClients, target: &AwsTarget) -> Result<ClusterAssessment, CommandError> {
     let mut survey = match health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await {
         // A node that refuses this machine's token says nothing about its health.
@@ -76,7 +77,8 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         Err(error) => return vec![unknown_health(&error)],
     };
 
-    let (mut checks, health) = match Box::pin(check_nodes(session, &target, check_data)).await {
+    let node_checks = Box::pin(check_nodes(session, &target, check_data)).await;
+    let (mut checks, health) = match node_checks {
         Ok(Some(from_nodes)) => from_nodes,
         // The cluster has no instance or its nodes cannot be asked, so the resources in AWS are graded instead.
         not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
@@ -115,6 +117,7 @@ async fn check_nodes(
 }
 
 /// Grades the health by what AWS shows. That can prove a fault, but only the nodes know of all warnings.
+/// Returns `None` for a cluster that was taken down. `nodes_error` says why the nodes could not be asked.
 async fn check_resources(
     session: &Session,
     target: &AwsTarget,

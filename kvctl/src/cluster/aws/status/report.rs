@@ -154,6 +154,7 @@ impl AwsStatus {
         }
     }
 
+    /// Returns the verdict with its reasons. Without any, it quotes the nodes' summary, or else the evidence from AWS.
     fn headline(&self, session: &Session, target: &AwsTarget) -> String {
         let summary = self.nodes.as_ref().and_then(ClusterAssessment::health).map(|health| &health.summary);
         let evidence = self.estimate.as_ref().map(|estimate| &estimate.evidence);
@@ -166,16 +167,25 @@ impl AwsStatus {
     }
 }
 
-pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, CommandError> {
-    let mut connected = target.connect_without_binary(session).await?;
+/// Observes and plans, after dropping from the desired resources what differs only between releases of kvctl.
+async fn plan_ignoring_release(
+    target: &AwsTarget,
+    connected: &mut AwsConnection,
+) -> Result<ObservedPlan, CommandError> {
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
-    let mut observation = observe::plan(target, &connected, CommandStage::Untouched).await?;
+    let mut observation = observe::plan(target, connected, CommandStage::Untouched).await?;
 
     // Alarms that only later releases create are no fault either, so the plan is computed again without them.
     let observed_specs = observation.observed.found.iter().map(|found| &found.spec);
     infra::desired::accept_earlier_alarms(&mut connected.desired, observed_specs);
     observation.plan = observe::plan_as_current_manager(&connected.desired, &observation.observed);
+    Ok(observation)
+}
+
+pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, CommandError> {
+    let mut connected = target.connect_without_binary(session).await?;
+    let observation = plan_ignoring_release(target, &mut connected).await?;
     let observed = &observation.observed;
 
     let rows = resource_kind_rows(&connected, &observation);
@@ -240,7 +250,7 @@ async fn find_endpoint(
 /// Describes expiring certificates with their advice, if no node's health document does.
 fn unreported_expiries(target: &AwsTarget, nodes: Option<&ClusterAssessment>) -> Vec<String> {
     if let Some(nodes) = nodes {
-        // The assessment already lists the expiries. It holds their advice separately only if no node responded.
+        // The assessment's reasons already name the certificates. Only the advice is missing, if no node responded.
         return nodes.expiry_advice.iter().cloned().collect();
     }
 
@@ -263,6 +273,7 @@ fn print_details(
     let mut lines = difference_lines(&report.differences, is_short);
     lines.extend(report.blockers.iter().map(|blocker| render_row("blocked", blocker)));
     if is_short {
+        // The long output shows the resources that are not ready in its table of kinds instead.
         lines.extend_from_slice(&report.waiting);
     }
     lines.extend(report.ids.lines());
@@ -354,16 +365,16 @@ fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPl
     let ObservedPlan { observed, plan, .. } = observation;
     let mut reasons: Vec<String> =
         observed.unseen.iter().map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason)).collect();
-    let kept = existing_kinds(observed).count();
+    let existing_count = existing_kinds(observed).count();
     if is_lost {
         reasons.push(format!("its data is lost: {}", lost_data::EVIDENCE));
-    } else if kept > 0 && is_absent(observed) {
-        let kept = crate::ui::pluralize(kept, "resource");
+    } else if existing_count > 0 && is_absent(observed) {
+        let kept = crate::ui::pluralize(existing_count, "resource");
         reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
 
     let missing: usize = rows.iter().map(|row| row.desired - row.existing).sum();
-    // An extra resource may be of a kind that has no row.
+    // The changes are counted in the plan, because an extra resource may be of a kind that has no row.
     let changed = plan.steps.iter().filter(|step| changes_existing(&step.action)).count();
     let blocked = describe_blockers(plan).len();
     let waiting: usize = rows.iter().map(|row| row.not_ready.len()).sum();
@@ -377,7 +388,8 @@ fn evaluate_resources(
     observation: &ObservedPlan,
     maintenance: &MaintenanceReport,
 ) -> AwsVerdict {
-    if !observation.observed.unseen.is_empty() {
+    let has_denied_reads = !observation.observed.unseen.is_empty();
+    if has_denied_reads {
         return AwsVerdict::UNKNOWN;
     }
     if is_absent(&observation.observed) {

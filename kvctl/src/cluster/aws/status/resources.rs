@@ -46,9 +46,11 @@ impl ClusterIds {
         };
 
         for found in observed.found.iter().filter(|found| found.cluster() == Some(observed.cluster.as_str())) {
+            if matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone) {
+                continue;
+            }
             let id = found.id.clone();
             match &found.spec {
-                _ if matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone) => {}
                 Spec::Vpc(_) => ids.vpc_id = Some(id),
                 Spec::SecurityGroup(group) if !group.default => {
                     ids.security_groups.push(SecurityGroupId { role: role(found), name: found.name.clone(), id });
@@ -102,7 +104,11 @@ fn render_difference(difference: &ResourceDifference) -> String {
     };
 
     let mut text = format!("{} {name}", kind.noun());
-    text.extend(id.iter().filter(|id| *id != name).map(|id| format!(" ({id})")));
+    if let Some(id) = id
+        && id != name
+    {
+        text.push_str(&format!(" ({id})"));
+    }
     if !detail.is_empty() {
         text.push_str(&format!(": {detail}"));
     }

@@ -71,6 +71,8 @@ pub(crate) fn is_absent(observed: &ObservedCluster) -> bool {
 fn level_without(network: &Network, down: &[&AwsNode]) -> ServiceLevel {
     let replicas = usize::from(network.draft().replicas);
     let quorum = replicas / 2 + 1;
+    let tolerated_failures = replicas - quorum;
+    let nodes_up = network.nodes().len() - down.len();
     let affected_zones: BTreeSet<&str> = down.iter().map(|node| node.zone.as_str()).collect();
     // A layout must survive the loss of one zone, unless `accept_zone_outage` waives that rule.
     let survives_zone_loss = !network.draft().accept_zone_outage;
@@ -78,9 +80,9 @@ fn level_without(network: &Network, down: &[&AwsNode]) -> ServiceLevel {
 
     if down.is_empty() {
         ServiceLevel::Full
-    } else if network.nodes().len() - down.len() < quorum {
+    } else if nodes_up < quorum {
         ServiceLevel::Down
-    } else if down.len() <= replicas - quorum || is_tolerated_zone_loss {
+    } else if down.len() <= tolerated_failures || is_tolerated_zone_loss {
         ServiceLevel::Reduced
     } else {
         ServiceLevel::Unknown

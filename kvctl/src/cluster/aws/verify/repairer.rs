@@ -72,9 +72,12 @@ impl<'a> DriftRepairer<'a> {
             matches!(step.kind(), Kind::Volume | Kind::Instance) && matches!(step.action, StepAction::Create { .. })
         };
         if plan.steps.iter().any(creates_node) {
+            // If all volumes are lost, new nodes would form an empty cluster, which the operator must agree to.
             let now = Box::pin(observe::read_resources(self.command.target, &self.connected, self.stage())).await?;
             lost_data::require_consent(self.command.session, self.command.target, &self.connected, &now).await?;
         }
+
+        // This is set first, because a plan that fails may still have changed something.
         self.changed = true;
         apply_plan(self.command, &self.connected, plan, STEP_TIMEOUT, COMMAND).await.map(drop)
     }

@@ -77,6 +77,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         confirm_removal(command, &connected, &plan, options).await?;
     }
 
+    // Resources may become visible late, so the removal is planned again until nothing is left.
     let mut deleted = 0;
     let mut rounds = 0;
     while !plan.is_empty() {
@@ -223,6 +224,8 @@ fn render_report(document: &AwsDownReport<'_>) -> String {
             format_resource_count(*deleted)
         ),
     };
+
+    // Buckets get their own advice below, because `--delete-data` does not remove one that holds backups.
     let kept_data: Vec<_> = kept.iter().filter(|(kind, _)| **kind != Kind::Bucket).collect();
     if !kept_data.is_empty() {
         for (kind, names) in kept_data {

@@ -104,6 +104,7 @@ pub(crate) async fn run(
         return Ok(Exit::Undetermined);
     }
     Ok(match pending.refuse_blocked(AwsEngine::Sdk) {
+        // The printed plan already shows the reasons, so only the exit code is needed.
         Err(refusal) => refusal.exit(),
         Ok(()) if document.verdict == PlanVerdict::Changes => Exit::Findings,
         Ok(()) => Exit::Ok,
@@ -142,10 +143,12 @@ fn render_headline(session: &Session, pending: &PendingChange<'_>, is_short: boo
     } else {
         &format!("{}: no resource changes", plan.cluster)
     };
-    if is_short && observed.unseen.is_empty() {
+
+    let denied_reads = observed.unseen.len();
+    if is_short && denied_reads == 0 {
         return format!("{word}  {summary}");
     }
-    let denied = if observed.unseen.is_empty() { "no".to_owned() } else { observed.unseen.len().to_string() };
+    let denied = if denied_reads == 0 { "no".to_owned() } else { denied_reads.to_string() };
     format!("{word}  {summary}      (read {at}, {calls} calls, {denied} reads denied)")
 }
 

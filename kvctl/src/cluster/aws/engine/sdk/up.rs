@@ -94,6 +94,7 @@ impl<'a> SdkEngine<'a> {
 
     /// Applies `plan`. A failed boot ends it early if all that remains is the wait for healthy load balancer targets.
     async fn apply_once(&self, plan: &Plan, boots: &BootMonitor<'_>) -> Result<(), CommandError> {
+        // The running plan sets this flag, and the boot monitor reads it.
         let wait_flag = &AtomicBool::default();
         let only_awaits_targets = || wait_flag.load(Ordering::Relaxed);
         let work =
@@ -128,6 +129,7 @@ impl StageEngine for SdkEngine<'_> {
     async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError> {
         let target = command.target;
         let connected = &target.connect(command.session, self.options.kvnode.as_deref()).await?;
+        // This returns two plans from a fresh observation: the stage, and the removal of the retired nodes' data.
         let plan_stage = async || {
             let ObservedPlan { observed, plan, .. } = observe::plan(target, connected, DURING_UP).await?;
             failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;

@@ -69,15 +69,14 @@ pub(super) async fn run(
     driver: &TerraformDriver<'_>,
     plan: &TerraformPlan,
 ) -> Result<(), CommandError> {
-    // A long token list spans several parameters, of which Terraform writes only the first.
-    let written = driver.connected.cloud.continue_tokens(&driver.connected.managed_resources()).await;
-    written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
+    write_remaining_token_parts(driver).await?;
 
     // The repairs come first, because a load balancer registers only running instances.
     for steps in plan.repairs.iter().chain(&plan.alarms) {
         apply_plan(command, &driver.connected, steps, driver.time_left(), COMMAND).await?;
     }
     if !plan.stale_addresses.is_empty() {
+        // These resources were recreated by hand. Once the old ones leave the state, a new plan imports the new ones.
         driver.state_rm(command.transaction, &plan.stale_addresses).await?;
     }
     let mut needs_new_plan = plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty();
@@ -95,6 +94,14 @@ pub(super) async fn run(
         if needs_new_plan { &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await? } else { &plan.file };
 
     apply_retrying_late_tag(command, driver, planned, plan.is_saved).await
+}
+
+/// A long token list spans several parameters. Terraform writes only the first, so kvctl writes the others.
+async fn write_remaining_token_parts(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
+    let written = driver.connected.cloud.continue_tokens(&driver.connected.managed_resources()).await;
+    written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
+
+    Ok(())
 }
 
 /// Applies `planned`, with one retry for a race in EC2: Terraform tags the default security group and at once revokes

@@ -67,8 +67,7 @@ struct DestroyPlan {
     detached: Vec<String>,
     /// The resources that kvctl deletes itself, each with the reason.
     leftovers: Vec<(String, String)>,
-    /// Names of the volumes that stay.
-    kept: Vec<String>,
+    kept_volumes: Vec<String>,
     kept_buckets: Vec<PlanNote>,
     kept_topic: Option<PlanNote>,
 }
@@ -95,7 +94,7 @@ impl DestroyPlan {
         for (name, why) in &self.leftovers {
             text.push_str(&format!("  delete   {name}  ({why})\n"));
         }
-        for name in &self.kept {
+        for name in &self.kept_volumes {
             text.push_str(&format!("  keep     {name}  (it holds data)\n"));
         }
         for note in self.kept_buckets.iter().chain(&self.kept_topic) {
@@ -158,7 +157,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         cluster: target.name.as_str(),
         engine: "terraform",
         deleted: destroy_plan.count(),
-        kept: destroy_plan.kept.clone(),
+        kept: destroy_plan.kept_volumes.clone(),
         kept_bucket: kept_buckets.first().cloned(),
         kept_topic: destroy_plan.kept_topic.as_ref().map(|topic| topic.name.clone()),
         kept_buckets,
@@ -180,6 +179,7 @@ struct KeptResources {
     topic: Option<PlanNote>,
 }
 
+/// Removes the buckets and the topic that must stay from `current`, so that no plan deletes them, and returns them.
 async fn exclude_kept(
     driver: &TerraformDriver<'_>,
     current: &mut ObservedPlan,
@@ -236,9 +236,9 @@ async fn plan_destroy(
         _ => None,
     });
 
-    let kept_volumes = current.observed.of(Kind::Volume).filter(|found| !delete_data && is_own(found));
-    let kept = kept_volumes.map(|found| found.name.clone()).collect();
-    Ok(DestroyPlan { changes, detached, leftovers: deletions.collect(), kept, kept_buckets, kept_topic })
+    let own_volumes = current.observed.of(Kind::Volume).filter(|found| is_own(found));
+    let kept_volumes = if delete_data { Vec::new() } else { own_volumes.map(|found| found.name.clone()).collect() };
+    Ok(DestroyPlan { changes, detached, leftovers: deletions.collect(), kept_volumes, kept_buckets, kept_topic })
 }
 
 /// Returns the AWS ids and ARNs of the resources that a plan destroys.
@@ -259,6 +259,8 @@ async fn destroy(
     if !destroy_plan.detached.is_empty() {
         driver.state_rm(transaction, &destroy_plan.detached).await?;
     }
+
+    // The first plan still included the resources that have just left the state, so Terraform plans again.
     let planned = driver.plan(PlanMode::Destroy).await?;
     let shown: BTreeSet<&str> = destroy_plan.changes.changes.iter().map(|change| change.address.as_str()).collect();
     let unconfirmed = planned.changes.changes.iter().find(|change| !shown.contains(change.address.as_str()));
@@ -267,7 +269,7 @@ async fn destroy(
         return Err(CommandError::new(Exit::Refused, message)
             .hint(format!("nothing was destroyed; run the command again: {COMMAND}")));
     }
-    if planned.changes.is_empty() { Ok(()) } else { driver.apply(transaction, "destroy", &planned, |_| ()).await }
+    if planned.changes.is_empty() { Ok(()) } else { driver.apply(transaction, "destroy", &planned, |_error| ()).await }
 }
 
 /// Deletes the resources that Terraform has left. This needs no second prompt, because each was either shown to the
@@ -319,7 +321,7 @@ fn print_plan(
         "engine": "terraform",
         "changes": destroy_plan.changes.changes,
         "left_over": destroy_plan.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
-        "kept": destroy_plan.kept,
+        "kept": destroy_plan.kept_volumes,
         "kept_bucket": bucket_names.first(),
         "kept_buckets": bucket_names,
     });

@@ -138,6 +138,7 @@ impl<'a> TerraformDriver<'a> {
             // The policy requires TLS, so it would lock out a plain HTTP endpoint.
             policy: if is_plain_http { None } else { Some(backend.policy()) },
         };
+        // Every plan needs the load balancer's key. A machine that has lost it gets it back from Terraform's state.
         Box::pin(balancer_key::recover(target, &connected, &bucket, &backend.key)).await?;
 
         let dir = target.dir.root().join(WORKSPACE_DIR);
@@ -252,9 +253,12 @@ impl<'a> TerraformDriver<'a> {
         // because the operator may not be allowed to change a role.
         let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
         self.workspace.set_start_retired(is_role_current).map_err(failed)?;
+
+        // Obsolete DNS validation records leave the state without being deleted, as other certificates may need them.
         let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
         self.workspace.write_removals(&removals).map_err(failed)?;
-        self.workspace.write_imports(&infra::terraform::find_orphans(&compared, &state)).map_err(failed)?;
+        let missing_from_state = infra::terraform::find_orphans(&compared, &state);
+        self.workspace.write_imports(&missing_from_state).map_err(failed)?;
 
         let replaced = infra::terraform::instances_to_replace(&compared, &state, outdated);
         let planning = self.with_progress("plan", NO_RESOURCE_COUNT, async |control| {
@@ -307,6 +311,8 @@ impl<'a> TerraformDriver<'a> {
         if nodes.is_empty() {
             return Ok(());
         }
+
+        // Terraform creates only what is configured, and destroys only what is in its state, so the nodes leave both.
         self.connected.desired.retain(|resource| !is_machine_of(&resource.key, nodes));
         let written = self.workspace.write_stage_variables(&serde_json::json!({ "unmanaged_nodes": nodes }));
         written.map_err(|error| failure::from_terraform(&error, "prepare"))?;

@@ -99,8 +99,9 @@ fn resume_hint(changed: bool, command: &str) -> String {
     }
 }
 
-fn diagnostics_exit_code(diagnostics: &[Diagnostic], changed: bool) -> Exit {
-    // EC2 reports a permission error for an address that a deleted NAT gateway still holds.
+fn diagnostics_exit_code(diagnostics: &[Diagnostic], has_changed_resources: bool) -> Exit {
+    // EC2 reports a permission error for an address that a deleted NAT gateway still holds. The
+    // credentials are not at fault, so that error is left out.
     let is_held_address =
         |text: &str| text.contains("ReleaseAddress") && text.contains("access the specified resource");
     let relevant = diagnostics.iter().filter(|diagnostic| !is_held_address(&diagnostic.summary));
@@ -109,7 +110,7 @@ fn diagnostics_exit_code(diagnostics: &[Diagnostic], changed: bool) -> Exit {
 
     if mentions(&CREDENTIAL_ERRORS) {
         Exit::Credentials
-    } else if changed {
+    } else if has_changed_resources {
         Exit::Partial
     } else if mentions(&VARIABLE_ERRORS) {
         Exit::Usage
@@ -132,7 +133,8 @@ fn render_failure(error: &Error, diagnostics: &[Diagnostic], output: &[String]) 
         lines.push(format!("and {} more", diagnostics.len() - MAX_DIAGNOSTICS));
     }
     if diagnostics.is_empty() {
-        lines.extend(output[output.len().saturating_sub(MAX_OUTPUT_LINES)..].iter().cloned());
+        let tail_start = output.len().saturating_sub(MAX_OUTPUT_LINES);
+        lines.extend_from_slice(&output[tail_start..]);
     }
     lines.join("\n")
 }

@@ -26,7 +26,11 @@ pub(crate) async fn run(
     let driver = TerraformDriver::begin(session, target, TerraformSetup::of_up(options)).await?;
     let mut pending = PendingChange::observe(session, target, &driver.connected, options).await?;
     pending.run_preflight(target, &driver.connected, options).await;
-    pending.refuse_blocked(AwsEngine::Terraform).inspect_err(|_| pending.print_warnings(session))?;
+    if let Err(refusal) = pending.refuse_blocked(AwsEngine::Terraform) {
+        // The warnings normally follow the plan, which is not printed now.
+        pending.print_warnings(session);
+        return Err(refusal);
+    }
 
     let bucket_status = driver.bucket_status().await?;
     let source = StateSource::of(&bucket_status);

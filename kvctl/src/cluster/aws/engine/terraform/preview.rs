@@ -33,11 +33,15 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(900);
 ///
 /// # Errors
 /// Terraform is missing, or the plan fails.
-pub(crate) async fn plan(session: &Session, target: &AwsTarget, named: Option<&Path>) -> Result<String, CommandError> {
+pub(crate) async fn plan(
+    session: &Session,
+    target: &AwsTarget,
+    terraform_path: Option<&Path>,
+) -> Result<String, CommandError> {
     let draft = target.network.draft();
     let settings = &session.settings;
-    let named = named.or(settings.terraform.as_deref());
-    let found = TerraformBinary::find(named, &settings.search_path, draft.profile.as_deref()).await;
+    let terraform_path = terraform_path.or(settings.terraform.as_deref());
+    let found = TerraformBinary::find(terraform_path, &settings.search_path, draft.profile.as_deref()).await;
     let binary = found.map_err(|error| plan_error(&error))?;
     let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
     session.ui.note(format!("terraform {} is planning {}; nothing is created", binary.version(), target.name));
@@ -45,9 +49,11 @@ pub(crate) async fn plan(session: &Session, target: &AwsTarget, named: Option<&P
     run(target, binary, &dir).await.map_err(|error| plan_error(&error))
 }
 
+/// Plans in `dir` from an empty local state, and returns the plan as JSON.
 async fn run(target: &AwsTarget, binary: TerraformBinary, dir: &Path) -> Result<String, Error> {
     let pinned = target.pinned.as_ref().map(|place| place.account.clone());
     let account = target.network.draft().account.clone().or(pinned);
+    // The workspace requires a backend, but this plan never uses it, so the account may be unknown.
     let backend = StateBackend::of(&target.network, account.as_deref().unwrap_or_default());
     let s3_path_style = false;
     let workspace = TerraformWorkspace::prepare(dir, binary, &backend, s3_path_style)?;
@@ -83,9 +89,10 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
     };
 
     let mut variables = build_variables(&target.network, &files);
-    variables["kvctl"] = variables["artifact"].clone();
+    let placeholder_binary = variables["artifact"].clone();
+    variables["kvctl"] = placeholder_binary.clone();
     if target.network.has_prometheus() {
-        variables["prometheus"] = prometheus::terraform_variable(variables["artifact"].clone(), dir)?;
+        variables["prometheus"] = prometheus::terraform_variable(placeholder_binary, dir)?;
     }
     if !has_account {
         variables["account"] = Value::Null;

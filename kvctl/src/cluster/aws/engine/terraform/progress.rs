@@ -45,22 +45,22 @@ impl ResourceProgress {
     }
 
     fn text(&self) -> String {
-        let mut text = match self.total {
-            0 => String::new(),
-            // An import counts as no step, but Terraform may update the imported resource.
-            total => format!("{}/{}", self.done, total.max(self.done)),
-        };
+        let mut parts = Vec::new();
+        if self.total > 0 {
+            // `done` can exceed the total, which omits imported resources that Terraform then updates.
+            parts.push(format!("{}/{}", self.done, self.total.max(self.done)));
+        }
         if self.failed > 0 {
-            text.push_str(&format!(", {} failed", self.failed));
+            parts.push(format!("{} failed", self.failed));
         }
-        let longest = self.waits.iter().max_by_key(|(_, (_, seconds))| *seconds);
-        if let Some((address, (action, seconds))) = longest {
-            text.push_str(&format!(", waiting for {address} ({action}, {seconds} s)"));
-            if self.waits.len() > 1 {
-                text.push_str(&format!(" and {} more", self.waits.len() - 1));
-            }
+
+        let longest_wait = self.waits.iter().max_by_key(|(_, (_, seconds))| *seconds);
+        if let Some((address, (action, seconds))) = longest_wait {
+            let others = self.waits.len() - 1;
+            let more = if others == 0 { String::new() } else { format!(" and {others} more") };
+            parts.push(format!("waiting for {address} ({action}, {seconds} s){more}"));
         }
-        text.trim_start_matches(", ").to_owned()
+        parts.join(", ")
     }
 }
 

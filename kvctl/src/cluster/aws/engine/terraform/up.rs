@@ -64,6 +64,7 @@ impl<'a> TerraformEngine<'a> {
             return TerraformPlan::create(&self.driver, &pending.resources, pending.nodes.outdated(), source).await;
         };
 
+        // Terraform runs in its own directory, where a relative path would name another file.
         let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let file = self.driver.workspace.show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
         refuse_other_cluster(&file, self.command.target.name.as_str(), &path)?;
@@ -104,6 +105,7 @@ impl Engine for TerraformEngine<'_> {
         &self.driver.connected
     }
 
+    /// Returns the plan that the operator has confirmed, or `None` if there is nothing to change.
     async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<TerraformPlan>, CommandError> {
         let AwsCommand { session, target, .. } = self.command;
         output::print_cautions(session, pending);
@@ -112,7 +114,8 @@ impl Engine for TerraformEngine<'_> {
         // The operator sees the whole plan before the first change, which is the state bucket.
         let bucket_status = self.driver.bucket_status().await?;
         let mut confirmed = None;
-        if bucket_status != StateBucketStatus::Complete && self.options.plan.is_none() {
+        let has_saved_plan = self.options.plan.is_some();
+        if bucket_status != StateBucketStatus::Complete && !has_saved_plan {
             let preview = self.plan(pending, StateSource::of(&bucket_status)).await?;
             session.ui.note(output::render_plan(&self.driver, &preview, &bucket_status, pending, Stream::Stderr));
             target.confirm_change(session)?;
@@ -124,7 +127,8 @@ impl Engine for TerraformEngine<'_> {
         if plan.is_empty() && pending.is_settled() {
             return Ok(None);
         }
-        if confirmed.as_ref() != Some(&plan.file.changes) {
+        let is_already_confirmed = confirmed.as_ref() == Some(&plan.file.changes);
+        if !is_already_confirmed {
             let text = output::render_plan(&self.driver, &plan, &StateBucketStatus::Complete, pending, Stream::Stderr);
             session.ui.note(text);
             target.confirm_change(session)?;
@@ -132,6 +136,7 @@ impl Engine for TerraformEngine<'_> {
         Ok(Some(plan))
     }
 
+    /// Applies `plan` unless the stages of a node change have done so, and returns the differences that remain.
     async fn apply(
         &self,
         plan: &TerraformPlan,
@@ -141,7 +146,8 @@ impl Engine for TerraformEngine<'_> {
         match stages {
             StagesOutcome::NotStaged => {
                 // A failed boot is reported, but must not cut Terraform's run short.
-                boots.monitor_during(Box::pin(apply::run(self.command, &self.driver, plan)), |_| false).await?;
+                let is_awaited = |_: &_| false;
+                boots.monitor_during(Box::pin(apply::run(self.command, &self.driver, plan)), is_awaited).await?;
             }
             // The stages have already made the changes of `plan`.
             StagesOutcome::Complete => {}
@@ -164,6 +170,7 @@ impl Engine for TerraformEngine<'_> {
         applied: Option<&TerraformPlan>,
         remaining: &Plan,
     ) -> Result<Exit, CommandError> {
+        // A resource that is merely not ready yet does not differ from the specification.
         let differences = remaining.steps.iter().filter(|step| !matches!(step.action, StepAction::Await { .. }));
         let document = TerraformApplyReport {
             summary,
@@ -182,6 +189,7 @@ impl Engine for TerraformEngine<'_> {
 
 /// Refuses another cluster's saved plan. A plan embeds its state's location, so it would change that cluster.
 fn refuse_other_cluster(planned: &TerraformPlanFile, cluster: &str, path: &Path) -> Result<(), CommandError> {
+    // A plan that cannot be parsed names no cluster, so it is refused too.
     let document: serde_json::Value = serde_json::from_str(&planned.json).unwrap_or_default();
     let variable = |name: &str| {
         let value = document.pointer(&format!("/variables/{name}/value"));

@@ -26,6 +26,9 @@ const MAX_SECRET_BYTES: u64 = 256 * 1024;
 /// Digest bytes used for the secrets' version number: as many as a double holds exactly.
 const VERSION_BYTES: usize = 6;
 
+/// The secrets' version number while one of their files is missing.
+const INCOMPLETE_SECRETS_VERSION: u64 = 1;
+
 /// The handling of missing secret files.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum MissingSecrets<'a> {
@@ -57,7 +60,19 @@ pub(crate) async fn run(
     Ok(Exit::Ok)
 }
 
-/// Builds the cluster's Terraform variables.
+/// Creates the secret files that the directory lacks, unless AWS already holds copies.
+fn create_missing_secrets(target: &AwsTarget, aws_has_secrets: bool) -> Result<(), CommandError> {
+    ClusterDir::ensure_dir(target.dir.root())?;
+    if aws_has_secrets {
+        // An existing cluster's secrets may still be in the directory that kvctl 0.1 used.
+        state_dir::copy_legacy_secrets(&target.state_entry)?;
+    }
+    let now = clock::wall_seconds().cast_signed();
+    material::ensure_lasting_secrets(&target.dir, &target.network, aws_has_secrets, now)?;
+    Ok(())
+}
+
+/// Builds the cluster's Terraform variables. `missing` says what to do about files that do not exist.
 pub(super) fn build(
     session: &Session,
     target: &AwsTarget,
@@ -67,12 +82,7 @@ pub(super) fn build(
     let dir = &target.dir;
     let network = &target.network;
     if let MissingSecrets::Create { aws_has_secrets } = missing {
-        ClusterDir::ensure_dir(dir.root())?;
-        if aws_has_secrets {
-            state_dir::copy_legacy_secrets(&target.state_entry)?;
-        }
-        let now = clock::wall_seconds().cast_signed();
-        material::ensure_lasting_secrets(dir, network, aws_has_secrets, now)?;
+        create_missing_secrets(target, aws_has_secrets)?;
     }
 
     let or_placeholder = |file: PathBuf| match missing {
@@ -129,11 +139,11 @@ fn path_string(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }
 
-/// Returns a number that changes whenever a secret changes, or 1 if any secret is missing.
+/// Returns a number that changes whenever a secret changes: the first bytes of a hash over all of them.
 fn version_of_secrets(files_by_parameter: &BTreeMap<String, PathBuf>) -> Result<u64, CommandError> {
     let mut hash = Sha256::new();
     for (parameter, file) in files_by_parameter {
-        let Some(bytes) = read_bounded(file, MAX_SECRET_BYTES)? else { return Ok(1) };
+        let Some(bytes) = read_bounded(file, MAX_SECRET_BYTES)? else { return Ok(INCOMPLETE_SECRETS_VERSION) };
         hash.update(parameter.as_bytes());
         hash.update(Sha256::digest(&bytes));
     }

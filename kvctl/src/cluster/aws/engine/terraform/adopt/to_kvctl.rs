@@ -44,6 +44,7 @@ pub(super) async fn run(
         command.transaction.checkpoint().await?;
     }
 
+    // Tagging stays the first step until every resource shows the new tag. Only then is Terraform's state emptied.
     let mut rounds = 0;
     while let Some(AdoptionStep::Tag { plan }) = steps.first() {
         rounds += 1;

@@ -43,6 +43,7 @@ pub(super) async fn run(
     Ok(exit)
 }
 
+/// Plans the takeover, applies it after a prompt, and records Terraform as the cluster's engine.
 async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
     let facts = AdoptionFacts::gather(driver, CommandStage::Untouched).await?;
     let shown = plan(driver, &facts, StateSource::of(&facts.bucket_status)).await?;
@@ -52,9 +53,9 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
         return Ok(if is_unchanged { Exit::Ok } else { Exit::Findings });
     }
 
-    let Takeover { imported, changed, made, .. } = shown.takeover.clone();
+    let Takeover { imported, changed, made: created, .. } = shown.takeover.clone();
     let engine = AwsEngine::Terraform;
-    let counts = AdoptionCounts { engine, imported, changed: changed.len(), made: made.len(), forgotten: 0 };
+    let counts = AdoptionCounts { engine, imported, changed: changed.len(), made: created.len(), forgotten: 0 };
 
     if !shown.takeover.is_empty() {
         driver.session.ui.note(output::takeover_text(driver, &shown.takeover, &facts.bucket_status));
