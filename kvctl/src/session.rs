@@ -77,7 +77,8 @@ impl Session {
         self.settings.output != OutputMode::Table
     }
 
-    /// Returns the selected context and its name, with the connection overrides applied.
+    /// Returns the selected context and its name, with the connection overrides applied. Also tells the UI which
+    /// cluster its suggested commands must refer to.
     ///
     /// # Errors
     /// No context is selected, or the named one does not exist.
@@ -112,8 +113,8 @@ impl Session {
         self.api_only_among(&Contexts::load(&self.settings.state_dir)?, named)
     }
 
-    /// Returns the selected context if this machine knows its cluster only by its API. `named` is a cluster that the
-    /// command's arguments name.
+    /// Returns the selected context if this machine knows its cluster only by its API, and `None` if it manages the
+    /// cluster or has no such context. `named` is a cluster from the arguments, which overrides the selection.
     pub(crate) fn api_only_among(
         &self,
         contexts: &Contexts,
@@ -132,6 +133,7 @@ impl Session {
         let chosen = named.or(self.settings.context.as_deref()).or(contexts.current.as_deref());
         match chosen.and_then(|name| contexts.contexts.get_key_value(name)) {
             Some((name, context)) if context.provider == REMOTE => {
+                // The commands that hints suggest must refer to this cluster.
                 self.ui.caller.set_cluster(name);
                 Ok(Some((name.clone(), context.clone())))
             }
@@ -170,6 +172,7 @@ impl Session {
     /// The context's CA or token file cannot be used.
     pub fn client_of(&self, context: &ClusterContext, timeout: Duration) -> Result<Client, CommandError> {
         let (ca_pem, token) = read_secrets(context)?;
+        // Tunnels to nodes in AWS, once this session has opened them, replace the context's own endpoints.
         let tunnels = if context.aws.is_some() { self.tunnel_endpoints.get() } else { None };
         let endpoints = tunnels.unwrap_or(&context.endpoints).iter().map(|endpoint| routes::resolve(endpoint));
         let mut config = kvclient::Config::new(endpoints.collect(), ca_pem, Some(token));

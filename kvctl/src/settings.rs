@@ -312,30 +312,35 @@ impl Settings {
 }
 
 fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> {
-    let invalid = |name: &str, value: &str, example: &str| {
+    let invalid_with_example = |name: &str, value: &str, example: &str| {
         CommandError::usage(format!("{name}={value} is not valid")).hint(format!("for example {name}={example}"))
     };
 
     let parse_speedup = |text: &str| {
         let speedup = text.parse().ok().filter(|speedup: &f64| (1.0..=1000.0).contains(speedup));
-        speedup.ok_or_else(|| invalid("KVCTL_AWS_HASTE", text, "1"))
+        speedup.ok_or_else(|| invalid_with_example("KVCTL_AWS_HASTE", text, "1"))
     };
     let speedup = environment.aws_haste.as_deref().map_or(Ok(NO_SPEEDUP), parse_speedup)?;
 
     let parse_version = |text: &str| {
         let is_version = text.split('.').count() == 3 && text.split('.').all(|number| number.parse::<u16>().is_ok());
-        if is_version { Ok(text.to_owned()) } else { Err(invalid("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0")) }
+        if is_version {
+            Ok(text.to_owned())
+        } else {
+            Err(invalid_with_example("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0"))
+        }
     };
     let terraform_provider = environment.terraform_provider.as_deref().map(parse_version).transpose()?;
 
     let parse_rate = |text: &str| {
         let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
-        rate.ok_or_else(|| invalid("KVCTL_AWS_RATE", text, "20"))
+        rate.ok_or_else(|| invalid_with_example("KVCTL_AWS_RATE", text, "20"))
     };
     let rate = environment.aws_rate.as_deref().map(parse_rate).transpose()?;
 
-    let parse_timeout =
-        |text: &str| units::parse_duration_arg(text).map_err(|_| invalid("KVCTL_AWS_CALL_TIMEOUT", text, "30s"));
+    let parse_timeout = |text: &str| {
+        units::parse_duration_arg(text).map_err(|_| invalid_with_example("KVCTL_AWS_CALL_TIMEOUT", text, "30s"))
+    };
     let call_timeout = environment.aws_call_timeout.as_deref().map(parse_timeout).transpose()?;
 
     Ok(AwsSettings {

@@ -58,12 +58,14 @@ pub fn check<'a>(path: &Path, machines: impl IntoIterator<Item = (String, &'a Ma
 /// Returns the reason why a machine cannot run a binary, if one is known.
 fn incompatibility(binary: BinaryRequirements, machine: &MachinePlatform, name: &str) -> Option<String> {
     let BinaryRequirements::Binary { processor, glibc } = binary else { return None };
-    if let Some(has) = machine.processor.filter(|has| *has != processor) {
-        return Some(format!("{name}: the program is for {processor}, the machine is {has}"));
+    if let Some(actual) = machine.processor
+        && actual != processor
+    {
+        return Some(format!("{name}: the program is for {processor}, the machine is {actual}"));
     }
-    let needs = glibc?;
-    let has = machine.glibc?;
-    (needs > has).then(|| format!("{name}: the program needs glibc {needs}, the machine has {has}"))
+    let required = glibc?;
+    let installed = machine.glibc?;
+    (required > installed).then(|| format!("{name}: the program needs glibc {required}, the machine has {installed}"))
 }
 
 // Names of release 0.3.0.

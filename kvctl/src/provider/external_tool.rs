@@ -68,7 +68,8 @@ pub(super) fn build_command(program: &Path, removed: &[&str]) -> Command {
 
 /// Runs a command that changes nothing and collects its output; none if it writes more than `limit` bytes.
 pub(super) async fn capture(command: Command, limit: u64) -> Result<Option<Output>, IoError> {
-    let mut run = ToolProcess::spawn(command, Stdio::piped(), Stdio::piped(), |group| killpg(group, Signal::SIGKILL))?;
+    let stop_on_drop = |group| killpg(group, Signal::SIGKILL);
+    let mut run = ToolProcess::spawn(command, Stdio::piped(), Stdio::piped(), stop_on_drop)?;
     // One byte more than the limit shows whether the output exceeds it.
     let read_stdout = read_up_to(run.child.stdout.take(), limit + 1);
     let read_stderr = read_up_to(run.child.stderr.take(), READ_BUFFER_BYTES as u64);
@@ -91,13 +92,13 @@ async fn read_up_to(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Res
 }
 
 /// Runs a tool that must end cleanly. It writes to `log` itself, so it outlives a killed kvctl instead of dying of a
-/// closed pipe. It gets one SIGINT when `stop` first returns true, and one if the future is dropped.
+/// closed pipe. It gets one SIGINT when `should_stop` first returns true, and one if the future is dropped.
 #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only Terraform needs it"))]
 pub(super) async fn run_to_file(
     command: Command,
     log: &Path,
     mut lines: LineSplitter<'_>,
-    mut stop: impl FnMut() -> bool,
+    mut should_stop: impl FnMut() -> bool,
 ) -> Result<ExitStatus, IoError> {
     let (stdout, stderr) = create_log(log)?;
     let mut run = ToolProcess::spawn(command, stdout.into(), stderr.into(), |process| kill(process, Signal::SIGINT))?;
@@ -110,9 +111,9 @@ pub(super) async fn run_to_file(
         if let Some(status) = status {
             return Ok(status);
         }
-        if !stopping && stop() {
+        if !stopping && should_stop() {
             stopping = true;
-            run.signal();
+            run.send_stop_signal();
         }
         clock::sleep(POLL).await;
     }
@@ -126,7 +127,8 @@ pub(super) async fn run_piped(
     mut lines: LineSplitter<'_>,
 ) -> Result<ExitStatus, IoError> {
     let (mut log_file, stderr) = create_log(log)?;
-    let mut run = ToolProcess::spawn(command, Stdio::piped(), stderr.into(), |group| killpg(group, Signal::SIGTERM))?;
+    let stop_on_drop = |group| killpg(group, Signal::SIGTERM);
+    let mut run = ToolProcess::spawn(command, Stdio::piped(), stderr.into(), stop_on_drop)?;
     if let Some(mut stdout) = run.child.stdout.take() {
         let mut block = vec![0; READ_BUFFER_BYTES];
         loop {
@@ -177,7 +179,7 @@ impl ToolProcess {
         self.child.wait().await.map_err(map_io_error("wait for", &self.program))
     }
 
-    fn signal(&self) {
+    fn send_stop_signal(&self) {
         // There is no id once the child has been reaped, so a reused id is never signalled.
         if let Some(id) = self.child.id().and_then(|id| i32::try_from(id).ok()) {
             let _ended_already = (self.stop)(Pid::from_raw(id));
@@ -187,7 +189,7 @@ impl ToolProcess {
 
 impl Drop for ToolProcess {
     fn drop(&mut self) {
-        self.signal();
+        self.send_stop_signal();
     }
 }
 

@@ -44,6 +44,7 @@ pub(crate) async fn show_json(
     let mut reasons = Vec::new();
     for program in &programs {
         match show_with(program, dir, plan, limit).await {
+            // If both tools are installed, each gets a try, and the error says which gave which reason.
             Err(ShowPlanError::Failed(reason)) if programs.len() > 1 => {
                 reasons.push(format!("{}: {reason}", program.display()));
             }
@@ -62,6 +63,7 @@ async fn show_with(program: &Path, dir: &Path, plan: &Path, limit: u64) -> Resul
     // These variables would add arguments to the command, or log lines to its errors.
     let removed_variables = ["TF_CLI_ARGS", "TF_CLI_ARGS_show", "TF_LOG"];
     let mut command = external_tool::build_command(&std::path::absolute(program)?, &removed_variables);
+    // `CHECKPOINT_DISABLE` turns off Terraform's online check for updates.
     command.current_dir(dir).env("CHECKPOINT_DISABLE", "1");
     command.args(["show", "-json", "-no-color"]).arg(std::path::absolute(plan)?);
 

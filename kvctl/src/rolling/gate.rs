@@ -169,9 +169,12 @@ fn pending_handoff(
     None
 }
 
+/// Returns why a node receives no client traffic, or `None` if it is in service.
 fn out_of_service(report: &RollNodeReport) -> Option<String> {
+    if report.draining {
+        return Some("it is still draining".to_owned());
+    }
     match &report.balancer {
-        _ if report.draining => Some("it is still draining".to_owned()),
         None | Some(TargetState::InService) => None,
         Some(TargetState::Draining | TargetState::Out) => {
             Some("the load balancer does not send it requests yet".to_owned())

@@ -54,7 +54,7 @@ pub fn compute_quorum_impact(
     // Each affected partition has one remainder, which lists the replicas that survive the stop.
     let remainders = health::without(&facts, &stopped_indexes);
 
-    // With `--accept-outage`, all replicas but one always suffice.
+    // With one or two replicas, a quorum needs all of them. `--accept-outage` lets one stop nevertheless.
     let max_needed = if consent.outage { facts.replicas.saturating_sub(1) } else { facts.replicas };
     let is_endangered =
         |remainder: &Remainder| remainder.is_weakened && remainder.left.len() < remainder.quorum.min(max_needed);

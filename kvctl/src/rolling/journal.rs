@@ -140,6 +140,7 @@ impl RestartBatch {
     #[must_use]
     pub fn restarted(&self, batch_node: &BatchNode, report: Option<&RollNodeReport>) -> bool {
         let Some(report) = report else { return false };
+        // The roll has not issued a restart yet, so even a new process is not its work.
         if self.stage == BatchStage::Drain {
             return false;
         }

@@ -124,7 +124,8 @@ impl TrafficSummary {
         }
 
         let RollLimits { slower: max_ratio, unnoticed: always_accepted_p99, .. } = *limits;
-        let ratio = self.p99 / before.p99.max(f64::MIN_POSITIVE);
+        let nonzero_baseline_p99 = before.p99.max(f64::MIN_POSITIVE);
+        let ratio = self.p99 / nonzero_baseline_p99;
         if ratio > max_ratio && self.p99 > always_accepted_p99 {
             return TrafficComparison::Slower(ratio);
         }

@@ -210,8 +210,10 @@ impl RollMachine {
         match self.step {
             // An unhealthy node may refuse to drain, and has little traffic anyway.
             RollStep::Drain if is_unhealthy => self.enter(RollStep::AwaitDrain, now),
+            // The roll is already stopping. A failed undrain is retried, but never replaces the outcome.
             RollStep::Undo if was_last_attempt => self.step = RollStep::Finished,
             RollStep::Undo => {}
+            // A probe is retried until its timeout, however many attempts that takes.
             RollStep::Probe => {
                 self.tally.failed_probes += 1;
                 if now >= self.step_started + self.limits.gate_timeout() {

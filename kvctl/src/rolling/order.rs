@@ -92,7 +92,7 @@ pub fn preview(
     limits: &RollLimits,
 ) -> (Vec<QuorumImpact>, Vec<UnsafeReason>) {
     let JournalOptions { budget, accept_outage: outage, start_stopped } = journal.options;
-    let consent = SafetyExceptions { outage, start_stopped };
+    let exceptions = SafetyExceptions { outage, start_stopped };
     let mut health = NodeHealthSets::of(observation);
     let mut remaining = journal.left.clone();
 
@@ -100,12 +100,13 @@ pub fn preview(
     let mut reasons = Vec::new();
     while !remaining.is_empty() {
         let is_first = batches.is_empty();
-        let batch = next_batch(&remaining, observation, &health, budget, is_first && journal.needs_canary(), limits);
-        let impact = compute_quorum_impact(observation, &batch, &health, consent);
+        let is_canary = is_first && journal.needs_canary();
+        let batch = next_batch(&remaining, observation, &health, budget, is_canary, limits);
+        let impact = compute_quorum_impact(observation, &batch, &health, exceptions);
         // The observation describes only the present, so later batches are checked for their quorums alone.
         if is_first {
-            let unhealthy = batch.iter().all(|node| health.unwell.contains(node));
-            reasons = safety::blocking_reasons(observation, &batch, unhealthy, consent, limits);
+            let already_unhealthy = batch.iter().all(|node| health.unwell.contains(node));
+            reasons = safety::blocking_reasons(observation, &batch, already_unhealthy, exceptions, limits);
         } else {
             reasons.extend(safety::quorum_violation(&impact, limits));
         }

@@ -33,7 +33,8 @@ pub struct NodeHealthSets {
 }
 
 impl NodeHealthSets {
-    /// Classifies every node.
+    /// Classifies every node by its own report and by the views of its peers. The sets overlap: `in_sync` needs
+    /// certainty, whereas `serving` holds any node that may still be up, even an `unwell` one.
     #[must_use]
     pub fn of(observation: &ClusterObservation) -> Self {
         let mut health = Self::default();
@@ -138,12 +139,8 @@ pub fn blocking_reasons(
         reasons.extend(conflicting_views(observation, limits));
     }
 
-    // A rebalance may be waiting for the unhealthy batch, which may therefore restart during it. But a moving replica
-    // needs both its old and its new node, so no serving node is stopped while another node is unhealthy too.
     let unhealthy_batch = if already_unhealthy { batch.clone() } else { BTreeSet::new() };
-    let are_others_healthy = health.unwell.iter().all(|node| batch.contains(node));
-    let is_harmless_to_moves = are_others_healthy || !stops_serving_node;
-    let may_restart_during_rebalance = !unhealthy_batch.is_empty() && is_harmless_to_moves;
+    let may_restart_during_rebalance = is_restartable_during_rebalance(&unhealthy_batch, &health);
     reasons.extend(ring_change_reasons(observation, &unhealthy_batch, may_restart_during_rebalance, limits));
     reasons.extend(skewed_clocks(observation, limits));
 
@@ -151,6 +148,18 @@ pub fn blocking_reasons(
     let impact = compute_quorum_impact(observation, &batch, &health, consent);
     reasons.extend(quorum_violation(&impact, limits));
     reasons
+}
+
+/// Whether a batch of unhealthy nodes may restart during a rebalance, which may be waiting for them.
+fn is_restartable_during_rebalance(unhealthy_batch: &BTreeSet<&NodeName>, health: &NodeHealthSets) -> bool {
+    if unhealthy_batch.is_empty() {
+        return false;
+    }
+
+    // A moving replica needs both its old and its new node, so no serving node is stopped while another is unhealthy.
+    let are_others_healthy = health.unwell.iter().all(|node| unhealthy_batch.contains(node));
+    let stops_serving_node = unhealthy_batch.iter().any(|node| health.serving.contains(*node));
+    are_others_healthy || !stops_serving_node
 }
 
 /// Returns the reason if an impact endangers a quorum. Zones need no separate rule: only one is disrupted at a time,
@@ -171,11 +180,13 @@ fn unresponsive_nodes(observation: &ClusterObservation, limits: &RollLimits) -> 
     if limits.is_disabled(SafetyRule::Silent) {
         return Vec::new();
     }
-    let silent = |(node, (_, seen)): (&NodeName, &(_, NodeObservation))| match seen {
-        NodeObservation::Silent { why } => Some(UnsafeReason::Silent { node: node.clone(), why: why.clone() }),
-        NodeObservation::Answers(_) => None,
-    };
-    observation.nodes.iter().filter_map(silent).collect()
+    let mut reasons = Vec::new();
+    for (node, (_zone, observed)) in &observation.nodes {
+        if let NodeObservation::Silent { why } = observed {
+            reasons.push(UnsafeReason::Silent { node: node.clone(), why: why.clone() });
+        }
+    }
+    reasons
 }
 
 fn unready_nodes(observation: &ClusterObservation, limits: &RollLimits) -> Vec<UnsafeReason> {

@@ -39,6 +39,14 @@ pub fn parse_endpoint(text: &str) -> Result<String, String> {
     if is_https_origin && has_port_or_scheme { Ok(url) } else { Err(invalid()) }
 }
 
+/// Returns the error that asks for the missing ones among the `(option, is_given)` pairs.
+fn incomplete_options_error(options: &[(&str, bool)]) -> CommandError {
+    let missing: Vec<&str> = options.iter().filter(|(_, is_given)| !is_given).map(|(option, _)| *option).collect();
+    CommandError::usage("connection options are incomplete, and no context is selected")
+        .hint(format!("add {}", missing.join(" and ")))
+        .hint("or save them as a context: kvctl context add NAME --endpoint URL --ca-file FILE --token-file FILE")
+}
+
 impl ConnectionOverrides {
     /// Reads the flags, and falls back to the environment. With `--context`, the environment is ignored.
     ///
@@ -86,23 +94,17 @@ impl ConnectionOverrides {
         };
         let ca_file = self.ca_file.clone().or_else(|| base.map(|context| context.ca_file.clone()));
         let token_file = self.token_file.clone().or_else(|| base.map(|context| context.token_file.clone()));
-        let (Some(ca_file), Some(token_file), Some(first)) = (&ca_file, &token_file, endpoints.first()) else {
-            let options = [
+        let (Some(ca_file), Some(token_file), Some(first_endpoint)) = (&ca_file, &token_file, endpoints.first()) else {
+            return Err(incomplete_options_error(&[
                 ("--endpoint URL", !endpoints.is_empty()),
                 ("--ca-file FILE", ca_file.is_some()),
                 ("--token-file FILE", token_file.is_some()),
-            ];
-            let missing: Vec<&str> =
-                options.iter().filter(|(_, is_given)| !is_given).map(|(option, _)| *option).collect();
-            return Err(CommandError::usage("connection options are incomplete, and no context is selected")
-                .hint(format!("add {}", missing.join(" and ")))
-                .hint(
-                    "or save them as a context: kvctl context add NAME --endpoint URL --ca-file FILE --token-file FILE",
-                ));
+            ]));
         };
 
-        let host = first.trim_start_matches("https://").to_owned();
-        let remote = ClusterContext {
+        // A cluster without a context is known only by its API, and is named after its first endpoint.
+        let host = first_endpoint.trim_start_matches("https://").to_owned();
+        let standalone = ClusterContext {
             provider: REMOTE.to_owned(),
             cluster: host.clone(),
             ca_file: kvclient::Trust::parse(ca_file).to_setting(),
@@ -114,7 +116,7 @@ impl ConnectionOverrides {
         match context {
             // With the context's own CA this is still the context's cluster, so it keeps its name.
             Some((name, context)) if self.ca_file.is_none() => {
-                let mut merged = ClusterContext { cluster: context.cluster.clone(), ..remote };
+                let mut merged = ClusterContext { cluster: context.cluster.clone(), ..standalone };
                 if self.endpoints.is_empty() {
                     // The provider's details apply only to the context's own endpoints.
                     merged.provider.clone_from(&context.provider);
@@ -122,7 +124,7 @@ impl ConnectionOverrides {
                 }
                 Ok((name.to_owned(), merged))
             }
-            _ => Ok((host, remote)),
+            _ => Ok((host, standalone)),
         }
     }
 

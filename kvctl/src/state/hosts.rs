@@ -29,7 +29,8 @@ pub fn list_clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(source) => return Err(Error::Io { action: "read", path, source }),
     };
-    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()?.parse().ok());
+    let file_names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let names = file_names.filter_map(|file_name| file_name.parse::<ClusterName>().ok());
     let mut names: Vec<ClusterName> =
         names.filter(|name| specification_file(&cluster_dir(state_dir, name)).exists()).collect();
     names.sort();

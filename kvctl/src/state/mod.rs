@@ -127,7 +127,8 @@ impl ClusterDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(source) => return Err(Error::Io { action: "read", path: state_dir.to_owned(), source }),
         };
-        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()?.parse().ok());
+        let file_names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let names = file_names.filter_map(|file_name| file_name.parse::<ClusterName>().ok());
         let mut dirs: Vec<Self> = names.map(|name: ClusterName| Self::new(state_dir, &name)).collect();
         dirs.retain(|dir| dir.cluster_file().exists());
         dirs.sort_by(|left, right| left.cluster.cmp(&right.cluster));
@@ -248,7 +249,9 @@ impl ClusterDir {
         if stage == LockStage::BeforeLocking && names.iter().any(|name| name == LOCK_FILE) {
             return Ok(());
         }
-        match names.iter().find(|name| !FIRST_START_LEFTOVERS.iter().any(|own| *name == own)) {
+
+        let is_leftover = |name: &std::ffi::OsStr| FIRST_START_LEFTOVERS.iter().any(|leftover| name == *leftover);
+        match names.iter().find(|name| !is_leftover(name)) {
             None => Ok(()),
             Some(name) => {
                 let reason = format!("it contains {} but no cluster.json", name.to_string_lossy());
@@ -335,6 +338,7 @@ impl ClusterDir {
             .map(|entry| Ok(entry?.path()))
             .collect::<io::Result<_>>()
             .map_err(|source| failed(&self.root, source))?;
+        // `cluster.json` and the lock go last, so that a retry still recognises the directory.
         paths.sort_by_key(|path| self.removal_rank(path));
         for path in paths {
             let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };

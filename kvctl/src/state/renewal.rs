@@ -24,7 +24,8 @@ pub(crate) fn find_due<'a>(dir: &ClusterDir, mut plan: CertificatePlan<'a>, now:
 
     plan.nodes.retain(|planned| secrets::node_files(dir, planned.node).certificate.exists());
     let is_due = |files: CertificatePaths, zone: usize| {
-        let renewed_expiry = now + staggered_validity(plan.lifetime(), zone, ca_expiry, now).as_secs().cast_signed();
+        let validity = staggered_validity(plan.lifetime(), zone, ca_expiry, now);
+        let renewed_expiry = now + validity.as_secs().cast_signed();
         needs_renewal(&files, &plan, renewed_expiry, now)
     };
 

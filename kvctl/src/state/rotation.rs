@@ -40,9 +40,11 @@ fn read_required(path: &Path) -> Result<String, Error> {
     read_text(path)?.ok_or_else(|| Error::Lost { path: path.to_owned() })
 }
 
+/// Infers how far a CA rotation is. The new CA is first trusted, then signs the reissued certificates, and is finally
+/// the only one trusted while the old CA retires.
 pub(crate) fn ca_phase(dir: &ClusterDir) -> Result<CaPhase, Error> {
-    let Some(next) = read_text(&next_ca_file(dir))? else { return Ok(CaPhase::Idle) };
-    let trusts_only_new_ca = read_required(&ca_file(dir))? == next;
+    let Some(new_ca) = read_text(&next_ca_file(dir))? else { return Ok(CaPhase::Idle) };
+    let trusts_only_new_ca = read_required(&ca_file(dir))? == new_ca;
     if trusts_only_new_ca {
         return Ok(CaPhase::Retiring);
     }

@@ -62,7 +62,7 @@ impl LocalClusterState {
             entry.nodes = entry.nodes.saturating_sub(1);
         }
         self.draft.zones.retain(|zone| zone.nodes > 0);
-        // Only the target layout must survive a zone outage, not an intermediate one.
+        // Nodes are removed one by one. A layout on the way may not survive a zone outage, but must still be valid.
         self.draft.accept_zone_outage = true;
     }
 

@@ -118,6 +118,7 @@ pub(crate) fn ensure_planned(dir: &ClusterDir, plan: &CertificatePlan<'_>, forme
     for planned in &plan.nodes {
         let files = node_files(dir, planned.node);
         check_private(&files.key, 0o600)?;
+        // Even a formed cluster accepts a new node certificate, because the same CA signs it.
         if !(files.certificate.exists() && files.key.exists()) {
             issue_node_certificate(dir, &ca, planned, plan.lifetime())?;
         }
@@ -131,6 +132,7 @@ pub(super) fn load_ca(dir: &ClusterDir) -> Result<CertificateAuthority, Error> {
     ensure_ca(dir, true)
 }
 
+/// Loads the CA. If one of its files is missing, creates a new CA unless the cluster is already `formed`.
 fn ensure_ca(dir: &ClusterDir, formed: bool) -> Result<CertificateAuthority, Error> {
     let certificate = ca_file(dir);
     let key = ca_key_file(dir);
@@ -203,7 +205,8 @@ pub fn balancer_files(dir: &ClusterDir) -> CertificatePaths {
 }
 
 /// Issues a new load balancer certificate from the cluster's CA. It covers the cluster's domain and the load balancer's
-/// own DNS name, which a context uses unless kvctl manages the domain's record.
+/// own DNS name, which a context uses unless kvctl manages the domain's record. A missing CA is created, unless the
+/// cluster is already `formed`.
 ///
 /// # Errors
 /// See [`Error`]; the old certificate stays in place.
@@ -288,15 +291,16 @@ pub(crate) fn check_admin_token(dir: &ClusterDir) -> Result<(), Error> {
     if dir.tokens_file().exists() && !path.exists() { Err(Error::Lost { path }) } else { Ok(()) }
 }
 
+/// Generates the admin token and the file with its hash, unless both exist or the cluster is already `formed`.
 fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
-    let hashes = dir.tokens_file();
-    let secret = dir.admin_token_file();
-    check_private(&secret, 0o600)?;
-    if hashes.exists() && secret.exists() {
+    let hashes_file = dir.tokens_file();
+    let token_file = dir.admin_token_file();
+    check_private(&token_file, 0o600)?;
+    if hashes_file.exists() && token_file.exists() {
         return Ok(());
     }
     if formed {
-        return Err(Error::Lost { path: if hashes.exists() { secret } else { hashes } });
+        return Err(Error::Lost { path: if hashes_file.exists() { token_file } else { hashes_file } });
     }
 
     let token = Token::from_random(Role::Admin, random_bytes()?);

@@ -48,14 +48,16 @@ pub(crate) fn clear() {
 
 /// Shows the "still waiting" notice whenever the command is silent, until the future is dropped.
 pub(crate) async fn show_when_idle() -> Infallible {
-    let mut since = clock::monotonic_now();
+    let mut idle_since = clock::monotonic_now();
     loop {
         clock::sleep(TICK).await;
-        if HAS_PRINTED.swap(false, Ordering::Relaxed) || TASKS.load(Ordering::Relaxed) > 0 {
-            since = clock::monotonic_now();
-        } else if since.elapsed() >= NOTICE_DELAY {
+        let printed_since_last_tick = HAS_PRINTED.swap(false, Ordering::Relaxed);
+        let has_progress_task = TASKS.load(Ordering::Relaxed) > 0;
+        if printed_since_last_tick || has_progress_task {
+            idle_since = clock::monotonic_now();
+        } else if idle_since.elapsed() >= NOTICE_DELAY {
             IS_SHOWN.store(true, Ordering::Relaxed);
-            let _ignored = write!(io::stderr(), "{ERASE_LINE}still waiting ({} s)", since.elapsed().as_secs());
+            let _ignored = write!(io::stderr(), "{ERASE_LINE}still waiting ({} s)", idle_since.elapsed().as_secs());
         }
     }
 }

@@ -28,23 +28,29 @@ impl Keyboard {
 
     /// Resolves when `q` is pressed.
     pub(crate) async fn quit(&self) {
-        while !self.has_quit_key() {
+        while !self.poll_quit_key() {
             clock::sleep(POLL).await;
         }
     }
 
-    fn has_quit_key(&self) -> bool {
+    /// Consumes the pending key presses without waiting, and returns whether `q` was among them.
+    fn poll_quit_key(&self) -> bool {
+        // The settings are applied before every read, because Ctrl-Z and `fg` restore the shell's, which block.
+        if !is_foreground() || tcsetattr(io::stdin(), SetArg::TCSANOW, &self.polling_settings()).is_err() {
+            return false;
+        }
+        let mut keys = [0; 64];
+        read(io::stdin(), &mut keys).is_ok_and(|count| keys[..count].iter().any(|key| key.eq_ignore_ascii_case(&b'q')))
+    }
+
+    /// Returns terminal settings that deliver each key at once, without an echo.
+    fn polling_settings(&self) -> Termios {
         let mut settings = self.original.clone();
         settings.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO);
         // With both at zero, a read returns at once even if no key was pressed.
         settings.control_chars[SpecialCharacterIndices::VMIN as usize] = 0;
         settings.control_chars[SpecialCharacterIndices::VTIME as usize] = 0;
-        // Set before every read: after Ctrl-Z and `fg` the shell's settings are back, and the read would block.
-        if !is_foreground() || tcsetattr(io::stdin(), SetArg::TCSANOW, &settings).is_err() {
-            return false;
-        }
-        let mut keys = [0; 64];
-        read(io::stdin(), &mut keys).is_ok_and(|count| keys[..count].iter().any(|key| key.eq_ignore_ascii_case(&b'q')))
+        settings
     }
 }
 

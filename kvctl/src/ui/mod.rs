@@ -199,7 +199,7 @@ impl Ui {
 }
 
 /// Returns the output that redraws a terminal of `height` lines. Line wrapping is disabled, since it would push later
-/// lines down. Lines that do not fit are counted.
+/// lines down. Lines that do not fit are replaced by a row that gives their number.
 fn redraw_sequence(text: &str, height: usize) -> String {
     const WRAP_OFF: &str = "\x1b[?7l";
     const WRAP_ON: &str = "\x1b[?7h";

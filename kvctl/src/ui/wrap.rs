@@ -30,6 +30,8 @@ pub(super) fn wrap(text: &str, width: usize) -> String {
     lines.join("\n")
 }
 
+/// Wraps a line phrase by phrase, where a phrase is a run of words between punctuation. A command or a short phrase is
+/// treated as one word if it fits a row, so that it is not split.
 fn wrap_line(line: &str, width: usize) -> String {
     if visible_width(line) <= width {
         return line.to_owned();
@@ -82,15 +84,19 @@ fn split_words(line: &str) -> Vec<Word<'_>> {
     while !rest.is_empty() {
         let gap_length = rest.len() - rest.trim_start_matches(' ').len();
         let (gap, tail) = rest.split_at(gap_length);
-
-        // The word ends at the first space after its quoted part, if it has one.
-        let quoted = tail.strip_prefix('\'').and_then(|after_quote| after_quote.split_once('\''));
-        let unquoted_start = quoted.map_or(0, |(_inside, after_quotes)| tail.len() - after_quotes.len());
-        let end = tail[unquoted_start..].find(' ').map_or(tail.len(), |offset| unquoted_start + offset);
-        words.push(Word { gap, text: &tail[..end] });
-        rest = &tail[end..];
+        let (text, after_word) = tail.split_at(first_word_length(tail));
+        words.push(Word { gap, text });
+        rest = after_word;
     }
     words
+}
+
+/// Returns the number of bytes before the first space. Spaces inside a leading pair of single quotes do not end a word.
+fn first_word_length(text: &str) -> usize {
+    let quoted = text.strip_prefix('\'').and_then(|after_quote| after_quote.split_once('\''));
+    let unquoted = quoted.map_or(text, |(_inside, after_quotes)| after_quotes);
+    let quoted_length = text.len() - unquoted.len();
+    quoted_length + unquoted.find(' ').unwrap_or(unquoted.len())
 }
 
 fn starts_phrase(previous: &Word<'_>, word: &Word<'_>) -> bool {
@@ -101,7 +107,8 @@ fn starts_phrase(previous: &Word<'_>, word: &Word<'_>) -> bool {
         || word.text == "kvctl"
 }
 
-/// Returns the column after the line's label, such as `error:`, a bullet, or words that end with two spaces.
+/// Returns the column after the line's label: words followed by two spaces, a bullet, or a prefix such as `error:`.
+/// Without a label, returns the line's own indentation.
 fn hanging_indent(words: &[Word<'_>]) -> usize {
     let Some(first) = words.first() else { return 0 };
     let mut column = first.width();
@@ -139,7 +146,8 @@ impl WrappedRows {
         words[1..].iter().for_each(|word| self.push_within(word, limit, CONTINUATION));
     }
 
-    /// Appends a word. If it would end beyond `limit`, the row is first closed with `row_end`.
+    /// Appends a word. If it would end beyond column `limit`, the row is first closed with `row_end`. The limit may be
+    /// less than the terminal's `width`, to leave room for that ending.
     fn push_within(&mut self, word: &Word<'_>, limit: usize, row_end: &str) {
         let end_column = self.column + word.width();
         // Continued rows are indented past the label, so moving the first word after it to a new row gains no room.

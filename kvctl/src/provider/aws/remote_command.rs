@@ -97,14 +97,15 @@ pub(super) struct ChangedCredentials {
 
 /// Returns a script that makes the node reload the changed credentials.
 pub(super) fn reload_script(region: &str, changed: &ChangedCredentials) -> String {
-    let flag = |flag: bool| if flag { "yes" } else { "" };
+    let flag = |is_set: bool| if is_set { "yes" } else { "" };
     let pairs = [
         ("TOKENS", flag(changed.tokens)),
         ("TRUST", flag(changed.trust)),
         ("CERTIFICATE", flag(changed.certificate)),
         ("PARAMETERS", &changed.parameters),
     ];
-    build_script(region, "take-up", &pairs)
+    let reload_action = "take-up";
+    build_script(region, reload_action, &pairs)
 }
 
 /// Returns a script that prints the node's last log lines that contain `text`. `id` identifies the output for fetching
@@ -187,7 +188,8 @@ pub(super) enum ScriptOutputError {
     TooLong { size: usize },
 }
 
-/// Returns the total length of the output, and its first chunk.
+/// Parses `SIZE:CHUNK` into the total length of the output and its first chunk. The chunk must be full, unless the
+/// whole output is shorter.
 pub(super) fn parse_first_chunk(output: &str) -> Result<(usize, &str), ScriptOutputError> {
     let (size, text) = output.trim().split_once(':').ok_or(ScriptOutputError::Garbled)?;
     match size.parse() {
@@ -237,6 +239,7 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
+/// Parses `STATUS,SENT,ANSWERED,BODY`: the HTTP status, two timestamps, and the body in base64.
 fn parse_response(part: &str) -> Option<AgentResponse> {
     let mut fields = part.split(',');
     let mut next = || fields.next();

@@ -71,7 +71,8 @@ fn check_status(node: &NodeName, response: &AgentResponse) -> Result<(), ActionE
 }
 
 impl AwsRollDriver {
-    /// Finds the instances of a cluster. `settings` are those that the change adds.
+    /// Creates a driver by looking up the cluster's instances and target group. `settings` are the kvnode settings
+    /// that the change adds.
     ///
     /// # Errors
     /// The AWS query failed. Nothing was changed.
@@ -110,19 +111,20 @@ impl AwsRollDriver {
     async fn ring(&self, nodes: &BTreeMap<NodeName, (ZoneName, NodeObservation)>) -> Option<ObservedRing> {
         let mut candidates: Vec<_> = nodes.iter().filter_map(observation::parse_epoch).collect();
         candidates.sort_by_key(|(epoch, ..)| std::cmp::Reverse(*epoch));
-        for (epoch, hash, node) in candidates {
+        for (epoch, epoch_hash, node) in candidates {
+            // A request through SSM is slow, so the last ring is reused while its epoch is unchanged.
             let cached = self.ring.lock().clone();
             if let Some((cached_hash, ring)) = cached
-                && cached_hash == hash
+                && cached_hash == epoch_hash
                 && ring.epoch == epoch
             {
                 return Some(ring);
             }
 
             let requests = [AgentRequest::get("/v1/partitions"), AgentRequest::get("/v1/ring")];
-            let reported = self.agents().send_requests([node], &requests, "kvctl: who holds what").await.remove(node);
-            if let Some(ring) = reported.and_then(Result::ok).and_then(|reported| observation::parse_ring(&reported)) {
-                *self.ring.lock() = Some((hash, ring.clone()));
+            let reply = self.agents().send_requests([node], &requests, "kvctl: who holds what").await.remove(node);
+            if let Some(ring) = reply.and_then(Result::ok).and_then(|reply| observation::parse_ring(&reply)) {
+                *self.ring.lock() = Some((epoch_hash, ring.clone()));
                 return Some(ring);
             }
         }
@@ -228,8 +230,8 @@ impl AwsRollDriver {
         }
         let operation = self.operation.lock().clone();
         let region = self.cluster.network.region();
-        let script =
-            remote_command::restart_script(region, node.as_str(), &operation, &self.change, side == ChangeSide::Old);
+        let roll_back = side == ChangeSide::Old;
+        let script = remote_command::restart_script(region, node.as_str(), &operation, &self.change, roll_back);
         self.agents().restart(node, &script).await.map_err(|error| ActionError::because(node.as_str(), &error))
     }
 
@@ -256,8 +258,8 @@ impl AwsRollDriver {
         secrets::renew_planned(&self.cluster.folder, &CertificatePlan::of_network(network).only(|other| other == node))
             .map_err(|error| ActionError::because("cannot issue a new certificate", &error))?;
         for file in ["certificate.pem", "key.pem"] {
-            let role = format!("nodes/{node}/{file}");
-            let renewed = self.cluster.cloud.renew_parameter(&network.parameter(&role), &role).await;
+            let secret_name = format!("nodes/{node}/{file}");
+            let renewed = self.cluster.cloud.renew_parameter(&network.parameter(&secret_name), &secret_name).await;
             renewed.map_err(|failure| ActionError::because("cannot deliver the new certificate", &failure))?;
         }
         Ok(())
@@ -326,6 +328,7 @@ fn restart_change(cluster: &AwsRollTarget, change: &RollChange, settings: Vec<u8
     if change.program.is_some()
         && let Some((_, object)) = binary_object(&cluster.desired)
     {
+        // The object refers to its bucket by resource key, but the script needs the bucket's name.
         let bucket = cluster.desired.iter().find(|resource| object.bucket == Reference::Key(resource.key.clone()));
         inputs.bucket = bucket.map(|bucket| bucket.name.clone()).unwrap_or_default();
         inputs.object.clone_from(&object.path);

@@ -106,6 +106,7 @@ impl HostsState {
         let has_change = binary.is_some() || settings.is_some();
 
         match side {
+            // Every node's restart calls this, but only the first may save the old values in `before`.
             ChangeSide::New if is_applied => false,
             ChangeSide::New => {
                 self.before = Some((self.program.clone(), self.settings.clone()));

@@ -119,14 +119,15 @@ impl HostsRollDriver {
 }
 
 impl FaultInjector for HostsRollDriver {
+    /// Injects the fault into `nodes` at once. The returned text is for the final report, so it includes the repair.
     async fn break_nodes(
         &self,
         fault: DrillFault,
         nodes: &[NodeName],
         duration: Duration,
     ) -> Result<String, ActionError> {
-        let all = join_all(nodes.iter().map(|node| self.break_one(fault, node, duration))).await;
-        all.into_iter().collect::<Result<Vec<()>, _>>()?;
+        let results = join_all(nodes.iter().map(|node| self.break_one(fault, node, duration))).await;
+        results.into_iter().collect::<Result<Vec<()>, _>>()?;
         let names = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         Ok(match fault {
             DrillFault::Crash => format!("killed (SIGKILL), kept down and started again: {names}"),

@@ -58,6 +58,7 @@ impl HostInspection {
         packages.extend(values("exporter").into_iter().filter(|exporter| exporter != "present"));
         Self {
             packages,
+            // `foreign` lists software on the host that the playbooks did not install.
             has_own_exporter: values("foreign").iter().any(|what| what == "exporter"),
             problems: values("problem"),
             warnings: values("warning"),
@@ -111,9 +112,9 @@ pub(crate) async fn unreachable_peers<'a>(
     host: &Host,
     source: Ipv4Addr,
 ) -> Result<Vec<(&'a Host, String)>, Error> {
-    let peers = || hosts.hosts().iter().filter(|peer| *peer != host);
+    let other_hosts = || hosts.hosts().iter().filter(|other| *other != host);
     let arguments: Vec<String> =
-        [source.to_string()].into_iter().chain(peers().map(|peer| peer.node.peer.to_string())).collect();
+        [source.to_string()].into_iter().chain(other_hosts().map(|other| other.node.peer.to_string())).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let command = RemoteCommand {
         what: "probe its peers",
@@ -124,12 +125,13 @@ pub(crate) async fn unreachable_peers<'a>(
     };
     let output = ssh.run(host, &command).await?;
 
-    let failure = |line: &str| {
+    // The script prints `ADDRESS REASON` for each connection that failed.
+    let parse_failure = |line: &str| {
         let (address, reason) = line.split_once(' ')?;
         let address: SocketAddrV4 = address.parse().ok()?;
-        Some((peers().find(|peer| peer.node.peer == address)?, reason.to_owned()))
+        Some((other_hosts().find(|other| other.node.peer == address)?, reason.to_owned()))
     };
-    Ok(output.lines().filter_map(failure).collect())
+    Ok(output.lines().filter_map(parse_failure).collect())
 }
 
 #[cfg(test)]

@@ -94,12 +94,13 @@ impl HostsRollDriver {
         host.ok_or_else(|| ActionError { reason: format!("there is no node {name}") })
     }
 
+    /// Restarts a node with the roll's change, or without it for a rollback, and waits for its first response.
     async fn restart(&self, host: &Host, side: ChangeSide) -> Result<(), ActionError> {
         let name = &host.node.name;
-        let before = self.rollback_record(host).await?;
+        let rollback = self.rollback_record(host).await?;
         let start_config = match side {
-            ChangeSide::Old => before.start.clone(),
-            ChangeSide::New => self.desired(&before.start),
+            ChangeSide::Old => rollback.start.clone(),
+            ChangeSide::New => self.with_change(&rollback.start),
         };
 
         if let (ChangeSide::New, Some(digest)) = (side, &self.binary_digest) {
@@ -107,7 +108,7 @@ impl HostsRollDriver {
             installed.map_err(|error| ActionError::because("cannot install the new binary", &error))?;
         }
         self.save_state(side).map_err(|error| ActionError::because("cannot save the cluster's binary", &error))?;
-        self.switch_certificate(host, side, &before).await?;
+        self.switch_certificate(host, side, &rollback).await?;
 
         let changed = service::switch_and_restart(&self.ssh, host, &self.dir, &start_config).await;
         changed.map_err(|error| ActionError::because(&format!("{name} was not restarted"), &error))?;
@@ -123,32 +124,36 @@ impl HostsRollDriver {
     /// Returns a node's rollback record for this operation, and saves it on the first call.
     async fn rollback_record(&self, host: &Host) -> Result<HostRollbackRecord, ActionError> {
         let name = &host.node.name;
-        let save_failed =
+        let state_error =
             |error: state::Error| ActionError::because(&format!("cannot write the settings of {name}"), &error);
         let operation = self.lease_guard.operation();
-        let known = HostRollbackRecord::load(&self.dir, name).map_err(save_failed)?;
-        if let Some(before) = known.filter(|before| before.operation == operation) {
-            return Ok(before);
+        let existing = HostRollbackRecord::load(&self.dir, name).map_err(state_error)?;
+        if let Some(rollback) = existing.filter(|rollback| rollback.operation == operation) {
+            return Ok(rollback);
         }
 
         let start_config = service::observe(&self.ssh, host)
             .await
             .map_err(|error| ActionError::because("cannot inspect the node", &error))?;
         let old_certificate =
-            if self.certificates { CertificateAndKey::read(&self.dir, name).map_err(save_failed)? } else { None };
-        let before = HostRollbackRecord { operation, start: start_config, identity: old_certificate };
-        before.save(&self.dir, name).map_err(save_failed)?;
-        Ok(before)
+            if self.certificates { CertificateAndKey::read(&self.dir, name).map_err(state_error)? } else { None };
+        let rollback = HostRollbackRecord { operation, start: start_config, identity: old_certificate };
+        rollback.save(&self.dir, name).map_err(state_error)?;
+        Ok(rollback)
     }
 
-    fn desired(&self, before: &HostStartConfig) -> HostStartConfig {
+    /// Returns `previous` with the roll's binary and settings in place of its own, where the roll has any.
+    fn with_change(&self, previous: &HostStartConfig) -> HostStartConfig {
         HostStartConfig {
-            program: self.binary_digest.as_deref().map_or_else(|| before.program.clone(), service::binary_path),
+            program: match &self.binary_digest {
+                Some(digest) => service::binary_path(digest),
+                None => previous.program.clone(),
+            },
             configuration: match &self.settings {
                 Some(given) => {
-                    settings::merge(&before.configuration, &settings::with_engine(given, self.hosts.draft().engine))
+                    settings::merge(&previous.configuration, &settings::with_engine(given, self.hosts.draft().engine))
                 }
-                None => before.configuration.clone(),
+                None => previous.configuration.clone(),
             },
         }
     }
@@ -158,12 +163,12 @@ impl HostsRollDriver {
         &self,
         host: &Host,
         side: ChangeSide,
-        before: &HostRollbackRecord,
+        rollback: &HostRollbackRecord,
     ) -> Result<(), ActionError> {
-        let Some(identity) = &before.identity else { return Ok(()) };
+        let Some(old_certificate) = &rollback.identity else { return Ok(()) };
         let name = &host.node.name;
         let written = match side {
-            ChangeSide::Old => identity.write(&self.dir, name).map_err(secrets::Error::from),
+            ChangeSide::Old => old_certificate.write(&self.dir, name).map_err(secrets::Error::from),
             ChangeSide::New => secrets::renew_planned(
                 &self.dir,
                 &CertificatePlan::of_topology(self.hosts.topology()).only(|other| other == name),

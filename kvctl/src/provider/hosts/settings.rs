@@ -82,10 +82,10 @@ pub fn merge(configuration: &str, settings: &SharedSettings) -> String {
         SETTINGS.iter().any(|(known, _)| *known == name) && !PER_NODE_SETTINGS.contains(&name)
     };
     let mut lines: Vec<String> = configuration.lines().filter(|line| !is_shared(line)).map(str::to_owned).collect();
+    // JSON supplies the quotes and escapes for the TOML string.
     let quote = |value: &String| serde_json::Value::from(value.as_str()).to_string();
     lines.extend(settings.iter().map(|(name, value)| format!("{name} = {}", quote(value))));
-    lines.push(String::new());
-    lines.join("\n")
+    lines.into_iter().map(|line| line + "\n").collect()
 }
 
 // Names of release 0.3.0.

@@ -224,8 +224,8 @@ pub fn common_options(dir: &ClusterDir, hosts: &Hosts, node: &NodeName) -> Vec<S
     options
 }
 
-/// `ProxyJump` would pass neither the key nor the policy for host keys on to the bastion, so its command is spelled
-/// out.
+/// Returns the ssh option that connects through a jump host. It is a `ProxyCommand`, because `ProxyJump` would apply
+/// neither the key file nor the host key policy to the jump host.
 fn proxy_options(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, jump: &JumpHost) -> [String; 2] {
     let mut words = vec![NAME.to_owned(), "-o".to_owned(), "ConnectTimeout=10".to_owned()];
     words.extend(batch_options(dir, host_keys).into_iter().flat_map(|option| ["-o".to_owned(), option]));
@@ -294,6 +294,7 @@ struct SshOutput {
     stderr: Vec<u8>,
 }
 
+/// Runs a command to its exit. Both streams are read concurrently, so that a full pipe cannot block it.
 async fn capture_output(mut command: Command) -> std::io::Result<SshOutput> {
     let mut child = command.spawn()?;
     let stdout = child.stdout.take();
@@ -307,7 +308,7 @@ async fn capture_output(mut command: Command) -> std::io::Result<SshOutput> {
             child.wait().await
         });
         match select(read_stderr, run_to_exit).await {
-            Either::Left((_, run_to_exit)) => run_to_exit.await?,
+            Either::Left((_stderr_ended, run_to_exit)) => run_to_exit.await?,
             Either::Right((status, read_stderr)) => {
                 // A shared connection may keep standard error open after ssh has exited, so its end may never come.
                 let _best_effort = clock::until(clock::monotonic_now() + STDERR_GRACE, read_stderr).await;
@@ -329,6 +330,8 @@ async fn drain_bounded(
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
 }
 
+/// Returns a command's standard output, or an error with the last lines of its standard error. `what` names the
+/// command's purpose.
 fn into_result(host: &Host, what: &'static str, output: &SshOutput) -> Result<String, Error> {
     let node = host.node.name.clone();
     if output.status.success() {
@@ -338,8 +341,8 @@ fn into_result(host: &Host, what: &'static str, output: &SshOutput) -> Result<St
     // Debian's ssh adds advice on a changed key, which would displace the line that names the key's file.
     let is_advice = |line: &str| line == "remove with:" || line.starts_with("ssh-keygen -f ");
     let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty() && !is_advice(line)).collect();
-    let shown = lines[lines.len().saturating_sub(SHOWN_STDERR_LINES)..].join("; ");
-    let words = if shown.is_empty() { output.status.to_string() } else { shown };
+    let stderr_tail = lines[lines.len().saturating_sub(SHOWN_STDERR_LINES)..].join("; ");
+    let words = if stderr_tail.is_empty() { output.status.to_string() } else { stderr_tail };
     if output.status.code() == Some(SSH_FAILED) {
         let at = format!("{}@{}:{}", host.ssh_user, host.ssh_host, host.ssh_port);
         return Err(Error::Unreachable { node, at, words });

@@ -39,7 +39,7 @@ fn evaluate(binary: &Path, destination: &str, configuration: Option<&str>) -> Op
     }
     command.args(["-G", destination]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().ok()?;
-    // An ssh that has already exited reports that through its output.
+    // The write fails if ssh has already exited. Its output alone decides the result, so that error is ignored.
     let _unread = child.stdin.take()?.write_all(configuration.unwrap_or_default().as_bytes());
     let output = child.wait_with_output().ok()?;
 

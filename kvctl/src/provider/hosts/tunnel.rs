@@ -73,15 +73,24 @@ pub(crate) async fn open<'a>(ssh: &Ssh, hosts: &'a [Host], use_long_timeout: boo
         routes::set(host.node.api, None);
         match attempt {
             Ok(()) => None,
-            Err(error) => Some(open_one(ssh, host, error, limit).await),
+            Err(error) => Some(tunnel_to_blocked_node(ssh, host, error, limit).await),
         }
     });
     join_all(opened).await.into_iter().flatten().collect()
 }
 
-async fn open_one<'a>(ssh: &Ssh, host: &'a Host, direct_error: io::ErrorKind, limit: Duration) -> BlockedNode<'a> {
-    let mut target = host.node.api;
-    let mut ssh_failure = try_forwarding(ssh, host, &mut target, limit).await.err();
+/// Routes the API of a node that accepts no direct connection through a new tunnel, unless the node is stopped. Returns
+/// why the direct connection failed, and why ssh did if it failed too.
+async fn tunnel_to_blocked_node<'a>(
+    ssh: &Ssh,
+    host: &'a Host,
+    direct_error: io::ErrorKind,
+    limit: Duration,
+) -> BlockedNode<'a> {
+    let (target, mut ssh_failure) = match query_api_address(ssh, host, limit).await {
+        Ok(address) => (address, check_forwarding(ssh, host, address, limit).await.err()),
+        Err(failure) => (host.node.api, Some(failure)),
+    };
 
     // A stopped node needs no tunnel. Any other gets one even if ssh has just failed, for when its host comes back.
     let is_node_stopped = direct_error == io::ErrorKind::ConnectionRefused && ssh_failure.is_some();
@@ -94,8 +103,8 @@ async fn open_one<'a>(ssh: &Ssh, host: &'a Host, direct_error: io::ErrorKind, li
     BlockedNode { host, direct: direct_error, ssh_failure }
 }
 
-/// Sets `target` to the API's address as the host itself reaches it, and connects to it once.
-async fn try_forwarding(ssh: &Ssh, host: &Host, target: &mut SocketAddrV4, limit: Duration) -> Result<(), String> {
+/// Returns the API's address as the host itself reaches it, by default the address that clients use.
+async fn query_api_address(ssh: &Ssh, host: &Host, limit: Duration) -> Result<SocketAddrV4, String> {
     let query = RemoteCommand {
         what: "read its configuration",
         script: PRINT_LISTEN_ADDRESS,
@@ -104,10 +113,15 @@ async fn try_forwarding(ssh: &Ssh, host: &Host, target: &mut SocketAddrV4, limit
         limit,
     };
     let output = ssh.run(host, &query).await.map_err(|error| error.to_string())?;
-    if let Ok(bound) = output.trim().parse::<SocketAddrV4>() {
-        target.set_ip(if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST } else { *bound.ip() });
-    }
-    let mut command = ssh.forward(host, *target);
+
+    let Ok(bound) = output.trim().parse::<SocketAddrV4>() else { return Ok(host.node.api) };
+    let ip = if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST } else { *bound.ip() };
+    Ok(SocketAddrV4::new(ip, host.node.api.port()))
+}
+
+/// Checks that sshd forwards a connection to `target`, by opening one that sends nothing.
+async fn check_forwarding(ssh: &Ssh, host: &Host, target: SocketAddrV4, limit: Duration) -> Result<(), String> {
+    let mut command = ssh.forward(host, target);
     command.stdin(Stdio::null()).stdout(Stdio::null());
     match clock::until(clock::monotonic_now() + limit, command.status()).await {
         Some(Ok(status)) if status.success() => Ok(()),

@@ -87,8 +87,9 @@ pub(crate) async fn refuse_lost_files(clients: &NodeClients) -> Result<(), Error
     fetch_health(clients).await.and_then(|health| find_lost_files(&health.conditions)).map_or(Ok(()), Err)
 }
 
+/// Returns an error that names the nodes whose data files are gone, if there are any.
 fn find_lost_files(conditions: &[Condition]) -> Option<Error> {
-    // Only the summary distinguishes lost files from the failures of a store that end by themselves.
+    // `StoreFailing` also covers temporary failures, so lost files are recognised by the text of the summary.
     let nodes: Vec<String> = conditions
         .iter()
         .filter(|condition| {
@@ -117,6 +118,24 @@ fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
         _ => false,
     };
     conditions.iter().find(blocks).map(|condition| Error::Blocked { condition: Box::new(condition.clone()) })
+}
+
+/// Describes the first node that is not ready, if any. Fails if its disk is full, because waiting will not help.
+async fn first_unready_node(clients: &NodeClients) -> Result<Option<String>, Error> {
+    let probes = clients.all().map(|(name, client)| async move { (name, probe_health(client).await) });
+    for (name, health) in join_all(probes).await {
+        match health {
+            ProcessHealth::Ready => {}
+            ProcessHealth::NotReady { why } if is_disk_full(&why) => {
+                return Err(Error::DiskFull { node: name.clone() });
+            }
+            ProcessHealth::Silent => return Ok(Some(format!("{name} does not answer"))),
+            ProcessHealth::NotReady { why } | ProcessHealth::Failing { why } => {
+                return Ok(Some(format!("{name} is not ready: {why}")));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Displays the condition that the bootstrap is waiting for.
@@ -234,6 +253,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         let mut last_health_check = clock::monotonic_now();
         let mut failing_store = None;
 
+        // `until` retries on `Err`, so a final result is wrapped in `Ok` even if it is a failure.
         let stop_with = |result: Result<ReadinessOutcome, Error>| Ok(result);
         let keep_waiting = |reason: String| Err(reason);
         let outcome = self
@@ -254,20 +274,11 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
                     last_health_check = clock::monotonic_now();
                 }
 
-                let probes = clients.all().map(|(name, client)| async move { (name, probe_health(client).await) });
-                for (name, health) in join_all(probes).await {
-                    match health {
-                        ProcessHealth::Ready => {}
-                        ProcessHealth::NotReady { why } if is_disk_full(&why) => {
-                            return stop_with(Err(Error::DiskFull { node: name.clone() }));
-                        }
-                        ProcessHealth::Silent => return keep_waiting(format!("{name} does not answer")),
-                        ProcessHealth::NotReady { why } | ProcessHealth::Failing { why } => {
-                            return keep_waiting(format!("{name} is not ready: {why}"));
-                        }
-                    }
+                match first_unready_node(clients).await {
+                    Ok(None) => stop_with(Ok(ReadinessOutcome::Ready)),
+                    Ok(Some(reason)) => keep_waiting(reason),
+                    Err(error) => stop_with(Err(error)),
                 }
-                stop_with(Ok(ReadinessOutcome::Ready))
             })
             .await;
 
@@ -284,7 +295,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     /// See [`Error`].
     pub async fn probe(&mut self, clients: &NodeClients) -> Result<(), Error> {
         let nodes: Vec<_> = clients.all().collect();
-        // A refused request is retried. A read of a wrong value ends the wait, because a retry could hide it.
+        // `until` retries on `Err`. A wrong read is passed out as `Ok` instead, because a retry could hide it.
         let wrong_read = self
             .until(async || match probe::write_and_read(&nodes).await {
                 Ok(()) => Ok(None),

@@ -44,8 +44,11 @@ impl From<bootstrap::Error> for CommandError {
             }
             // Failing early only avoids the wait, so the exit code is that of a timeout.
             bootstrap::Error::Blocked { ref condition } => {
-                let advice = [&condition.advice.action].into_iter().chain(&condition.advice.commands);
-                advice.fold(Self::new(Exit::TimedOut, error.to_string()), |error, step| error.hint(step.clone()))
+                let mut converted = Self::new(Exit::TimedOut, error.to_string()).hint(condition.advice.action.clone());
+                for command in &condition.advice.commands {
+                    converted = converted.hint(command.clone());
+                }
+                converted
             }
             bootstrap::Error::TimedOut { .. } => Self::new(Exit::TimedOut, error.to_string())
                 .hint("the started nodes keep running; read their logs: kvctl logs; to continue: kvctl cluster up"),

@@ -50,6 +50,7 @@ impl LocalRollDriver {
 }
 
 impl FaultInjector for LocalRollDriver {
+    /// Kills or pauses the nodes. The returned text is for the final report, so it includes the repair.
     async fn break_nodes(
         &self,
         fault: DrillFault,
@@ -61,8 +62,8 @@ impl FaultInjector for LocalRollDriver {
             DrillFault::Crash => {
                 let killed = self.signal(Signal::SIGKILL, nodes)?;
                 // `launch::kill` is used to wait for each exit. The second SIGKILL that it sends is harmless.
-                let gone = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, KILL_GRACE));
-                join_all(gone)
+                let exits = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, KILL_GRACE));
+                join_all(exits)
                     .await
                     .into_iter()
                     .collect::<Result<Vec<()>, _>>()
@@ -70,6 +71,7 @@ impl FaultInjector for LocalRollDriver {
                 Ok(format!("killed (SIGKILL) and started again: {names}"))
             }
             DrillFault::Cut | DrillFault::Pause => {
+                // The guard is a `timeout` process that resumes the nodes if kvctl dies, so it starts first.
                 let pids = nodes.iter().filter_map(|node| Some(process::find_for_node(self.dir(), node)?.pid));
                 let guard = ResumeGuard::start(pids, duration)
                     .map_err(|error| ActionError::because("nothing was paused: cannot run `timeout`", &error))?;

@@ -220,7 +220,8 @@ impl StartedNode {
         let mut started = Self { node: node.name.to_string(), child, log, log_start };
         started.check()?;
         if let Some(record) = ProcessRecord::of_running(started.child.id()) {
-            // `/proc` may still show the binary and arguments of the `__detach` step.
+            // The child begins as a copy of kvctl that then executes the daemon. `/proc` may still show kvctl's command
+            // line, so the daemon's is recorded instead.
             let record = ProcessRecord { program: binary.to_owned(), arguments, ..record };
             record.save(&dir.process_file(&node.name))?;
         }
@@ -254,7 +255,8 @@ impl StartedNode {
     }
 }
 
-/// Returns the last lines of a log after offset `start`.
+/// Returns the last lines of a log after offset `start`. They only add detail to an error, so an unreadable log yields
+/// none.
 fn read_log_tail(log: &Path, start: u64) -> Vec<String> {
     use std::io::{Read, Seek, SeekFrom};
     let Ok(mut file) = std::fs::File::open(log) else { return Vec::new() };
@@ -262,8 +264,8 @@ fn read_log_tail(log: &Path, start: u64) -> Vec<String> {
     let mut bytes = Vec::new();
     // A shorter file means that the log was rotated.
     let start = if length < start { 0 } else { start };
-    let from = SeekFrom::Start(length.saturating_sub(TAIL_BYTES).max(start));
-    if file.seek(from).is_err() || file.take(TAIL_BYTES).read_to_end(&mut bytes).is_err() {
+    let tail_start = length.saturating_sub(TAIL_BYTES).max(start);
+    if file.seek(SeekFrom::Start(tail_start)).is_err() || file.take(TAIL_BYTES).read_to_end(&mut bytes).is_err() {
         return Vec::new();
     }
     let text = String::from_utf8_lossy(&bytes);
@@ -306,13 +308,18 @@ pub fn reload(dir: &ClusterDir, topology: &Topology) -> Vec<String> {
     let mut signalled = Vec::new();
     for node in topology.nodes() {
         let Ok(Some(record)) = ProcessRecord::load(&dir.process_file(&node.name)) else { continue };
-        if process::has_signal_handler(record.pid, Signal::SIGHUP) && record.signal(Signal::SIGHUP) == Ok(true) {
+        if !process::has_signal_handler(record.pid, Signal::SIGHUP) {
+            continue;
+        }
+        let was_delivered = record.signal(Signal::SIGHUP) == Ok(true);
+        if was_delivered {
             signalled.push(node.name.to_string());
         }
     }
     signalled
 }
 
+/// Returns whether the process exited by the deadline. Each poll reports its progress to `waiting`.
 async fn wait_for_exit(record: &ProcessRecord, deadline: Instant, waiting: impl Fn(&str)) -> bool {
     while matches!(record.presence(), ProcessStatus::Runs { .. }) {
         if clock::monotonic_now() >= deadline {

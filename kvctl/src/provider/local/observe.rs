@@ -144,6 +144,7 @@ pub async fn observe_nodes(
     topology: &Topology,
     machine: MachineResources,
 ) -> LocalObservation {
+    // Without usable credentials the processes are still observed, and running nodes count as silent.
     let clients = NodeClients::new(dir, topology).ok();
     let observations = topology.nodes().iter().map(|node| async {
         let client = clients.as_ref().and_then(|clients| clients.of(&node.name));
@@ -156,10 +157,12 @@ pub async fn observe_nodes(
     LocalObservation { nodes, formed: saved.formed }
 }
 
+/// Returns the state of a node's process. For a running one, that includes its health and how its command line has
+/// drifted from `desired_arguments`.
 async fn observe_node(
     dir: &ClusterDir,
     node: &TopologyNode,
-    desired: &[String],
+    desired_arguments: &[String],
     client: Option<&Client>,
 ) -> ObservedProcess {
     let record = match ProcessRecord::load(&dir.process_file(&node.name)) {
@@ -170,7 +173,7 @@ async fn observe_node(
         }
     };
 
-    let seen = match record {
+    let state_by_record = match record {
         None if dir.data_dir(&node.name).exists() => ObservedProcess::Stopped,
         None => ObservedProcess::Absent,
         Some(record) => match record.presence() {
@@ -179,7 +182,7 @@ async fn observe_node(
                     Some(client) => probe_health(client).await,
                     None => ProcessHealth::Silent,
                 };
-                let drift = launch::describe_argument_drift(&record.arguments, desired);
+                let drift = launch::describe_argument_drift(&record.arguments, desired_arguments);
                 return ObservedProcess::Running { pid: record.pid, age, health, drift };
             }
             ProcessStatus::Gone => ObservedProcess::Died { pid: record.pid },
@@ -190,7 +193,7 @@ async fn observe_node(
     // A daemon may run without a valid record, if kvctl was killed just after starting it.
     match process::find_by_data_dir(&dir.data_dir(&node.name)) {
         Some(pid) => ObservedProcess::Unrecorded { pid },
-        None => seen,
+        None => state_by_record,
     }
 }
 

@@ -72,22 +72,22 @@ pub fn node_addresses(node: &TopologyNode) -> [RequiredAddress; 3] {
 
 /// Returns the addresses that cannot be bound now.
 #[must_use]
-pub fn find_conflicts(desired: impl IntoIterator<Item = RequiredAddress>) -> Vec<PortConflict> {
-    let mut found = Vec::new();
-    for desired in desired {
+pub fn find_conflicts(addresses: impl IntoIterator<Item = RequiredAddress>) -> Vec<PortConflict> {
+    let mut conflicts = Vec::new();
+    for desired in addresses {
         let bound = if desired.udp {
             UdpSocket::bind(desired.address).map(drop)
         } else {
             TcpListener::bind(desired.address).map(drop)
         };
         if let Err(error) = bound {
-            let taken = error.kind() == io::ErrorKind::AddrInUse;
-            let socket = if taken { sockets::find_conflicting_socket(desired.address, desired.udp) } else { None };
+            let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
+            let socket = if is_in_use { sockets::find_conflicting_socket(desired.address, desired.udp) } else { None };
             let holder = socket.map(|socket| PortHolder { listening: socket.address, process: socket.process });
-            found.push(PortConflict { desired, error, holder });
+            conflicts.push(PortConflict { desired, error, holder });
         }
     }
-    found
+    conflicts
 }
 
 /// Suggests `(flag, port)` replacements for the conflicting ports: the first step of 1000 that is free on all nodes.
@@ -100,19 +100,19 @@ pub fn suggest_ports(nodes: &[TopologyNode], taken: &[PortConflict]) -> Option<V
 /// Shifts the ports of the given flags, such as `api-port`, by `offset`. Returns each flag with its new port, if all
 /// nodes can bind the new ports.
 fn try_port_offset(nodes: &[TopologyNode], flags: &[&str], offset: u16) -> Option<Vec<(&'static str, u16)>> {
-    let must_move = |required: &RequiredAddress| flags.contains(&required.option);
-    let mut moved = Vec::new();
-    for mut required in nodes.iter().flat_map(node_addresses).filter(must_move) {
+    let is_set_by_flags = |required: &RequiredAddress| flags.contains(&required.option);
+    let mut shifted_addresses = Vec::new();
+    for mut required in nodes.iter().flat_map(node_addresses).filter(is_set_by_flags) {
         let port = required.address.port().checked_add(offset)?;
         required.address.set_port(port);
-        moved.push(required);
+        shifted_addresses.push(required);
     }
-    if !find_conflicts(moved).is_empty() {
+    if !find_conflicts(shifted_addresses).is_empty() {
         return None;
     }
 
     // A new port must not collide with an unchanged one. All nodes have the same ports, so the first stands for all.
-    let (moving, unchanged): (Vec<_>, Vec<_>) = node_addresses(nodes.first()?).into_iter().partition(must_move);
+    let (moving, unchanged): (Vec<_>, Vec<_>) = node_addresses(nodes.first()?).into_iter().partition(is_set_by_flags);
     let mut suggestions = Vec::new();
     for required in moving {
         let port = required.address.port().checked_add(offset)?;

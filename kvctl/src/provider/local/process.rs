@@ -108,7 +108,8 @@ impl ProcessRecord {
         if stat.state == ZOMBIE_STATE {
             return ProcessStatus::Gone;
         }
-        if stat.start_ticks != self.start_ticks || boot_id().as_deref() != Some(&*self.boot) {
+        let is_pid_reused = stat.start_ticks != self.start_ticks || boot_id().as_deref() != Some(&*self.boot);
+        if is_pid_reused {
             return ProcessStatus::Other { program: short_name(self.pid) };
         }
         ProcessStatus::Runs { age: age(stat.start_ticks) }
@@ -210,7 +211,8 @@ pub fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
         // Other tools (an editor, a backup) may name the directory too, so also check the binary.
         let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let is_kvnode = program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kvnode"));
-        let is_daemon = is_kvnode || is_detaching(arguments.get(1..).unwrap_or_default());
+        let after_program_name = arguments.get(1..).unwrap_or_default();
+        let is_daemon = is_kvnode || is_detaching(after_program_name);
         names_data_dir && is_daemon && ProcStat::of(*pid).is_some_and(|stat| stat.state != ZOMBIE_STATE)
     })
 }
@@ -297,6 +299,7 @@ pub fn detach(program: &Path, arguments: &[std::ffi::OsString]) -> io::Error {
     if let Err(error) = nix::unistd::setsid() {
         return error.into();
     }
+    // The daemon's files must be accessible only to their owner.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     // An inherited lock, or a pipe from make or a script, would stay open for the daemon's lifetime. Closing everything
     // is safe, because `exec` follows.

@@ -96,15 +96,17 @@ impl LocalRollDriver {
         node.ok_or_else(|| ActionError { reason: format!("there is no node {name}") })
     }
 
+    /// Restarts a node with the roll's change, or without it for a rollback. The node is stopped last, so that a failed
+    /// preparation leaves it running.
     async fn restart(&self, node: &TopologyNode, side: ChangeSide) -> Result<(), ActionError> {
         let name = &node.name;
-        let before = self
+        let rollback = self
             .rollback_record(node)
             .map_err(|error| ActionError::because("cannot save the node's current settings", &error))?;
-        let launch = self.launch_command(node, &before, side);
+        let launch = self.launch_command(node, &rollback, side);
         check_configuration(&launch)?;
 
-        self.switch_certificate(name, side, &before)
+        self.switch_certificate(name, side, &rollback)
             .map_err(|error| ActionError::because(&format!("cannot write the certificate of {name}"), &error))?;
         self.save_start_config(name, &launch.start_config)
             .map_err(|error| ActionError::because("cannot save cluster.json", &error))?;
@@ -120,9 +122,9 @@ impl LocalRollDriver {
         &self,
         name: &NodeName,
         side: ChangeSide,
-        before: &LocalRollbackRecord,
+        rollback: &LocalRollbackRecord,
     ) -> Result<(), secrets::Error> {
-        let Some(old_certificate) = &before.identity else { return Ok(()) };
+        let Some(old_certificate) = &rollback.identity else { return Ok(()) };
         match side {
             ChangeSide::Old => old_certificate.write(&self.dir, name).map_err(secrets::Error::from),
             ChangeSide::New => {
@@ -135,9 +137,10 @@ impl LocalRollDriver {
     /// Returns a node's rollback record for this operation, and saves it on the first call.
     fn rollback_record(&self, node: &TopologyNode) -> Result<LocalRollbackRecord, artifacts::Error> {
         let operation = self.lease_guard.operation();
-        let known = LocalRollbackRecord::load(&self.dir, &node.name)?.filter(|before| before.operation == operation);
-        if let Some(before) = known {
-            return Ok(before);
+        let existing =
+            LocalRollbackRecord::load(&self.dir, &node.name)?.filter(|rollback| rollback.operation == operation);
+        if let Some(rollback) = existing {
+            return Ok(rollback);
         }
 
         let start_config = self.saved.lock().start_of(&node.name);
@@ -152,27 +155,29 @@ impl LocalRollDriver {
             None => (self.binary_for(&start_config), self.arguments(node, &start_config)),
         };
 
-        let copy = match &running {
+        let binary_copy = match &running {
             Some(record) => self.copy_of_running(record, &binary)?,
             None => None,
         };
         let old_certificate =
             if self.change.certificates { CertificateAndKey::read(&self.dir, &node.name)? } else { None };
-        let before = LocalRollbackRecord {
+        let rollback = LocalRollbackRecord {
             operation,
             program: binary,
-            copy,
+            copy: binary_copy,
             arguments,
             start: start_config,
             identity: old_certificate,
         };
-        before.save(&self.dir, &node.name)?;
-        Ok(before)
+        rollback.save(&self.dir, &node.name)?;
+        Ok(rollback)
     }
 
     /// Copies a process's binary for rollback. Returns `None` if the file at `binary` can serve for that.
     fn copy_of_running(&self, record: &ProcessRecord, binary: &Path) -> Result<Option<PathBuf>, artifacts::Error> {
         let running = PathBuf::from(format!("/proc/{}/exe", record.pid));
+        // The file can serve only if it is still the one that runs. In an upgrade it must also be kvctl's own stored
+        // copy, because the operator may overwrite any other.
         let is_unchanged_on_disk = artifacts::same_file(&running, binary);
         let keeps_binary = self.change.program.is_none();
         let is_stored_copy = binary.starts_with(self.dir.kept_dir());
@@ -193,20 +198,20 @@ impl LocalRollDriver {
     }
 
     /// Returns the command line with the roll's change applied, or the previous one for a rollback.
-    fn launch_command(&self, node: &TopologyNode, before: &LocalRollbackRecord, side: ChangeSide) -> LaunchCommand {
+    fn launch_command(&self, node: &TopologyNode, rollback: &LocalRollbackRecord, side: ChangeSide) -> LaunchCommand {
         match side {
             ChangeSide::Old => LaunchCommand {
-                program: match &before.copy {
-                    Some(copy) => artifacts::original_or_copy(&before.program, copy),
-                    None => before.program.clone(),
+                program: match &rollback.copy {
+                    Some(copy) => artifacts::original_or_copy(&rollback.program, copy),
+                    None => rollback.program.clone(),
                 },
-                arguments: before.arguments.clone(),
-                start_config: before.start.clone(),
+                arguments: rollback.arguments.clone(),
+                start_config: rollback.start.clone(),
             },
             ChangeSide::New => {
                 let start_config = NodeStartConfig {
-                    program: self.change.program.clone().or_else(|| before.start.program.clone()),
-                    config: self.change.config.clone().or_else(|| before.start.config.clone()),
+                    program: self.change.program.clone().or_else(|| rollback.start.program.clone()),
+                    config: self.change.config.clone().or_else(|| rollback.start.config.clone()),
                 };
                 self.command_for(node, start_config)
             }
@@ -271,7 +276,7 @@ impl LocalRollDriver {
         Ok(())
     }
 
-    /// Returns the stored files that a restart or rollback may still need.
+    /// Returns the stored files that a restart or rollback may still need. Records that cannot be read are skipped.
     fn in_use(&self) -> BTreeSet<PathBuf> {
         let saved = self.saved.lock();
         // A resumed roll needs the files that it started with.
@@ -282,9 +287,9 @@ impl LocalRollDriver {
             if let Ok(Some(record)) = ProcessRecord::load(&self.dir.process_file(&node.name)) {
                 in_use.insert(record.program);
             }
-            if let Ok(Some(before)) = LocalRollbackRecord::load(&self.dir, &node.name) {
-                in_use.insert(before.program);
-                in_use.extend([before.copy, before.start.program, before.start.config].into_iter().flatten());
+            if let Ok(Some(rollback)) = LocalRollbackRecord::load(&self.dir, &node.name) {
+                in_use.insert(rollback.program);
+                in_use.extend([rollback.copy, rollback.start.program, rollback.start.config].into_iter().flatten());
             }
         }
         in_use
@@ -314,6 +319,7 @@ async fn stop(name: &NodeName, record: &ProcessRecord) -> Result<(), ActionError
 }
 
 impl RollDriver for LocalRollDriver {
+    /// Observes the nodes. If a silent node has no running process, that replaces the connection error as the reason.
     async fn observe(&self) -> ClusterObservation {
         let mut observation = self.nodes.observe().await;
         for (name, (_, seen)) in &mut observation.nodes {
@@ -331,9 +337,12 @@ impl RollDriver for LocalRollDriver {
 
     async fn perform(&self, action: &RollAction) -> Result<(), ActionError> {
         match action {
-            // A stopped node needs no draining.
-            RollAction::Drain { node } if process::find_for_node(&self.dir, &self.find(node)?.name).is_none() => Ok(()),
-            RollAction::Drain { node } => self.nodes.drain(node).await,
+            RollAction::Drain { node } => {
+                let name = &self.find(node)?.name;
+                let is_running = process::find_for_node(&self.dir, name).is_some();
+                // A stopped node needs no draining.
+                if is_running { self.nodes.drain(node).await } else { Ok(()) }
+            }
             RollAction::Undrain { node } => self.nodes.undrain(node).await,
             RollAction::Restart { node, side } => self.restart(self.find(node)?, *side).await,
             RollAction::Probe { through } => self.nodes.probe(through).await,

@@ -92,6 +92,7 @@ fn matches_any(ip: IpAddr, addresses: &BTreeSet<Ipv4Addr>) -> bool {
     ip.is_unspecified() || ipv4.is_some_and(|ip| ip.is_unspecified() || addresses.contains(&ip))
 }
 
+/// Returns the listening sockets of a table such as `/proc/net/tcp`, whose first line holds the headings.
 fn parse(table: &str, udp: bool) -> impl Iterator<Item = SocketRow> {
     // TCP sockets that listen are in state 0A, UDP sockets that are only bound in state 07.
     let state = if udp { "07" } else { "0A" };

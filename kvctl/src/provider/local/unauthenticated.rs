@@ -35,17 +35,18 @@ const TLS_ALERT: u8 = 0x15;
 
 /// Runs every probe against every node.
 pub async fn probe_all_nodes(dir: &ClusterDir, topology: &Topology) -> Vec<PortProbeResult> {
+    // If the clients or the connector cannot be built, only the probes that need them fail.
     let clients = NodeClients::new(dir, topology).ok();
-    let unauthenticated = anonymous_connector(dir);
+    let connector = anonymous_connector(dir);
     let probes = topology.nodes().iter().flat_map(|node| PortProbe::ALL.map(|probe| (node, probe)));
     let probes = probes.map(|(node, probe)| {
         let client = clients.as_ref().and_then(|clients| clients.of(&node.name));
-        let unauthenticated = unauthenticated.clone();
+        let connector = connector.clone();
         async move {
             PortProbeResult {
                 node: node.name.to_string(),
                 probe,
-                answer: run_probe(node, probe, client, unauthenticated).await,
+                answer: run_probe(node, probe, client, connector).await,
             }
         }
     });
@@ -85,6 +86,7 @@ fn anonymous_connector(dir: &ClusterDir) -> Result<TlsConnector, String> {
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
+/// Tests whether the API responds over TLS. `client` is `None` if the cluster's secrets could not be loaded.
 async fn probe_tls(client: Option<&Client>) -> PortProbeOutcome {
     let Some(client) = client else {
         return PortProbeOutcome::Failed("the cluster's secrets cannot be used".to_owned());
@@ -151,6 +153,7 @@ fn is_refusal(error: &io::Error) -> bool {
         )
 }
 
+/// Sends a datagram without the gossip key. A node must drop it, so silence counts as a refusal.
 async fn probe_gossip(address: SocketAddrV4) -> PortProbeOutcome {
     let sent = async {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;

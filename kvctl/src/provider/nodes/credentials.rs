@@ -65,12 +65,13 @@ impl ExpectedCredentials<'_> {
         &self,
         fetch: impl AsyncFn() -> Result<NodeMetrics, E>,
     ) -> Result<Vec<(NodeName, Unconfirmed)>, E> {
-        let deadline = clock::monotonic_now() + if self.is_rotation { RECONNECT_TIMEOUT } else { LOAD_TIMEOUT };
+        let timeout = if self.is_rotation { RECONNECT_TIMEOUT } else { LOAD_TIMEOUT };
+        let deadline = clock::monotonic_now() + timeout;
         loop {
             let unconfirmed = self.find_unconfirmed(fetch().await?);
             // A node of an old release reports no fingerprints, so waiting for it is useless.
-            if unconfirmed.iter().all(|(_, why)| *why == Unconfirmed::OldRelease) || clock::monotonic_now() >= deadline
-            {
+            let is_final = unconfirmed.iter().all(|(_, why)| *why == Unconfirmed::OldRelease);
+            if is_final || clock::monotonic_now() >= deadline {
                 return Ok(unconfirmed);
             }
             clock::sleep(POLL_INTERVAL).await;
@@ -93,7 +94,9 @@ impl ExpectedCredentials<'_> {
         unconfirmed
     }
 
+    /// Returns why a node's metrics do not confirm the new credentials, or `None` if they do.
     fn check_node(&self, node: &NodeName, metrics: &str) -> Option<Unconfirmed> {
+        // A release that lacks this gauge reports no fingerprints either.
         let gauge = metrics.lines().find_map(|line| line.strip_prefix("kvnode_credentials_outdated_connections "));
         let Some(outdated_connection_count) = gauge else { return Some(Unconfirmed::OldRelease) };
 

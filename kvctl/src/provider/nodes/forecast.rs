@@ -42,19 +42,7 @@ pub fn predict_ring_change(
     let mut names: BTreeMap<NodeId, String> =
         epoch.nodes().iter().map(|node| (node.id, node.name.to_string())).collect();
 
-    // Nodes that are already leaving must be removed again, because the reconstructed ring does not mark them so.
-    // Adding such a node cancels its removal.
-    let leaving = ring.change.iter().flat_map(|change| &change.leaving);
-    let is_added = |name: &String| options.add.iter().any(|(added, _)| added == name);
-    let removed: Vec<&String> = options.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
-    for node in epoch.nodes() {
-        let name = node.name.to_string();
-        if removed.contains(&&name) {
-            request.states.push((node.id, NodeState::Leaving));
-        } else if is_added(&name) && node.state != NodeState::Active {
-            request.states.push((node.id, NodeState::Active));
-        }
-    }
+    request.states.extend(state_changes(&epoch, ring, options));
 
     // New nodes have no id yet, so they get placeholders that count down from the highest id.
     for ((name, zone), number) in options.add.iter().zip(0_u128..) {
@@ -75,6 +63,26 @@ pub fn predict_ring_change(
         })
         .collect();
     Ok(RingChangeResponse { epoch: ring.epoch, moves, nodes, loses: loses.map(|zone| zone.to_string()) })
+}
+
+/// Returns the new state of each existing node that the change removes or adds back.
+fn state_changes(epoch: &RingEpoch, ring: &RingDocument, options: &ForecastOptions) -> Vec<(NodeId, NodeState)> {
+    // Nodes that are already leaving must be removed again, because the reconstructed ring does not mark them so.
+    // Adding such a node cancels its removal.
+    let leaving = ring.change.iter().flat_map(|change| &change.leaving);
+    let is_added = |name: &String| options.add.iter().any(|(added, _)| added == name);
+    let removed: Vec<&String> = options.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
+
+    let mut states = Vec::new();
+    for node in epoch.nodes() {
+        let name = node.name.to_string();
+        if removed.contains(&&name) {
+            states.push((node.id, NodeState::Leaving));
+        } else if is_added(&name) && node.state != NodeState::Active {
+            states.push((node.id, NodeState::Active));
+        }
+    }
+    states
 }
 
 fn build_ring_node(id: NodeId, name: &str, zone: &str, state: NodeState) -> Result<RingNode, String> {
@@ -119,8 +127,11 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
     let table = AssignmentTable::from_cells(partitions.replicas, holder_indexes)
         .ok_or("the partitions have different numbers of copies")?;
     let count = u32::try_from(partitions.partitions.len()).unwrap_or(u32::MAX);
+    build_stable_epoch(nodes, table, count)
+}
 
-    // The forecast depends on the nodes and the table. The other fields are placeholders that pass validation.
+/// Builds an epoch for the planner. Fields that a forecast does not need are placeholders that pass validation.
+fn build_stable_epoch(nodes: Vec<RingNode>, table: AssignmentTable, partition_count: u32) -> Result<RingEpoch, String> {
     let draft = UncheckedEpoch {
         cluster: ClusterId::from_bits(0),
         // Any epoch except the first, which has no parent.
@@ -129,7 +140,7 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
         kind: EpochKind::Stable,
         voters: nodes.iter().take(MAX_VOTERS).map(|node| node.id).collect(),
         nodes,
-        partitioner: Partitioner::new([0; 16], count).map_err(|error| error.to_string())?,
+        partitioner: Partitioner::new([0; 16], partition_count).map_err(|error| error.to_string())?,
         table,
         change: None,
         floor: GcHorizon::NONE,

@@ -46,29 +46,32 @@ pub async fn acquire_or_renew(
     request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
 ) -> Result<LeaseBasis, LeaseRefused> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX).clamp(1, MAX_LEASE_SECONDS);
+    // The pause is random, so that operators who split the vote do not collide again.
     let pause = async || clock::sleep(MAX_SPLIT_PAUSE.mul_f64(rand::random())).await;
     request_until_decided(seconds, request, pause).await
 }
 
+/// Requests the lease, and retries after a `pause` while the vote is split between operators, none of whom has a
+/// majority.
 async fn request_until_decided(
     seconds: u32,
     request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
     pause: impl AsyncFn(),
 ) -> Result<LeaseBasis, LeaseRefused> {
-    let mut requests = 1;
+    let mut attempts = 1;
     loop {
         let votes = request(seconds).await;
-        let counted = count_votes(&votes);
-        if !matches!(counted, Err(LeaseRefused::Held { .. })) {
-            return counted;
+        let outcome = count_votes(&votes);
+        if !matches!(outcome, Err(LeaseRefused::Held { .. })) {
+            return outcome;
         }
 
         // A request for zero seconds releases the partial grants.
         request(0).await;
-        if requests == MAX_REQUESTS || has_majority_holder(&votes) {
-            return counted;
+        if attempts == MAX_REQUESTS || has_majority_holder(&votes) {
+            return outcome;
         }
-        requests += 1;
+        attempts += 1;
         pause().await;
     }
 }
@@ -78,16 +81,19 @@ fn count_voters(votes: &[(NodeName, LeaseVote)]) -> usize {
     votes.iter().filter(|(_, vote)| *vote != LeaseVote::Unaware).count()
 }
 
-/// Whether one other operator is seen to hold the lease. Otherwise the others may be releasing their grants too.
+/// Whether a majority of the voters name the same other operator as the holder.
 fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
     let voters = count_voters(votes);
     let holders: Vec<&String> = votes
         .iter()
         .filter_map(|(_, vote)| if let LeaseVote::Held { holder, .. } = vote { Some(holder) } else { None })
         .collect();
-    holders.iter().any(|holder| holders.iter().filter(|other| *other == holder).count() > voters / 2)
+    let votes_for = |holder: &str| holders.iter().filter(|other| other.as_str() == holder).count();
+    holders.iter().any(|holder| votes_for(holder) > voters / 2)
 }
 
+/// Succeeds if a majority granted the lease. A refusal names another holder if there is one, and otherwise the nodes
+/// that did not respond.
 pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
     let voters = count_voters(votes);
     let granted = votes.iter().filter(|(_, vote)| *vote == LeaseVote::Granted).count();

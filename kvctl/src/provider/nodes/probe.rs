@@ -59,6 +59,7 @@ async fn write<'a>(writer: &'a NodeName, client: &Client) -> Result<(&'a NodeNam
     Ok((writer, value))
 }
 
+/// Reads the key of `writer` through `node`, and checks that it holds `value`.
 async fn read(
     (node, client): &(&NodeName, &Client),
     (writer, value): &(&NodeName, Bytes),

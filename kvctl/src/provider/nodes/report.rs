@@ -111,6 +111,8 @@ pub fn failed_readiness_checks(probe: &str) -> Option<String> {
     if !failing.is_empty() {
         return Some(failing.join(", "));
     }
+
+    // A response that names no failed check still counts as a failure unless it reports success.
     let passed = text == "ok" || text.ends_with("check passed");
     if passed { None } else { Some(text.lines().next().unwrap_or("no reason is given").to_owned()) }
 }

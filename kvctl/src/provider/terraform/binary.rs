@@ -100,6 +100,7 @@ impl TerraformBinary {
     pub(super) fn command(&self, dir: &Path) -> Command {
         let mut command = external_tool::build_command(&self.path, &REMOVED_ENV_VARS);
         command.current_dir(dir);
+        // These turn off Terraform's advice on which command to run next, and its online check for updates.
         command.env("TF_IN_AUTOMATION", "1").env("CHECKPOINT_DISABLE", "1");
         if let Some(profile) = &self.profile {
             command.env("AWS_PROFILE", profile);

@@ -115,6 +115,8 @@ pub(super) async fn run_with_events(
     run_result(name, log, success_codes, status, stopped, output)
 }
 
+/// Returns the exit code of a successful run. An error says whether kvctl stopped the run, the state was locked, or
+/// Terraform failed.
 fn run_result(
     command: &'static str,
     log: &Path,

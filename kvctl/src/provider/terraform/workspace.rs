@@ -144,7 +144,8 @@ impl TerraformWorkspace {
             return Ok(remove(&path)?);
         }
         let block = |(address, id): &(String, String)| {
-            format!("import {{\n  to = {address}\n  id = {}\n}}\n", Value::from(id.as_str()))
+            let quoted_id = Value::from(id.as_str());
+            format!("import {{\n  to = {address}\n  id = {quoted_id}\n}}\n")
         };
         Ok(write_if_changed(&path, &imports.iter().map(block).collect::<Vec<_>>().join("\n"))?)
     }
@@ -190,7 +191,9 @@ impl TerraformWorkspace {
         let file = self.dir.join(PLAN);
         // Create the file first, so that it has private permissions.
         write_private(&file, b"").map_err(state::Error::from)?;
-        let mut arguments = vec!["plan", "-json", "-input=false", "-out=cluster.tfplan"];
+
+        let out_flag = format!("-out={PLAN}");
+        let mut arguments = vec!["plan", "-json", "-input=false", out_flag.as_str()];
         if mode == PlanMode::Destroy {
             arguments.push("-destroy");
         }

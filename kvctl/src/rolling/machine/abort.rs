@@ -19,20 +19,21 @@ impl RollMachine {
         self.roll_back_or_stop(now, RollOutcome::TimedOut { nodes, gate, awaited });
     }
 
-    /// Handles an action's final failure. If the canary's old process is still running, no rollback restart is needed.
+    /// Rolls back or stops after the last attempt at an action has failed. `self.outcome` holds that failure.
     pub(super) fn handle_failure(&mut self, now: Duration, observation: &ClusterObservation) {
-        let outcome = self.outcome.clone();
-        let Some(batch) = &self.journal.batch else { return self.stop(now, outcome) };
+        let failure = self.outcome.clone();
+        let Some(batch) = &self.journal.batch else { return self.stop(now, failure) };
         let runs_old_process = batch.nodes.iter().all(|batch_node| {
             observation
                 .report(&batch_node.node)
                 .is_some_and(|report| batch_node.process.as_ref() == Some(&report.process))
         });
+        // A canary that still runs its old process counts as rolled back without another restart.
         if runs_old_process && is_changed_canary(batch) {
             let nodes = batch.names();
-            return self.stop(now, RollOutcome::TakenBack { nodes, why: outcome.to_string() });
+            return self.stop(now, RollOutcome::TakenBack { nodes, why: failure.to_string() });
         }
-        self.roll_back_or_stop(now, outcome);
+        self.roll_back_or_stop(now, failure);
     }
 
     /// Rolls back if the batch is a canary that got the change, and otherwise stops the roll.
@@ -42,6 +43,7 @@ impl RollMachine {
             _ => return self.stop(now, outcome),
         };
 
+        // A rollback takes the same batch through its steps again, this time restarting it without the change.
         let why = outcome.to_string();
         batch.side = ChangeSide::Old;
         batch.stage = BatchStage::Drain;

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use infra::topology::NodeName;
+
 use super::{MeasurementWindow, RollDecision, RollMachine, RollStep};
 use crate::rolling::driver::RollAction;
 use crate::rolling::event::{RollEventKind, RollOutcome};
@@ -50,7 +52,7 @@ impl RollMachine {
             return self.wait_or_refuse(now, reasons);
         }
 
-        if let Some(decision) = self.needs_lease(now) {
+        if let Some(decision) = self.request_lease_unless_fresh(now) {
             return Some(decision);
         }
 
@@ -61,16 +63,29 @@ impl RollMachine {
             return None;
         }
 
+        self.start_batch(now, &nodes, already_unhealthy, observation);
+        None
+    }
+
+    /// Records `nodes` as the current batch, and moves on to draining them.
+    fn start_batch(
+        &mut self,
+        now: Duration,
+        nodes: &[NodeName],
+        already_unhealthy: bool,
+        observation: &ClusterObservation,
+    ) {
         debug_assert!(self.journal.batch.is_none(), "a batch starts only after the previous one has finished");
         debug_assert!(
             nodes.windows(2).all(|pair| observation.zone(&pair[0]) == observation.zone(&pair[1])),
             "a batch never spans zones"
         );
-        self.journal.batch = Some(RestartBatch::new(&nodes, canary, already_unhealthy, observation));
+
+        let canary = self.journal.needs_canary();
+        self.journal.batch = Some(RestartBatch::new(nodes, canary, already_unhealthy, observation));
         self.batch_started = now;
         self.emit(now, RollEventKind::Taken { canary });
         self.enter(RollStep::Drain, now);
-        None
     }
 
     fn consent(&self) -> SafetyExceptions {
@@ -78,7 +93,8 @@ impl RollMachine {
         SafetyExceptions { outage: options.accept_outage, start_stopped: options.start_stopped }
     }
 
-    /// Waits while the problems may be transient, then stops the roll.
+    /// Waits for the `reasons` to clear. If they persist, refuses a roll that has touched no node, and stops any other.
+    /// Returns `None` after a stop, because the step that undrains the nodes must run next.
     fn wait_or_refuse(&mut self, now: Duration, reasons: Vec<UnsafeReason>) -> Option<RollDecision> {
         let (since, earlier_observations) = self.unsafe_since.unwrap_or((now, 0));
         let observations = earlier_observations + 1;
@@ -108,8 +124,9 @@ impl RollMachine {
         None
     }
 
-    /// Requests the lease unless it is fresh. Stops the roll if it is refused for too long.
-    fn needs_lease(&mut self, now: Duration) -> Option<RollDecision> {
+    /// Returns `None` if the lease is fresh, so that the caller may proceed. Otherwise requests the lease, or stops the
+    /// roll once it has been refused for too long.
+    fn request_lease_unless_fresh(&mut self, now: Duration) -> Option<RollDecision> {
         if self.lease.is_fresh(now, self.limits.lease) || self.limits.is_disabled(SafetyRule::Lease) {
             return None;
         }
@@ -122,7 +139,8 @@ impl RollMachine {
         }
     }
 
-    /// Measures the baseline traffic before any node is touched.
+    /// Measures the baseline traffic for one soak time, before any node is touched. Returns `None` once that is done
+    /// and the machine is back at choosing a batch.
     pub(super) fn measure_baseline(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let window = self.window.get_or_insert_with(|| MeasurementWindow {
             since: now,
@@ -149,7 +167,7 @@ impl RollMachine {
 
     /// Drains the nodes that have yet to restart. Returns `None` if the machine has moved on to another step.
     pub(super) fn drain(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
-        if let Some(decision) = self.needs_lease(now) {
+        if let Some(decision) = self.request_lease_unless_fresh(now) {
             return Some(decision);
         }
 
@@ -177,7 +195,8 @@ impl RollMachine {
         Some(RollDecision::Act(drains))
     }
 
-    /// Waits until clients have left, then checks safety again.
+    /// Waits until peers know of the drain and clients have left, then checks safety again. Returns `None` if the
+    /// machine has moved on to another step.
     pub(super) fn await_drain(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let batch = self.journal.batch.as_ref()?;
         let waited = now.saturating_sub(self.step_started);
@@ -186,7 +205,7 @@ impl RollMachine {
         let peers_notified = waited >= self.limits.notice || is_batch_silent;
 
         let blocker = gate::drain_blocker(batch, observation);
-        let (what, timeout) = match &blocker {
+        let (awaited, blocker_timeout) = match &blocker {
             None => ("notifying the other nodes".to_owned(), Duration::ZERO),
             Some(DrainBlocker::StillInService) => {
                 ("the load balancer still sends requests".to_owned(), self.limits.deregistration)
@@ -197,13 +216,13 @@ impl RollMachine {
             Some(DrainBlocker::Requests(count)) => (format!("{count} requests in flight"), self.limits.requests),
         };
 
-        if !peers_notified || waited < timeout {
-            return Some(self.wait(now, what));
+        if !peers_notified || waited < blocker_timeout {
+            return Some(self.wait(now, awaited));
         }
 
         // After the timeout, remaining clients are cut off, but never while the load balancer sends new ones.
         if blocker == Some(DrainBlocker::StillInService) {
-            self.gate_timed_out(now, RollGate::Drain, what);
+            self.gate_timed_out(now, RollGate::Drain, awaited);
             return None;
         }
 
@@ -211,12 +230,12 @@ impl RollMachine {
         if !reasons.is_empty() {
             return self.wait_or_refuse(now, reasons);
         }
-        if let Some(decision) = self.needs_lease(now) {
+        if let Some(decision) = self.request_lease_unless_fresh(now) {
             return Some(decision);
         }
 
-        let cut_off = if blocker.is_some() { ", disconnecting the remaining clients" } else { "" };
-        self.record_gate_passed(RollGate::Drain, now, format!("drained{cut_off}"));
+        let suffix = if blocker.is_some() { ", disconnecting the remaining clients" } else { "" };
+        self.record_gate_passed(RollGate::Drain, now, format!("drained{suffix}"));
         self.enter(RollStep::Restart, now);
         None
     }

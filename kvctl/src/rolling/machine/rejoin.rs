@@ -16,7 +16,8 @@ use crate::rolling::latency::{RequestCounterSnapshot, TrafficComparison, Traffic
 use crate::rolling::observation::ClusterObservation;
 
 impl RollMachine {
-    /// Waits for the current batch to pass a gate.
+    /// Waits for the current batch to pass a gate. Returns `None` once it has passed or timed out, because the machine
+    /// has then entered another step.
     pub(super) fn await_gate(
         &mut self,
         gate: RollGate,
@@ -37,14 +38,14 @@ impl RollMachine {
             return Some(self.wait(now, awaited));
         }
 
-        let what = match gate {
+        let description = match gate {
             RollGate::Seen => {
-                let others = observation.answering().count().saturating_sub(1);
-                format!("seen by {others} of {}", observation.nodes.len().saturating_sub(1))
+                let responding_peers = observation.answering().count().saturating_sub(1);
+                format!("seen by {responding_peers} of {}", observation.nodes.len().saturating_sub(1))
             }
             gate => gate.word().to_owned(),
         };
-        self.record_gate_passed(gate, now, what);
+        self.record_gate_passed(gate, now, description);
 
         match gate {
             RollGate::Service if only_needs_to_run => self.finish_batch(now),
@@ -79,7 +80,8 @@ impl RollMachine {
         chosen.into_values().map(ToString::to_string).collect()
     }
 
-    /// Checks during the soak time that the gates still hold and that client traffic has not regressed.
+    /// Checks during the soak time that the gates still hold and that client traffic has not regressed. Returns `None`
+    /// once the batch has passed or timed out.
     pub(super) fn soak(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let batch = self.journal.batch.as_ref()?;
         let rolled_back = batch.side == ChangeSide::Old;
@@ -88,21 +90,11 @@ impl RollMachine {
         let verdict = match fault {
             Some(fault) => Err(fault),
             None => {
-                let new_window = || MeasurementWindow {
-                    since: now,
-                    observations: 0,
-                    counters: RequestCounterSnapshot::of(observation),
-                };
-                let window = self.window.get_or_insert_with(new_window);
-                window.observations += 1;
-                let is_soak_over =
-                    window.observations >= self.limits.observations && now >= window.since + self.limits.soak;
-                if !is_soak_over {
+                let Some(traffic) = self.extend_soak_window(now, observation) else {
                     self.emit_waiting(now, "checking that it stays healthy".to_owned());
                     let observation_interval = self.limits.soak / self.limits.observations.max(1);
                     return Some(RollDecision::Wait(observation_interval));
-                }
-                let traffic = RequestCounterSnapshot::of(observation).since(&window.counters);
+                };
                 self.compare_traffic(traffic)
             }
         };
@@ -124,6 +116,19 @@ impl RollMachine {
                 None
             }
         }
+    }
+
+    /// Counts a healthy observation towards the soak. Returns the window's traffic once the soak is over.
+    fn extend_soak_window(&mut self, now: Duration, observation: &ClusterObservation) -> Option<TrafficSummary> {
+        let window = self.window.get_or_insert_with(|| MeasurementWindow {
+            since: now,
+            observations: 0,
+            counters: RequestCounterSnapshot::of(observation),
+        });
+        window.observations += 1;
+
+        let is_soak_over = window.observations >= self.limits.observations && now >= window.since + self.limits.soak;
+        is_soak_over.then(|| RequestCounterSnapshot::of(observation).since(&window.counters))
     }
 
     /// Describes the traffic relative to the baseline. Returns an error for a regression.

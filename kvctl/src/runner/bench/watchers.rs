@@ -77,6 +77,7 @@ pub(super) async fn run(
     let stats = RefCell::new(WatcherStats { ready: 0, delays });
 
     let with_current_values = true;
+    // The watchers prefer different endpoints, which spreads them over the nodes.
     let watches = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), with_current_values));
     let listening = future::try_join_all(watches.map(|watching| record_watch_delays(watching, &stats, begun)));
     let writing = Box::pin(write_and_measure(session, bench, (&client, &prefix), processes, (watchers, begun), &stats));

@@ -104,10 +104,10 @@ impl DrillClient<'_> {
             if self.load.stopped.get() {
                 break;
             }
-            // Each key is written, then read.
+            // The client cycles through its keys and spends two turns on each: a write, then a read.
             let key = turn / 2 % KEYS_PER_CLIENT;
-            let done = if turn % 2 == 0 { self.write(key).await } else { self.read(key).await };
-            if done.is_err() {
+            let result = if turn % 2 == 0 { self.write(key).await } else { self.read(key).await };
+            if result.is_err() {
                 clock::sleep(FAILURE_BACKOFF).await;
             }
         }

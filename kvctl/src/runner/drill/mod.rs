@@ -117,6 +117,7 @@ pub(crate) async fn run(
     session.interruption.end_orderly();
     let id = format!("drill-{}", clock::wall_micros());
     let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
+    // The lease must cover the fault, the normal traffic before and after it, and the wait for recovery.
     let lease_duration = plan.drill.fault_duration + 2 * plan.drill.margin + plan.drill.timeout;
     let granted = injector.lease(&lease, lease_duration).await;
     let lease_basis =
@@ -127,9 +128,9 @@ pub(crate) async fn run(
 
     let load = DrillWorkload::new(clients.targets, clients.is_affected);
     let injection = async {
-        let injection = run_phases(session, injector, plan, &load).await;
+        let result = run_phases(session, injector, plan, &load).await;
         load.stop();
-        injection
+        result
     };
     let traffic = async {
         match plan.fault {
@@ -138,13 +139,13 @@ pub(crate) async fn run(
             DrillFault::Crash | DrillFault::Cut => (load.run(plan.drill.connections).await, None),
         }
     };
-    let (injection, (lost_writes, pause)) = tokio::join!(injection, traffic);
+    let (injection_result, (lost_writes, pause_samples)) = tokio::join!(injection, traffic);
 
     injector.release(&lease).await;
-    let (timeline, fault_description) = injection?;
+    let (timeline, fault_description) = injection_result?;
 
     let phases = DrillPhases::of(load.take_samples(), &timeline);
-    let pause = pause.map(|samples| samples.report_since(timeline.broken));
+    let pause = pause_samples.map(|samples| samples.report_since(timeline.broken));
     let (verdict, reasons) = match &pause {
         Some(pause) => pause.evaluate(timeline.in_sync.is_some()),
         None => evaluate(&phases, &timeline, lost_writes, plan.drill.connections),
@@ -164,6 +165,7 @@ pub(crate) async fn run(
 }
 
 impl<'a> DrillPlan<'a> {
+    /// Validates the options, and resolves the drill's target to the nodes that get the fault.
     pub(crate) fn new(drill: &'a DrillOptions, topology: &Topology) -> Result<Self, CommandError> {
         let (fault, fault_name) = match drill.scenario {
             DrillScenario::ZoneLoss | DrillScenario::NodeLoss => (DrillFault::Crash, "the loss"),
@@ -197,8 +199,8 @@ impl<'a> DrillPlan<'a> {
             }
         }
 
-        let target_kinds: Vec<&str> = target_kinds.iter().map(|(kind, _)| *kind).collect();
-        let message = format!("there is no {} {target} in cluster {}", target_kinds.join(" or "), topology.cluster());
+        let kind_names: Vec<&str> = target_kinds.iter().map(|(kind, _)| *kind).collect();
+        let message = format!("there is no {} {target} in cluster {}", kind_names.join(" or "), topology.cluster());
         Err(CommandError::usage(message).hint("see: kvctl node list"))
     }
 
@@ -249,7 +251,8 @@ const fn is_outage(reason: &UnsafeReason) -> bool {
     matches!(reason, UnsafeReason::Quorum { .. } | UnsafeReason::Copies { .. })
 }
 
-/// Runs the phases before, during and after the fault. The nodes are repaired on every path.
+/// Runs the phases before, during and after the fault, and returns their times and a description of the fault. The
+/// nodes are repaired on every path.
 async fn run_phases(
     session: &Session,
     injector: &impl FaultInjector,
@@ -269,16 +272,16 @@ async fn run_phases(
     }
 
     timeline.broken = load.elapsed();
-    let broken = injector.break_nodes(plan.fault, &plan.nodes, plan.drill.fault_duration).await;
-    if broken.is_ok() {
+    let injection_result = injector.break_nodes(plan.fault, &plan.nodes, plan.drill.fault_duration).await;
+    if injection_result.is_ok() {
         sleep_interruptibly(session, &task, "the fault is active", plan.drill.fault_duration).await;
     }
 
     // The repair runs even if the injection failed, because that may have broken some of the nodes.
     timeline.repaired = load.elapsed();
-    let repaired = injector.repair().await;
-    let fault_description = broken.map_err(fail)?;
-    repaired.map_err(fail)?;
+    let repair_result = injector.repair().await;
+    let fault_description = injection_result.map_err(fail)?;
+    repair_result.map_err(fail)?;
     if session.interruption.is_requested() {
         return Err(interrupted_after_repair(&task));
     }

@@ -108,8 +108,9 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
             let decision = self.machine.next(self.elapsed(), &observation);
             // The journal is saved before the decision is carried out, so that a killed run can resume.
             self.save_journal()?;
-            if !self.screen.handle_events(self.machine.events()) {
-                // The output is closed. Stop gracefully, so that no node is left half restarted.
+            let is_output_open = self.screen.handle_events(self.machine.events());
+            if !is_output_open {
+                // The roll stops gracefully, so that no node is left half restarted.
                 self.machine.interrupt();
             }
 
@@ -134,7 +135,8 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         }
     }
 
-    /// Prints the lease's warning, if any, when its basis changes.
+    /// Warns if a granted lease does not exclude other machines. `lease_basis` is `None` after a refusal. A renewal on
+    /// the same basis does not repeat the warning.
     fn warn_about_lease(&mut self, lease_basis: Option<LeaseBasis>) {
         if lease_basis.is_some() && lease_basis != self.lease_basis {
             self.lease_basis = lease_basis;
@@ -144,6 +146,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         }
     }
 
+    /// Passes the first Ctrl-C on to the state machine, and tells the user which nodes it will still finish.
     fn handle_interruption(&mut self) {
         if !self.session.interruption.is_requested() || self.reported_interruption {
             return;

@@ -82,7 +82,8 @@ impl<D: RollDriver> Roll<'_, D> {
     /// # Errors
     /// The options conflict with the presence or absence of an unfinished roll, or the journal cannot be written.
     pub(crate) async fn run(&self, unfinished: Option<RollJournal>, change: RollChange) -> Result<Exit, CommandError> {
-        let limits = RollLimits { back: self.options.timeout, soak: self.options.soak, ..RollLimits::default() };
+        let rejoin_timeout = self.options.timeout;
+        let limits = RollLimits { back: rejoin_timeout, soak: self.options.soak, ..RollLimits::default() };
         let observation = self.driver.observe().await;
 
         let machine = match unfinished {
@@ -157,6 +158,7 @@ impl<D: RollDriver> Roll<'_, D> {
 
 /// Returns the error for an existing journal, whose roll is either still running or was interrupted.
 fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError {
+    // A running roll holds the lock, so trying to take it tells the two cases apart.
     if let Err(busy @ state::Error::Busy { .. }) = dir.lock() {
         return CommandError::new(Exit::Refused, busy.to_string())
             .hint("nothing was changed; wait for it to finish")

@@ -194,6 +194,7 @@ fn describe_guarantee(journal: &RollJournal, batches: &[QuorumImpact]) -> String
     let count = journal.left.len();
     let nodes = if count == 1 { "node" } else { "nodes" };
 
+    // Each batch describes its worst-affected partition. The one with the fewest replicas left sets the guarantee.
     let batches_with_partitions = batches.iter().filter(|batch| batch.worst.is_some());
     let Some(worst) = batches_with_partitions.min_by_key(|batch| batch.left.len()) else {
         return format!("{count} {nodes}, {at_once}; none of them holds a partition");
@@ -206,6 +207,7 @@ fn describe_guarantee(journal: &RollJournal, batches: &[QuorumImpact]) -> String
     )
 }
 
+/// Draws one row per batch. The last two columns count and name the replicas that its worst-affected partition keeps.
 fn batch_table(observation: &ClusterObservation, batches: &[QuorumImpact]) -> String {
     let names = |nodes: &[NodeName]| match nodes {
         [] => "-".to_owned(),

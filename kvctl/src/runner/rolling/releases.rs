@@ -58,6 +58,8 @@ pub(super) async fn refuse_skipped_release(
     check_releases(others.map(|(node, report)| (node.as_str(), report.version.as_str())), &target)
 }
 
+/// Refuses `target` if it skips a release for any `(node, version)` in `running`. A version that cannot be parsed
+/// counts as unknown, and passes.
 fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, target: &str) -> Result<(), CommandError> {
     for (node, version) in running {
         if let Some(from) = ReleaseSeries::parse(version)
@@ -75,10 +77,12 @@ fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, tar
     Ok(())
 }
 
+/// Returns the release that `--version` prints, or else the one that is marked in the file.
 async fn release_of(binary: &Path) -> Option<String> {
     let mut command = Command::new(binary);
     command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
-    if let Some(Ok(output)) = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output()).await
+    let deadline = clock::monotonic_now() + VERSION_TIMEOUT;
+    if let Some(Ok(output)) = clock::until(deadline, command.output()).await
         && let Some(release) = String::from_utf8_lossy(&output.stdout).trim().strip_prefix("kvnode ")
     {
         return Some(release.to_owned());

@@ -180,6 +180,7 @@ impl AnsibleWorkspace {
     }
 }
 
+/// Returns a playbook's result or its failed hosts. If it broke off without either, the error holds the log's tail.
 fn run_result(
     playbook: &'static str,
     status: &std::process::ExitStatus,
