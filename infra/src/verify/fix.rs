@@ -70,6 +70,7 @@ pub fn open_paths<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> BTreeS
     findings.into_iter().filter(passes).flat_map(items).collect()
 }
 
+/// Returns the steps that repair one finding, or the reason to show the user why it is left unrepaired.
 fn select_repair_steps(drift: &Plan, finding: &Finding, max_risk: Risk) -> Result<BTreeSet<StepId>, String> {
     if finding.status == FindingStatus::Unknown {
         return Err("it could not be determined".to_owned());
@@ -96,6 +97,7 @@ fn select_repair_steps(drift: &Plan, finding: &Finding, max_risk: Risk) -> Resul
 
 /// Adds the steps that follow from the chosen ones: the other half of a replacement, and dependent creations.
 fn add_dependent_steps(drift: &Plan, chosen: &mut BTreeSet<StepId>) {
+    // An added step may have dependents of its own, so the search repeats until it finds none.
     loop {
         let is_not_deletion = |index: &StepId| !matches!(drift.steps[*index].action, StepAction::Delete { .. });
         let keys: BTreeSet<&ResourceKey> = chosen.iter().map(|index| &drift.steps[*index].key).collect();

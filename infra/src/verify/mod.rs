@@ -85,25 +85,11 @@ pub fn verify(
     let mut findings = Vec::new();
     let mut results = Vec::new();
     let is_cluster_absent = checks::is_absent(&context);
-    // In an existing VPC, the owner's checks replace those of routes and ACLs, so any such topic selects them.
-    let checks_owner_vpc =
-        network.vpc_id().is_some() && topics.iter().copied().any(checks::vpc_owner::is_network_topic);
-    let is_selected = |check: &&Check| {
-        if checks::vpc_owner::is_vpc_owner_check(check) {
-            return checks_owner_vpc;
-        }
-        // This check is about interface endpoints, which the cluster needs only with `nat: none`.
-        if check.id == "KV-NET-015" && !network.is_offline() {
-            return false;
-        }
-        topics.contains(&check.topic) || checks::is_always_run(check)
-    };
-
-    for check in checks::all().filter(is_selected) {
+    for check in checks::all().filter(|check| is_selected(check, network, topics)) {
         // A selected check that cannot apply is listed as skipped. If the cluster does not exist, that is every check
         // but the one that reports its absence.
-        let should_run = (!is_cluster_absent && checks::vpc_owner::is_check_applicable(check, network))
-            || checks::is_always_run(check);
+        let is_applicable = !is_cluster_absent && checks::vpc_owner::is_check_applicable(check, network);
+        let should_run = is_applicable || checks::is_always_run(check);
         let (outcome, found) = if should_run { run(check, &context) } else { (CheckOutcome::Skipped, Vec::new()) };
         let id = check.id.to_owned();
         let title = check.title.to_owned();
@@ -121,12 +107,26 @@ pub fn verify(
     report
 }
 
+/// Whether a report about these topics lists the check.
+fn is_selected(check: &Check, network: &Network, topics: &BTreeSet<Topic>) -> bool {
+    // In an existing VPC, the owner's checks replace those of routes and ACLs, so any such topic selects them.
+    if checks::vpc_owner::is_vpc_owner_check(check) {
+        return network.vpc_id().is_some() && topics.iter().copied().any(checks::vpc_owner::is_network_topic);
+    }
+    // This check is about interface endpoints, which only an offline cluster (`nat: none`) needs.
+    if check.id == "KV-NET-015" && !network.is_offline() {
+        return false;
+    }
+    topics.contains(&check.topic) || checks::is_always_run(check)
+}
+
 /// Traces each witness end to end, because another layer may still block a packet that one layer allows.
 fn trace_witnesses(context: &CheckContext<'_>, findings: &mut [Finding]) {
     let tracer = OnceCell::new();
     for Finding { witness, because, .. } in findings {
         let Some(witness) = witness else { continue };
         let Some(packet) = &witness.packet else { continue };
+        // The delivery is `None` for a packet that cannot be traced, such as an IPv6 one.
         let delivery = tracer.get_or_init(|| PacketTracer::of(context)).trace(packet);
         witness.arrives = delivery.as_ref().map(|delivery| witness.passes && delivery.is_ok());
         witness.stopped_by = match delivery {

@@ -96,7 +96,7 @@ fn from_high_ports(block: &PacketBlock) -> [PacketBlock; 3] {
 /// Every obstacle to the traffic that a cluster in an existing VPC needs.
 #[must_use]
 pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) -> Vec<TrafficObstacle> {
-    let vpc = OwnerVpc(owners);
+    let vpc = OwnerVpc { resources: owners };
     let zones = zone_placements(network);
     let mut services = SERVICES.to_vec();
     if network.has_alerts() {
@@ -163,7 +163,9 @@ fn zone_placements(network: &Network) -> Vec<ZonePlacement> {
     placements
 }
 
-struct OwnerVpc<'a>(&'a [ObservedResource]);
+struct OwnerVpc<'a> {
+    resources: &'a [ObservedResource],
+}
 
 impl OwnerVpc<'_> {
     fn check_peer_traffic(&self, network: &Network, from: &ZonePlacement, to: &ZonePlacement) -> PathResult {
@@ -193,11 +195,11 @@ impl OwnerVpc<'_> {
     }
 
     fn specs(&self) -> impl Iterator<Item = &Spec> {
-        self.0.iter().map(|found| &found.spec)
+        self.resources.iter().map(|found| &found.spec)
     }
 
     fn subnet_cidrs(&self, subnet: &str) -> Vec<IpNet> {
-        self.0
+        self.resources
             .iter()
             .filter_map(|found| match &found.spec {
                 Spec::Subnet(spec) if found.id == subnet => Some(spec.cidr.into()),
@@ -206,6 +208,7 @@ impl OwnerVpc<'_> {
             .collect()
     }
 
+    /// Fails unless the subnet's ACL admits all packets of `block`, and names the rule that denies a sample of them.
     fn check_acl(&self, subnet: &str, direction: Direction, block: &PacketBlock) -> PathResult {
         let acl = self.specs().find_map(|spec| match spec {
             Spec::NetworkAclAssociation(association) if association.subnet.to_string() == subnet => {
@@ -255,6 +258,7 @@ impl OwnerVpc<'_> {
         )
     }
 
+    /// Returns the id of the subnet's route table and its routes. A table that is not visible has only a description.
     fn routes(&self, subnet: &str) -> (String, Vec<ResolvedRoute>) {
         let table = self.specs().find_map(|spec| match spec {
             Spec::RouteTableAssociation(association) if association.subnet.to_string() == subnet => {
@@ -332,12 +336,13 @@ impl OwnerVpc<'_> {
         })
     }
 
+    /// Follows the nodes' HTTPS calls to an AWS service: through a VPC endpoint, or else to its public address.
     fn check_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
         let is_service = |name: &str| name.ends_with(&format!(".{service}"));
         let (_, resolved) = self.routes(subnet);
 
         // An endpoint takes precedence over the default route, through its own routes or through private DNS.
-        for found in self.0 {
+        for found in self.resources {
             match &found.spec {
                 Spec::GatewayEndpoint(endpoint) if is_service(&endpoint.service) => {
                     let endpoint_routes =
@@ -376,10 +381,11 @@ impl OwnerVpc<'_> {
         let route = resolved.iter().find(|route| !route.packets.intersection(&to_packet_set(&block)).is_empty());
 
         // This account cannot see the endpoints of a VPC that is shared with it, nor those in a connected network.
+        let is_vpc_endpoint = |id: &str| id.starts_with("vpce-");
         let leads_to_other_network =
-            |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !id.starts_with("vpce-"));
-        let may_hide_endpoint = self.0.iter().any(|found| found.tags.contains_key(SHARED_TAG))
-            || resolved.iter().any(leads_to_other_network);
+            |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !is_vpc_endpoint(id));
+        let is_shared_vpc = self.resources.iter().any(|found| found.tags.contains_key(SHARED_TAG));
+        let may_hide_endpoint = is_shared_vpc || resolved.iter().any(leads_to_other_network);
 
         match route.map(|route| &route.target) {
             None if may_hide_endpoint => untraceable(
@@ -404,7 +410,7 @@ impl OwnerVpc<'_> {
     }
 
     fn check_nat_path(&self, id: &str, block: &PacketBlock) -> PathResult {
-        let subnet = self.0.iter().find_map(|found| match &found.spec {
+        let subnet = self.resources.iter().find_map(|found| match &found.spec {
             Spec::NatGateway(gateway) if found.id == id => Some(gateway.subnet.to_string()),
             _ => None,
         });
@@ -452,7 +458,8 @@ impl OwnerVpc<'_> {
             })
             .collect();
 
-        if nodes.iter().all(|node| blocks.iter().flatten().any(|block| block.contains(node))) {
+        let is_admitted = |node: &IpNet| blocks.iter().flatten().any(|block| block.contains(node));
+        if nodes.iter().all(is_admitted) {
             return Ok(());
         }
 

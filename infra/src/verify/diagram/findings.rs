@@ -90,6 +90,7 @@ fn has_port(entry: &TrafficEntry, packet: &Packet) -> bool {
 }
 
 impl PacketPath {
+    /// Finds the sender and receiver of a finding's sample packet. Returns `None` if the picture lacks either.
     fn of(witness: &Witness, network: &Network, matrix: &TrafficMatrix) -> Option<Self> {
         let packet = witness.packet?;
         let is_request = |packet: &Packet| {
@@ -117,8 +118,10 @@ impl PacketPath {
             None => return None,
         };
 
+        // `passes` is about the finding's own layer, and `arrives` about the whole path, if that was traced.
         let is_dropped = !witness.arrives.unwrap_or(witness.passes);
-        Some(Self { request, source, to, is_dropped, is_needed: !witness.passes })
+        let is_wrongly_blocked = !witness.passes;
+        Some(Self { request, source, to, is_dropped, is_needed: is_wrongly_blocked })
     }
 
     /// Whether a violation in the matrix is of the same kind, and has this packet's port.

@@ -87,11 +87,13 @@ impl<'a> Inventory<'a> {
         Part { is_missing: true, ..self.part(title, &["missing".to_owned()]) }
     }
 
+    /// Returns the line below a resource's title, if it has one.
     fn detail(&self, found: &ObservedResource) -> Option<String> {
+        let are_addresses_known = self.network.is_placed();
         match &found.spec {
             Spec::Vpc(vpc) => Some(vpc.cidr.to_string()),
             Spec::Subnet(subnet) => Some(subnet.cidr.to_string()),
-            Spec::Instance(instance) if self.network.is_placed() => Some(instance.address.to_string()),
+            Spec::Instance(instance) if are_addresses_known => Some(instance.address.to_string()),
             Spec::InternetGateway(gateway) if gateway.vpc.is_none() => Some("detached".to_owned()),
             Spec::LoadBalancer(balancer) => {
                 let mut words = vec![if balancer.internet_facing { "public" } else { "internal" }.to_owned()];
@@ -146,6 +148,7 @@ impl<'a> Inventory<'a> {
         let mut nodes = Vec::new();
         for found in self.seen.snapshot.observed.of(Kind::Instance) {
             let is_here = matches!(&found.spec, Spec::Instance(instance) if zone.private.contains(&instance.address));
+            // The lookup omits instances that are being deleted.
             let exists = self.lookup.by_id(Kind::Instance, &found.id).is_some();
             let is_specified = self.lookup.key_of(Kind::Instance, &found.id).is_some();
             if is_here && exists && !is_specified {
@@ -161,7 +164,8 @@ impl<'a> Inventory<'a> {
             SubnetTier::Public if self.network.is_internal() => "Load balancer's subnet",
             SubnetTier::Public => "Public subnet",
         };
-        if self.network.is_placed() {
+        let is_cidr_known = self.network.is_placed();
+        if is_cidr_known {
             self.part(title, &[tier.block(zone).to_string(), id.to_owned()])
         } else {
             self.part(title, &[id.to_owned()])

@@ -39,7 +39,7 @@ pub(super) fn add(
     let mut wiring = Wiring { scene, inventory, matrix, senders: BTreeMap::new() };
     for entry in &matrix.entries {
         if wiring.is_worth_showing(entry) {
-            wiring.add_entry(entry, label(entry, findings));
+            wiring.add_entry(entry, label_and_place_finding(entry, findings));
         }
     }
     for finding in findings.iter_mut().filter(|finding| !finding.is_placed) {
@@ -51,8 +51,9 @@ pub(super) fn add(
     wiring.add_notes();
 }
 
-/// Returns an entry's label, with the number of the first finding about its ports.
-fn label(entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) -> Label {
+/// Returns an entry's label, with the number of the first finding about its ports. That finding is marked as placed, so
+/// that it is not drawn a second time.
+fn label_and_place_finding(entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) -> Label {
     let is_dropped = matches!(entry.state, TrafficState::Unrouted | TrafficState::Filtered | TrafficState::Blocked);
     let mut label = Label { text: entry.ports.clone(), is_dropped, ..Label::default() };
     if !entry.state.is_violation() {
@@ -144,7 +145,8 @@ impl Wiring<'_> {
     /// Adds a label to each zone's wire from the load balancer. A violation appears only in the zones that it affects.
     fn add_forwarded(&mut self, entry: &TrafficEntry, label: &Label) {
         for (index, zone) in self.inventory.network.zones().iter().enumerate() {
-            if !entry.state.is_violation() || entry.packets.overlaps(&packets_to(vec![zone.private.into()])) {
+            let affects_zone = || entry.packets.overlaps(&packets_to(vec![zone.private.into()]));
+            if !entry.state.is_violation() || affects_zone() {
                 self.add_label(Link::Forward(index), label.clone());
             } else if entry.state == TrafficState::Blocked {
                 // The traffic is blocked only in other zones, so this zone shows it as working.
@@ -153,6 +155,8 @@ impl Wiring<'_> {
         }
     }
 
+    /// Labels each zone's wire to its NAT gateway, or to the VPC endpoints if the network is offline. A violation
+    /// appears only in the zones that it affects. An existing VPC has a single wire, to the AWS services.
     fn add_outbound(&mut self, entry: &TrafficEntry, label: &Label) {
         let network = self.inventory.network;
         if network.vpc_id().is_some() {
@@ -178,7 +182,8 @@ impl Wiring<'_> {
     /// Draws the packet of a finding that no entry shows. Returns whether the picture has its path.
     fn add_packet(&mut self, finding: &NumberedFinding<'_>) -> bool {
         let Some(path) = &finding.path else { return false };
-        if finding.tone <= Tone::Normal {
+        let needs_attention = finding.tone > Tone::Normal;
+        if !needs_attention {
             return false;
         }
 
@@ -266,9 +271,9 @@ impl Wiring<'_> {
     fn add_notes(&mut self) {
         let mut notes = Vec::new();
         for (link, senders) in &self.senders {
-            let Some(first) = senders.values().next() else { continue };
-            let all_labels_fit = first.len() <= CERTAINLY_SHOWN;
-            let senders_have_same_ports = senders.values().all(|ports| ports == first);
+            let Some(first_ports) = senders.values().next() else { continue };
+            let all_labels_fit = first_ports.len() <= CERTAINLY_SHOWN;
+            let senders_have_same_ports = senders.values().all(|ports| ports == first_ports);
             if all_labels_fit && senders_have_same_ports {
                 continue;
             }

@@ -223,13 +223,14 @@ impl<'a> ArrivalTracer<'a> {
         self.index.forwarded.get(member.place.as_str()).into_iter().flatten()
     }
 
+    /// Returns the packets from the internet that one load balancer listener delivers to `target`.
     fn follow_path(&self, path: &ForwardedPath<'a>, target: &GroupMember) -> Reach {
         let sent = path.forward(&self.direct_reach(&path.balancer, PublicMembers::Possible));
         if !path.preserves_client_address {
             return sent;
         }
 
-        // The target's network ACL sees the client's address too.
+        // The target's network ACL sees the client's address too. If that ACL is unknown, no packet is certain.
         match self.acl_of(target) {
             Some((_, acl)) => {
                 Reach { certain: sent.certain.intersection(acl), possible: sent.possible.intersection(acl) }
@@ -241,6 +242,7 @@ impl<'a> ArrivalTracer<'a> {
     /// The packets of `set` that each listener may forward to a member.
     fn follow_forwarded(&self, member: &'a GroupMember, set: &PacketSet) -> Vec<(PacketSet, Arrival<'a>)> {
         let at = member.place.as_str();
+        // A member whose groups are unknown may not use the examined group, so no arrival at it is certain.
         let has_known_groups = member.groups.is_some();
         let mut outcomes = Vec::new();
         for path in self.paths_to(member) {
@@ -317,8 +319,9 @@ impl<'a> ArrivalTracer<'a> {
         }
 
         let has_all_members = self.index.inventory.has_all_members;
+        // The lowest rank is the most likely arrival.
         let furthest = outcomes.into_iter().min_by_key(|(_, _, arrival)| arrival.rank());
-        let (member, mut packets, mut arrival) = match furthest {
+        let (member, packets, mut arrival) = match furthest {
             Some((member, packets, arrival)) => (Some(member), packets, arrival),
             None if has_all_members => (None, set.clone(), Arrival::Unused),
             None => (None, set.clone(), Arrival::Unknown),
@@ -331,15 +334,24 @@ impl<'a> ArrivalTracer<'a> {
             arrival = Arrival::Unknown;
         }
 
-        // The witness goes to the member's address, and to an administration or database port if it can.
+        let sample = self.sample_packet(packets, member, family);
+        (sample.map(|packet| arrival.witness(packet)), arrival)
+    }
+
+    /// Picks one of the packets: to the member's address, and to an administration or database port if it can.
+    fn sample_packet(
+        &self,
+        mut packets: PacketSet,
+        member: Option<&'a GroupMember>,
+        family: IpFamily,
+    ) -> Option<Packet> {
         if packets.overlaps(&SERVICE_PORTS) {
             packets = packets.intersection(&SERVICE_PORTS);
         }
         if let Some(address) = member.and_then(|member| member_address(member, self.subnet(member), family)) {
             packets = packets.intersection(&routes::packets_to(vec![address.into()]));
         }
-
-        (packets.witness().map(|packet| arrival.witness(packet)), arrival)
+        packets.witness()
     }
 
     fn subnet(&self, member: &GroupMember) -> Option<&'a InventorySubnet> {
@@ -382,6 +394,7 @@ impl<'a> ArrivalTracer<'a> {
             set = set.intersection(admitted);
         }
 
+        // Nothing stops the packets, but the member may have no public address, or may not use the examined group.
         if addressing == Addressing::Unknown || member.groups.is_none() {
             return (set, Arrival::Unknown);
         }

@@ -82,6 +82,7 @@ pub fn read_described_groups(text: &str) -> Result<Inventory, serde_json::Error>
     Ok(Inventory { groups: security_groups.into_iter().map(group).collect(), gap, ..Inventory::default() })
 }
 
+/// Returns one rule per peer of the group's permission at index `number`, each with the JSON path that findings cite.
 fn permission_rules(group: &str, number: usize, permission: IpPermission) -> Vec<(String, SecurityGroupRule)> {
     let blocks = permission.ip_ranges.into_iter().chain(permission.ipv6_ranges).map(|peer| Peer::Cidr(peer.value));
     let lists = permission.prefix_list_ids.into_iter().map(|peer| Peer::PrefixList(peer.value));

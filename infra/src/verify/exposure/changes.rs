@@ -35,9 +35,11 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
 
     // Each group is paired with its old and its new version, either of which may not exist.
     let planned = inventory.groups.iter().map(|group| (group, before.counterpart(group), Some(group)));
-    let deleted = prior.groups.iter().filter(|group| after.counterpart(group).is_none());
+    let only_in_prior = prior.groups.iter().filter(|group| after.counterpart(group).is_none());
+    let deleted = only_in_prior.map(|group| (group, Some(group), None));
+
     let mut changes = Vec::new();
-    for (group, old, new) in planned.chain(deleted.map(|group| (group, Some(group), None))) {
+    for (group, old, new) in planned.chain(deleted) {
         let location = inventory.locations.get(&group.label).cloned();
         let mut change = GroupChange { group: group.label.clone(), location, opens: Vec::new(), closes: Vec::new() };
         for direction in [Direction::In, Direction::Out] {
@@ -113,12 +115,13 @@ fn describe_surplus<'a>(
         by_peer.entry(rule.peer.name()).or_default().push(rule);
     }
 
-    for (peer, rules) in by_peer {
+    for (peer, peer_rules) in by_peer {
         // A difference is certain only if its rule is certain and `others` cannot turn out to admit the same packets.
-        let maybe_admitted_by_others = admitted_by_unknown_rules.union(&ports_that_may_admit(&rules[0].peer, others));
-        let certainly_admitted = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));
+        let maybe_admitted_by_address = ports_that_may_admit(&peer_rules[0].peer, others);
+        let maybe_admitted_by_others = admitted_by_unknown_rules.union(&maybe_admitted_by_address);
+        let certainly_admitted = packets_of(peer_rules.iter().copied().filter(|rule| rule.is_certain()));
         let certain = certainly_admitted.difference(&maybe_admitted_by_others);
-        let possible = packets_of(rules.into_iter()).difference(&certain);
+        let possible = packets_of(peer_rules.into_iter()).difference(&certain);
         for (set, is_certain) in [(certain, true), (possible, false)] {
             rows.extend(to_rows(&set).iter().map(|row| describe(row, peer, direction, is_certain, redaction)));
         }
@@ -136,8 +139,9 @@ fn ports_that_may_admit(peer: &RulePeer, others: &[ParsedRule<'_>]) -> PacketSet
     let may_hold = |block: &IpNet| {
         block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && is_in_same_address_space(block)
     };
-    let large = others.iter().filter(|rule| rule.has_known_addresses() && rule.form.remotes.iter().any(may_hold));
-    to_set(&large.map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect::<Vec<_>>())
+    let wide_rules = others.iter().filter(|rule| rule.has_known_addresses() && rule.form.remotes.iter().any(may_hold));
+    let their_ports: Vec<_> = wide_rules.map(|rule| with_sources(&rule.form, IpFamily::V4.addresses())).collect();
+    to_set(&their_ports)
 }
 
 /// The address family of a named peer is not shown, so it must not split rows.
@@ -149,6 +153,7 @@ fn packets_of<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>) -> PacketSet 
     to_set(&rules.map(form).collect::<Vec<_>>())
 }
 
+/// Describes one row of opened or closed traffic, with its sensitive peers and ports hidden.
 fn describe(
     row: &RuleTraffic,
     peer: &str,

@@ -66,11 +66,10 @@ impl Grant<'_> {
         // An unknown finding fails the run at any severity. Once its severe packets are granted, the informational rest
         // is ignored, so that it needs no waiver of its own.
         let ignores_info = finding.status == FindingStatus::Unknown && finding.severity > Severity::Info;
-        let mut remaining_severity =
-            traffic.parts.iter().filter(|part| !part.packets.is_empty()).map(|part| part.severity).max();
-        if ignores_info && remaining_severity == Some(Severity::Info) {
-            remaining_severity = None;
-        }
+        let counts = |part: &&TrafficPart| !ignores_info || part.severity > Severity::Info;
+        let remaining_parts = traffic.parts.iter().filter(|part| !part.packets.is_empty());
+        let remaining_severity = remaining_parts.filter(counts).map(|part| part.severity).max();
+
         finding.severity = remaining_severity.unwrap_or(finding.severity);
         GrantEffect { is_used, accepts: has_removed_packets && remaining_severity.is_none() }
     }
@@ -81,7 +80,8 @@ impl Grant<'_> {
         (self.check == finding || self.check == part.check || is_for_internet) && part.packets.overlaps(&self.packets)
     }
 
-    /// The packets that are granted to the part's peer, if the part has any of them.
+    /// Returns the packets that this grant accepts from the part's peer, or `None` if it is for other peers. `sources`
+    /// are the CIDR blocks of the finding's rules.
     fn packets_for(&self, part: &TrafficPart, sources: &BTreeSet<IpNet>) -> Option<PacketSet> {
         match &self.peers {
             GrantedPeers::Any => Some(self.packets.clone()),
@@ -90,7 +90,7 @@ impl Grant<'_> {
             GrantedPeers::Named(name) => (*name == part.peer).then(|| self.packets.clone()),
             // A baseline stores masks in place of sensitive peers. Each stands for a name or for a CIDR block.
             GrantedPeers::Masked(masks) => {
-                let is_named_peer = !part.peer.is_empty();
+                let is_named_peer = part.peer != CIDR_PEER_NAME;
                 if is_named_peer && masks.contains(mask_name(&part.peer).as_str()) {
                     return Some(self.packets.clone());
                 }
@@ -183,13 +183,17 @@ impl<'a> WaiverGrants<'a> {
             grants.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
         }
 
-        let (peers, sources) = match sources {
+        let (peers, from_waived_sources) = match sources {
             Some(blocks) => (GrantedPeers::Named(CIDR_PEER_NAME), from_sources(blocks)),
+            // A waiver for a few unnamed sources must stop applying when the port is opened to many.
             None if check == LIMITED_SOURCES.id => (GrantedPeers::Few, PacketSet::all()),
             None => (GrantedPeers::Any, PacketSet::all()),
         };
-        let grant =
-            |packets: &PacketSet| Grant { check, peers: peers.clone(), packets: packets.intersection(&sources) };
+        let grant = |packets: &PacketSet| Grant {
+            check,
+            peers: peers.clone(),
+            packets: packets.intersection(&from_waived_sources),
+        };
         Self(grants.iter().map(|(group, packets)| (*group, grant(packets))).collect())
     }
 
@@ -219,6 +223,7 @@ impl<'a> BaselineGrants<'a> {
             let keyed_ranges = if check == DENIED.id {
                 vec![(fingerprint.as_str(), all_traffic(all_addresses()))]
             } else {
+                // The item is `GROUP/PORTS`, and is about IPv4 unless a suffix says otherwise.
                 split_ports(item, IpFamily::V4.addresses())
             };
             for (key, range) in keyed_ranges {
@@ -245,7 +250,8 @@ impl<'a> BaselineGrants<'a> {
     }
 }
 
-/// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing.
+/// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing. A peer that is recorded by
+/// name or as a mask has no addresses, so it gets the whole address `families`.
 fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: &[IpNet]) -> Vec<Grant<'a>> {
     // The key `None` stands for any peer. Sensitive peers are recorded as masks, and are collected separately.
     let mut by_peer: BTreeMap<Option<&str>, Vec<RuleTraffic>> = BTreeMap::new();
@@ -257,13 +263,13 @@ fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: 
         }
 
         // A record for a whole address family also covers named peers, but a smaller block covers only addresses.
-        let (peer, remotes) = match peer.parse::<IpNet>() {
+        let (granted_peer, remotes) = match peer.parse::<IpNet>() {
             Ok(block) if block.prefix_len() == 0 => (None, vec![block]),
             Ok(block) => (Some(CIDR_PEER_NAME), vec![block]),
             Err(_) => (Some(peer), families.to_vec()),
         };
         let form = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));
-        by_peer.entry(peer).or_default().extend(form);
+        by_peer.entry(granted_peer).or_default().extend(form);
     }
 
     let plain = by_peer.into_iter().map(|(peer, forms)| (peer.map_or(GrantedPeers::Any, GrantedPeers::Named), forms));

@@ -68,6 +68,7 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
 
         let item = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
         if !certain.rules.is_empty() {
+            // With exceptions, only the violated ports are shown. They come from the rules, so they may be sensitive.
             let shown = if row.except.is_empty() {
                 ports.to_string()
             } else {
@@ -156,15 +157,7 @@ fn judge<'a>(
         admitted = admitted.difference(&NON_PUBLIC);
     }
 
-    // If the row and the rule both have addresses, they are compared here. Otherwise only the exceptions are removed,
-    // and `allows_denied_source` compares the senders.
-    let forbidden = |names: &GroupNames<'_>| match (&row.from, &rule.peer) {
-        (DeniedSource::Addresses(_) | DeniedSource::Internet, RulePeer::Addresses | RulePeer::Own { .. }) => {
-            admitted.intersection(&row.forbidden(names))
-        }
-        _ => admitted.difference(&row.excepted(names)),
-    };
-    let packets = forbidden(&names);
+    let packets = forbidden_packets(row, &rule.peer, &admitted, &names);
     if packets.is_empty() {
         return None;
     }
@@ -175,17 +168,7 @@ fn judge<'a>(
         return None;
     }
 
-    // A violation is certain only if it remains when each unknown group or address turns out to be an excepted one.
-    let has_unknown_peer = peer_id.is_some_and(|id| id.starts_with(UNKNOWN_GROUP));
-    let mut unavoidable = forbidden(&GroupNames {
-        is_destination: &|name| review.group.is_unidentified || review.group.matches_name(name),
-        members: &|name| if has_unknown_peer || is_peer(name) { all_addresses() } else { Vec::new() },
-    });
-    if matches!(rule.peer, RulePeer::Own { .. }) {
-        // The address is not assigned yet, so a port is in doubt if the row permits any possible address on it.
-        let permitted = admitted.difference(&unavoidable);
-        unavoidable = unavoidable.difference(&on_same_ports(&permitted));
-    }
+    let unavoidable = unavoidably_forbidden_packets(review, row, &rule.peer, &admitted);
     let is_certain = allows_source == SourceMatch::Yes
         && rule.unknown.is_none()
         && review.group.matches_name(&row.to)
@@ -193,13 +176,53 @@ fn judge<'a>(
     Some(RuleViolation { rule: clipped, forbidden: packets, is_certain })
 }
 
-/// The packets from every address that AWS may assign to `name`. A private one lies in its resource's subnet.
+/// Returns the packets `admitted` from `peer` that the row forbids. Unless both the row and the peer have addresses,
+/// this only removes the row's exceptions, and the caller must still compare the senders.
+fn forbidden_packets(row: &DeniedRow, peer: &RulePeer, admitted: &PacketSet, names: &GroupNames<'_>) -> PacketSet {
+    let row_has_addresses = matches!(row.from, DeniedSource::Addresses(_) | DeniedSource::Internet);
+    let peer_has_addresses = matches!(peer, RulePeer::Addresses | RulePeer::Own { .. });
+    if row_has_addresses && peer_has_addresses {
+        admitted.intersection(&row.forbidden(names))
+    } else {
+        admitted.difference(&row.excepted(names))
+    }
+}
+
+/// Returns the packets that stay forbidden even if each unknown group or address turns out to be an excepted one.
+fn unavoidably_forbidden_packets(
+    review: &GroupReview<'_>,
+    row: &DeniedRow,
+    peer: &RulePeer,
+    admitted: &PacketSet,
+) -> PacketSet {
+    let may_be_peer = |name: &str| match peer {
+        RulePeer::Group { id, .. } => id.starts_with(UNKNOWN_GROUP) || review.index.is_named(id, name),
+        _ => false,
+    };
+    // A group that may be the peer gets all addresses, so that an exception for it covers the whole rule.
+    let best_case = GroupNames {
+        is_destination: &|name| review.group.is_unidentified || review.group.matches_name(name),
+        members: &|name| if may_be_peer(name) { all_addresses() } else { Vec::new() },
+    };
+    let forbidden = forbidden_packets(row, peer, admitted, &best_case);
+
+    if matches!(peer, RulePeer::Own { .. }) {
+        // The plan has yet to create this address, so a port is in doubt if the row permits any possible address on it.
+        let permitted = admitted.difference(&forbidden);
+        return forbidden.difference(&on_same_ports(&permitted));
+    }
+    forbidden
+}
+
+/// Returns the packets from every address that AWS may assign to the Terraform attribute `name`, such as
+/// `aws_instance.web.private_ip`. A private address lies in its resource's subnet, if that is known.
 fn possible_senders(index: &InventoryIndex<'_>, name: &str, is_public: bool) -> PacketSet {
     if is_public {
         return PacketSet::all().difference(&NON_PUBLIC);
     }
     let owner = name.strip_suffix(".private_ip").and_then(|place| index.interfaces(place).first());
-    match owner.and_then(|owner| index.inventory.subnets.get(owner.subnet.as_ref()?)?.block) {
+    let subnet_cidr = owner.and_then(|owner| index.inventory.subnets.get(owner.subnet.as_ref()?)?.block);
+    match subnet_cidr {
         Some(block) => from_sources(vec![block]),
         None => NON_PUBLIC.clone(),
     }
@@ -243,11 +266,13 @@ fn allows_denied_block(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, denied
     }
 }
 
+/// Whether the rule admits a member of the group called `name`, by referring to the group or by address.
 fn allows_denied_group(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, name: &str) -> SourceMatch {
     let remotes = &rule.form.remotes;
     match &rule.peer {
         RulePeer::Group { id, .. } => {
-            let is_identified = id.starts_with("sg-") || index.group(id).is_some();
+            let is_aws_id = id.starts_with("sg-");
+            let is_identified = is_aws_id || index.group(id).is_some();
             if is_identified { SourceMatch::known(index.is_named(id, name)) } else { SourceMatch::Unknown }
         }
         // An address that the plan has yet to create may belong to a member of the group.

@@ -65,6 +65,7 @@ pub(super) fn exposed_through_unseen_groups(index: &InventoryIndex<'_>, prior: &
     if unseen.is_empty() {
         return Vec::new();
     }
+    // The placeholder for a member's unseen groups is labelled after that member.
     let labels = find_exposures(index, prior, &unseen).into_iter().map(|exposure| &exposure.group.label);
     labels.filter(|label| unseen.contains_key(label.as_str())).cloned().collect()
 }
@@ -135,23 +136,12 @@ impl<'a> MemberComparison<'a> {
             old_groups.iter().flat_map(|old| parse_rules(prior, old, Direction::In)).collect();
         let admitted_before = to_set(old_rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
 
-        for MemberGroup { group, was_attached, reach } in self.groups_of(place, &reach) {
+        for MemberGroup { group, was_attached, reach: group_reach } in self.groups_of(place, &reach) {
             let rules = parse_rules(index, group, Direction::In);
-            // Packets that got through before are not new, and those that the group newly admits have their own
-            // finding.
-            let mut ignored = if was_attached { reached.clone() } else { reached.intersection(&admitted_before) };
-            let stands_for_unseen_groups = group.label == place;
-            if !stands_for_unseen_groups {
-                ignored = ignored.union(&newly_admitted(prior, group, &rules));
-            }
-
-            let mut parts = Vec::new();
-            for rule in rules.iter().filter(|rule| rule.has_addresses()) {
-                // A relayed rule stands for the clients of one load balancer listener, so only that path counts.
-                let is_relayed = index.relayed.get(group.id.as_str()).is_some_and(|relayed| relayed.contains(rule));
-                let reach = if is_relayed { &self.tracer.forwarded_reach(after, Some(rule.place)) } else { &reach };
-                parts.extend(exposed_parts(place, rule, reach, &ignored));
-            }
+            // If the member already had the group, all packets that reached it before are old. If the group is newly
+            // attached, they are old only if one of the old groups also admitted them.
+            let old_packets = if was_attached { reached.clone() } else { reached.intersection(&admitted_before) };
+            let parts = self.newly_exposed_parts(place, group, &rules, &group_reach, old_packets);
             if parts.is_empty() {
                 continue;
             }
@@ -165,6 +155,34 @@ impl<'a> MemberComparison<'a> {
             }
             exposure.members.push(ExposedMember { place, interfaces: after.to_vec(), rules: parts });
         }
+    }
+
+    /// Returns the parts of a group's `rules` that reach the member at `place`, without the `ignored` packets.
+    fn newly_exposed_parts(
+        &self,
+        place: &'a str,
+        group: &'a InventoryGroup,
+        rules: &[ParsedRule<'a>],
+        reach: &Reach,
+        mut ignored: PacketSet,
+    ) -> Vec<ParsedRule<'a>> {
+        // What a real group newly admits has its own finding. That does not hold for the placeholder for groups outside
+        // the input, which is labelled after its member.
+        let is_placeholder = group.label == place;
+        if !is_placeholder {
+            ignored = ignored.union(&newly_admitted(self.prior, group, rules));
+        }
+
+        let interfaces = self.index.interfaces(place);
+        let mut parts = Vec::new();
+        for rule in rules.iter().filter(|rule| rule.has_addresses()) {
+            // A relayed rule stands for the clients of one load balancer listener, so only that path counts.
+            let is_relayed = self.index.relayed.get(group.id.as_str()).is_some_and(|relayed| relayed.contains(rule));
+            let rule_reach =
+                if is_relayed { &self.tracer.forwarded_reach(interfaces, Some(rule.place)) } else { reach };
+            parts.extend(exposed_parts(place, rule, rule_reach, &ignored));
+        }
+        parts
     }
 
     /// Returns the groups whose rules may apply to the member at `place` after the plan.
@@ -256,6 +274,7 @@ fn narrow_rule<'a>(rule: &ParsedRule<'a>, public: &PacketSet) -> Vec<ParsedRule<
     let private = admitted.intersection(&NON_PUBLIC).intersection(&to_set(&same_ports));
 
     let kept = public.union(&private);
+    // A rule that loses nothing keeps its blocks as they were written.
     if kept == admitted {
         return vec![rule.clone()];
     }

@@ -55,7 +55,7 @@ impl<'a> GroupReview<'a> {
 
     /// Adds the responsible rules, their location and their packets to a finding.
     pub(super) fn with_evidence(&self, finding: Finding, rules: &[ParsedRule<'_>], parts: Vec<TrafficPart>) -> Finding {
-        let places: BTreeSet<&str> = rules.iter().map(|rule| rule.place).collect();
+        let rule_names: BTreeSet<&str> = rules.iter().map(|rule| rule.place).collect();
         let members: BTreeSet<&str> = self.exposed.iter().map(|member| member.place.as_str()).collect();
 
         let locations = &self.index.inventory.locations;
@@ -68,12 +68,12 @@ impl<'a> GroupReview<'a> {
         let mut labels = vec![self.group.label.clone(), self.group.id.clone()];
         // A run without the Terraform source may know the group only as "the group of RULE". Waivers and baselines from
         // such a run must still match.
-        labels.extend(places.iter().map(|place| unidentified_label(place)));
+        labels.extend(rule_names.iter().map(|place| unidentified_label(place)));
         let records = rules.iter().flat_map(|rule| self.baseline_records(rule)).collect();
         let sources = rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect();
         Finding {
             severity: parts.iter().map(|part| part.severity).max().unwrap_or(finding.severity),
-            because: places.into_iter().chain(members).map(str::to_owned).collect(),
+            because: rule_names.into_iter().chain(members).map(str::to_owned).collect(),
             location: location.cloned(),
             traffic: Some(Box::new(FindingTraffic { labels, name: self.group.name.clone(), parts, records, sources })),
             ..finding
@@ -88,13 +88,15 @@ impl<'a> GroupReview<'a> {
     fn raise_databases(&self, mut parts: Vec<TrafficPart>, public: PublicMembers) -> Vec<TrafficPart> {
         let mut raised = Vec::new();
         for part in parts.iter_mut().filter(|part| part.check == DATABASE.id) {
-            let packets = part.packets.intersection(&self.tracer.reach(self.members(), public).possible);
-            part.packets = part.packets.difference(&packets);
-            raised.push(TrafficPart { severity: Severity::Critical, packets, ..part.clone() });
+            let may_arrive = self.tracer.reach(self.members(), public).possible;
+            let critical = part.packets.intersection(&may_arrive);
+            part.packets = part.packets.difference(&critical);
+            raised.push(TrafficPart { severity: Severity::Critical, packets: critical, ..part.clone() });
         }
         parts.into_iter().chain(raised).filter(|part| !part.packets.is_empty()).collect()
     }
 
+    /// Returns what a baseline stores for a rule: one `PORTS from PEER` per peer, with sensitive peers masked.
     fn baseline_records(&self, rule: &ParsedRule<'_>) -> Vec<String> {
         let is_hidden = self.redaction.hides_peers(&rule.form);
         let peers = match &rule.peer {
@@ -117,14 +119,18 @@ impl<'a> GroupReview<'a> {
         let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *family);
 
         let ports = merged_ports(&rules);
+        let port_names: Vec<String> = ports.iter().map(RuleTraffic::to_string).collect();
+        // The name of a service would reveal its port.
+        let services = if self.redaction.hides_ports { Vec::new() } else { opening.services(&ports) };
+        let has_limited_sources = opening.check.id == LIMITED_SOURCES.id;
         let defect = ExposureDefect::Open {
             sources: &self.public_sources(&rules, range),
-            is_internet: opening.check.id != LIMITED_SOURCES.id,
-            ports: &self.redaction.ports(ports.iter().map(RuleTraffic::to_string).collect::<Vec<_>>().join(", ")),
-            services: &if self.redaction.hides_ports { Vec::new() } else { opening.services(&ports) },
+            is_internet: !has_limited_sources,
+            ports: &self.redaction.ports(port_names.join(", ")),
+            services: &services,
             group: &self.group.label,
             arrival: &arrival.to_string(),
-            is_wide: opening.check.id == LIMITED_SOURCES.id && worst.severity > Severity::Info,
+            is_wide: has_limited_sources && worst.severity > Severity::Info,
         };
 
         let suffix = if *family == IpFamily::V4 { "" } else { "/ipv6" };
@@ -224,7 +230,9 @@ fn rules_within<'a>(opening: &Opening<'_>, rules: &[ParsedRule<'a>]) -> Vec<Pars
         form.remotes.retain(|block| IpFamily::of(block.addr()) == opening.family);
         ParsedRule { form, ..rule.clone() }
     });
-    narrowed.filter(|rule| !opening.parts_within(&to_set([&rule.form])).is_empty()).collect()
+    // The range may also hold the ports of other checks, so a rule can overlap it and still miss this opening.
+    let shares_packets = |rule: &ParsedRule<'a>| !opening.parts_within(&to_set([&rule.form])).is_empty();
+    narrowed.filter(shares_packets).collect()
 }
 
 /// Returns the rules' ports as ranges. All rules get the same source here, because only then do their ports merge.

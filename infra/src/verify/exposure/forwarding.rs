@@ -42,7 +42,8 @@ impl ForwardedPath<'_> {
         let translate = |packets: &PacketSet| to_set([&self.traffic(self.target_port, self.clients(packets))]);
 
         let possible = translate(&reaching.possible.intersection(&self.admitted.possible));
-        let certain = if self.listener.port.is_some() && self.target_port.is_some() {
+        let are_ports_known = self.listener.port.is_some() && self.target_port.is_some();
+        let certain = if are_ports_known {
             translate(&reaching.certain.intersection(&self.admitted.certain))
         } else {
             PacketSet::none()
@@ -113,7 +114,8 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
     targets
 }
 
-/// The packets that a network load balancer's own security groups admit. Without groups, it admits everything.
+/// The packets that a network load balancer's own security groups admit. Without groups, it admits everything. If its
+/// groups are unknown, every packet is possible and none is certain.
 fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> Reach {
     let everyone =
         from_sources(if balancer.has_public_ipv6 == Some(true) { all_addresses() } else { IpFamily::V4.addresses() });
@@ -175,11 +177,16 @@ fn relayed_rule<'a>(
     rules: &[ParsedRule<'_>],
 ) -> Option<ParsedRule<'a>> {
     let target_port = path.target_port?;
-    let form = path.traffic(Some(target_port), path.clients(&path.admitted.certain));
-    let packets = to_set([&form]);
+    let clients = path.clients(&path.admitted.certain);
+    let form = path.traffic(Some(target_port), clients);
+    let forwarded = to_set([&form]);
+    if !forwarded.overlaps(&SERVICE_PORTS) {
+        return None;
+    }
+
     // A rule that admits the clients directly has its own finding, so nothing needs to be relayed.
-    let admitted = to_set(rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
-    if !packets.overlaps(&SERVICE_PORTS) || packets.is_subset_of(&admitted) {
+    let admitted_directly = to_set(rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
+    if forwarded.is_subset_of(&admitted_directly) {
         return None;
     }
 
@@ -214,7 +221,8 @@ fn admits_balancer(index: &InventoryIndex<'_>, path: &ForwardedPath<'_>, rule: &
     let of_interface = |member: &&GroupMember| {
         let subnet = member.subnet.as_ref().and_then(|id| index.inventory.subnets.get(id)?.block);
         let sources = &rule.form.remotes;
-        let is_private_range = |block: &IpNet| !is_public(block) && block.prefix_len() < block.max_prefix_len();
+        let is_single_host = |block: &IpNet| block.prefix_len() == block.max_prefix_len();
+        let is_private_range = |block: &IpNet| !is_public(block) && !is_single_host(block);
         match (&rule.peer, subnet) {
             // A reference to the load balancer's group also matches packets that keep the client's address.
             (RulePeer::Group { id, .. }, _) if member.groups.iter().flatten().any(|own| own == id) => {

@@ -111,12 +111,7 @@ pub(super) fn is_waivable_unknown(finding: &Finding) -> bool {
 
 fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> VerifyReport {
     let only_changes = scope == ReviewScope::Changes;
-    let mut findings = Vec::from_iter(inventory.gap.map(gap_finding));
-    if let Some(refused) = &inventory.refused {
-        let resource = FindingSubject { kind: None, id: refused.action.clone(), name: String::new() };
-        let unknown = UndeterminedReason::Refused { action: &refused.action, reason: &refused.reason };
-        findings.push(RULES_ARE_KNOWN.finding(resource, &[format!("unseen/{}", refused.action)], &unknown));
-    }
+    let mut findings = incomplete_input_findings(inventory);
 
     let empty = Inventory::default();
     let index = InventoryIndex::of(inventory);
@@ -172,6 +167,18 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
     report
 }
 
+/// Reports a gap in the input, such as a partial plan, and a call that AWS refused.
+fn incomplete_input_findings(inventory: &Inventory) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(inventory.gap.map(gap_finding));
+    if let Some(refused) = &inventory.refused {
+        let resource = FindingSubject { kind: None, id: refused.action.clone(), name: String::new() };
+        let unknown = UndeterminedReason::Refused { action: &refused.action, reason: &refused.reason };
+        findings.push(RULES_ARE_KNOWN.finding(resource, &[format!("unseen/{}", refused.action)], &unknown));
+    }
+
+    findings
+}
+
 /// Reports the names in `denied` rows that match no group, unless the group's absence is expected.
 fn unmatched_name_findings(
     index: &InventoryIndex<'_>,
@@ -212,7 +219,8 @@ fn gap_finding(gap: InputGap) -> Finding {
     }
 }
 
-/// While any rule is unknown, no check can pass.
+/// Summarizes a check's own findings. No check passes unless `is_complete`, which means that the input and all its
+/// rules are known. The check of the policy's `denied` rows is skipped if there are no `rows`.
 fn check_result(check: &Explanation, findings: &[Finding], is_complete: bool, rows: &[DeniedRow]) -> CheckResult {
     let own: Vec<&Finding> = findings.iter().filter(|finding| finding.id == check.id).collect();
     let outcome =

@@ -106,67 +106,85 @@ pub(super) fn find_openings<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>)
     let rules: Vec<&ParsedRule<'a>> = rules.collect();
     let mut openings = Vec::new();
     for family in IpFamily::BOTH {
-        let mut public: Vec<PublicRule<'a>> = Vec::new();
-        for rule in &rules {
-            let mut form = rule.form.clone();
-            form.remotes.retain(|block| IpFamily::of(block.addr()) == family && is_public(block));
-            if !form.remotes.is_empty() {
-                public.push((rule.place, form));
-            }
+        let public_rules = narrow_to_public_sources(&rules, family);
+        let internet_ranges = open_ranges(&public_rules, family, LARGEST_ALLOCATION);
+        for range in &internet_ranges {
+            openings.extend(openings_to_internet(&public_rules, range, family));
         }
-
-        let open = open_ranges(&public, family, LARGEST_ALLOCATION);
-        for range in &open {
-            let (places, packets) = public_packets(public.iter().filter(|(_, form)| form.overlaps_ports(range)));
-            let packets = packets.intersection(&to_set([range]));
-            for (check, ports) in PORT_CLASSES.iter() {
-                let packets = packets.intersection(ports);
-                if !packets.is_empty() {
-                    openings.push(Opening {
-                        check: *check,
-                        range: range.clone(),
-                        family,
-                        places: places.clone(),
-                        packets: vec![(check.severity, packets)],
-                    });
-                }
-            }
-        }
-
-        openings.extend(limited_openings(&public, &open, family));
+        openings.extend(openings_to_limited_sources(&public_rules, &internet_ranges, family));
     }
-
     openings
 }
 
+/// Keeps only each rule's public sources in `family`, and drops the rules that have none.
+fn narrow_to_public_sources<'a>(rules: &[&ParsedRule<'a>], family: IpFamily) -> Vec<PublicRule<'a>> {
+    let mut public_rules = Vec::new();
+    for rule in rules {
+        let mut traffic = rule.form.clone();
+        traffic.remotes.retain(|block| IpFamily::of(block.addr()) == family && is_public(block));
+        if !traffic.remotes.is_empty() {
+            public_rules.push((rule.place, traffic));
+        }
+    }
+    public_rules
+}
+
+/// Splits a port range that is open to the internet into one opening for each port class in it.
+fn openings_to_internet<'a>(rules: &[PublicRule<'a>], range: &RuleTraffic, family: IpFamily) -> Vec<Opening<'a>> {
+    let overlapping_rules = rules.iter().filter(|(_, traffic)| traffic.overlaps_ports(range));
+    let (rule_names, admitted) = public_packets(overlapping_rules);
+    let admitted_in_range = admitted.intersection(&to_set([range]));
+
+    let mut openings = Vec::new();
+    for (check, class_ports) in PORT_CLASSES.iter() {
+        let admitted_in_class = admitted_in_range.intersection(class_ports);
+        if !admitted_in_class.is_empty() {
+            openings.push(Opening {
+                check: *check,
+                range: range.clone(),
+                family,
+                places: rule_names.clone(),
+                packets: vec![(check.severity, admitted_in_class)],
+            });
+        }
+    }
+    openings
+}
+
+/// Returns the names of the rules, and the packets that they admit from public addresses.
 fn public_packets<'r, 'a: 'r>(rules: impl Iterator<Item = &'r PublicRule<'a>>) -> (BTreeSet<&'a str>, PacketSet) {
     let (places, forms): (BTreeSet<&str>, Vec<&RuleTraffic>) = rules.map(|(place, form)| (*place, form)).unzip();
     (places, to_set(forms).difference(&NON_PUBLIC))
 }
 
-/// The openings on ports that are not `open` to the internet. Their severity grows with the number of sources.
-fn limited_openings<'a>(rules: &[PublicRule<'a>], open: &[RuleTraffic], family: IpFamily) -> Vec<Opening<'a>> {
+/// Returns the openings that only some public addresses can reach, outside `internet_ranges`. Rules with the same
+/// ports share an opening, whose severity grows with the number of sources.
+fn openings_to_limited_sources<'a>(
+    rules: &[PublicRule<'a>],
+    internet_ranges: &[RuleTraffic],
+    family: IpFamily,
+) -> Vec<Opening<'a>> {
     let mut by_ports: BTreeMap<String, Vec<&PublicRule<'a>>> = BTreeMap::new();
     for rule in rules {
-        let (_, form) = rule;
-        let is_open_to_internet = open.iter().any(|range| covers(range, form));
+        let (_, traffic) = rule;
+        let is_open_to_internet = internet_ranges.iter().any(|range| covers(range, traffic));
         if !is_open_to_internet {
-            by_ports.entry(form.ports_label()).or_default().push(rule);
+            by_ports.entry(traffic.ports_label()).or_default().push(rule);
         }
     }
     if by_ports.is_empty() {
         return Vec::new();
     }
 
-    let levels = packets_by_severity(rules, family);
-    let open = to_set(open);
+    let severities = packets_by_severity(rules, family);
+    let open_to_internet = to_set(internet_ranges);
     let opening = |on_same_ports: Vec<&PublicRule<'a>>| {
-        let (_, form) = on_same_ports.first()?;
-        let range = with_sources(form, family.addresses());
-        let (places, packets) = public_packets(on_same_ports.into_iter());
-        let packets = packets.difference(&open);
-        let packets = levels.iter().map(|(severity, ports)| (*severity, packets.intersection(ports))).collect();
-        Some(Opening { check: LIMITED_SOURCES, range, family, places, packets })
+        let (_, traffic) = on_same_ports.first()?;
+        let range = with_sources(traffic, family.addresses());
+        let (rule_names, admitted) = public_packets(on_same_ports.into_iter());
+        let limited = admitted.difference(&open_to_internet);
+        let packets = severities.iter().map(|(severity, ports)| (*severity, limited.intersection(ports))).collect();
+        Some(Opening { check: LIMITED_SOURCES, range, family, places: rule_names, packets })
     };
     by_ports.into_values().filter_map(opening).collect()
 }
@@ -181,7 +199,9 @@ fn packets_by_severity(rules: &[PublicRule<'_>], family: IpFamily) -> [(Severity
     let wider_than_site = to_set(&open_ranges(rules, family, SITE_BLOCK));
 
     let high = wider_than_provider.intersection(&SERVICE_PORTS);
-    let above_info = wider_than_provider.intersection(other_ports).union(&wider_than_site.intersection(&SERVICE_PORTS));
+    let wide_service_ports = wider_than_site.intersection(&SERVICE_PORTS);
+    let wide_other_ports = wider_than_provider.intersection(other_ports);
+    let above_info = wide_other_ports.union(&wide_service_ports);
     let medium = above_info.difference(&high);
     let info = PacketSet::all().difference(&above_info);
     [(Severity::High, high), (Severity::Medium, medium), (Severity::Info, info)]
@@ -197,7 +217,8 @@ fn open_ranges(rules: &[PublicRule<'_>], family: IpFamily, size: PrefixLengths) 
     let is_open = |range: &RuleTraffic| {
         let covering = rules.iter().filter(|(_, form)| covers(form, range));
         let sources: Vec<IpNet> = covering.flat_map(|(_, form)| form.remotes.iter().copied()).collect();
-        sources.iter().any(|block| block.prefix_len() == 0) || exceeds_block(&sources, &NON_PUBLIC_BLOCKS, size)
+        let admits_everyone = sources.iter().any(|block| block.prefix_len() == 0);
+        admits_everyone || exceeds_block(&sources, &NON_PUBLIC_BLOCKS, size)
     };
     let everything = all_traffic(family.addresses());
     if is_open(&everything) {
@@ -205,8 +226,11 @@ fn open_ranges(rules: &[PublicRule<'_>], family: IpFamily, size: PrefixLengths) 
     }
 
     let single_protocol_rules = rules.iter().filter(|(_, form)| form.protocols != ALL_PROTOCOLS);
+    let protocols: BTreeSet<u8> = single_protocol_rules.map(|(_, form)| *form.protocols.start()).collect();
+
+    // The ports are cut wherever a rule starts or ends, so all ports of a piece have the same sources.
     let mut ranges = Vec::new();
-    for protocol in single_protocol_rules.map(|(_, form)| *form.protocols.start()).collect::<BTreeSet<u8>>() {
+    for protocol in protocols {
         for ports in port_pieces(rules.iter().map(|(_, form)| &form.ports)) {
             let piece = RuleTraffic { protocols: protocol..=protocol, ports, remotes: family.addresses() };
             if is_open(&piece) {
@@ -233,11 +257,14 @@ impl Opening<'_> {
     pub(super) fn services(&self, ports: &[RuleTraffic]) -> Vec<&'static str> {
         // Other ports and web ports have no service names. If `ports` also holds ports of another class, the name of
         // the class tells the reader which of them the finding is about.
-        let [_administration, _database, other, web] = &*PORT_CLASSES;
-        for ((check, class), name) in [(other, "other ports"), (web, "web or ICMP")] {
-            if check.id == self.check.id {
-                return if to_set(ports).is_subset_of(class) { Vec::new() } else { vec![name] };
-            }
+        let [_administration, _database, (_, other_ports), (_, web_ports)] = &*PORT_CLASSES;
+        let name_if_mixed =
+            |class: &PacketSet, name| if to_set(ports).is_subset_of(class) { Vec::new() } else { vec![name] };
+        if self.check.id == OTHER_PORT.id {
+            return name_if_mixed(other_ports, "other ports");
+        }
+        if self.check.id == WEB.id {
+            return name_if_mixed(web_ports, "web or ICMP");
         }
 
         let known = if self.check.id == ADMINISTRATION.id {

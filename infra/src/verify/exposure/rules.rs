@@ -169,6 +169,7 @@ fn parse_rule<'a>(
             has_sensitive_peer |= index.group(&id).is_some_and(|group| group.has_sensitive_id);
             let known = index.group(&id).filter(|group| !group.has_sensitive_id);
             let label = known.map_or(&id, |group| &group.label).clone();
+            // A group is compared by its label, so all of IPv4 stands in for the addresses of its members.
             (RulePeer::Group { label, id }, IpFamily::V4.addresses())
         }
     };
@@ -199,6 +200,7 @@ impl AdmittedTraffic {
         let by_peer: BTreeMap<String, PacketSet> =
             forms.into_iter().map(|(name, forms)| (name.to_owned(), to_set(forms))).collect();
 
+        // A port that is open to a whole address family also admits every named peer, such as a group.
         let to_everyone = by_peer.get(CIDR_PEER_NAME).map_or_else(PacketSet::none, open_to_whole_family);
         Self { by_peer, to_everyone }
     }
@@ -210,6 +212,7 @@ impl AdmittedTraffic {
         if let Some(admitted) = self.by_peer.get(rule.peer.name()) {
             remaining = remaining.difference(admitted);
         }
+        // A rule that loses nothing keeps its blocks as they were written.
         if remaining == packets {
             return vec![rule.clone()];
         }

@@ -108,8 +108,8 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
             let sources = from_sources(covering.flat_map(|block| block.sources.iter().copied()).collect());
             // The unrestricted sources have these ports too. They are repeated if that merges the blocks into fewer.
             let exact = sources_of(&sources);
-            let filled = sources_of(&sources.union(&unrestricted));
-            let remotes = if filled.len() < exact.len() { filled } else { exact };
+            let with_unrestricted = sources_of(&sources.union(&unrestricted));
+            let remotes = if with_unrestricted.len() < exact.len() { with_unrestricted } else { exact };
             if !remotes.is_empty() {
                 push_merged(&mut rows, RuleTraffic { protocols: first..=last, ports, remotes });
             }
@@ -120,11 +120,12 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
 
 /// Appends a row, or extends the last one if it has the same sources and ends at the preceding port.
 pub(super) fn push_merged(rows: &mut Vec<RuleTraffic>, row: RuleTraffic) {
+    let continues = |last: &RuleTraffic| {
+        let is_adjacent = last.ports.end().checked_add(1) == Some(*row.ports.start());
+        is_adjacent && last.protocols == row.protocols && last.remotes == row.remotes
+    };
     match rows.last_mut() {
-        Some(last)
-            if (&last.protocols, &last.remotes) == (&row.protocols, &row.remotes)
-                && last.ports.end().checked_add(1) == Some(*row.ports.start()) =>
-        {
+        Some(last) if continues(last) => {
             last.ports = *last.ports.start()..=*row.ports.end();
         }
         _ => rows.push(row),

@@ -35,7 +35,7 @@ impl AccessList {
     pub(crate) fn observed(snapshot: &Snapshot, id: &str) -> Option<Self> {
         let own = Reference::Id(id.to_owned());
         let mut list = Self::default();
-        let mut is_observed = snapshot.observed.of(Kind::NetworkAcl).any(|found| found.id == id);
+        let is_cluster_acl = snapshot.observed.of(Kind::NetworkAcl).any(|found| found.id == id);
         for found in snapshot.observed.of(Kind::NetworkAclEntry) {
             if let Spec::NetworkAclEntry(entry) = &found.spec
                 && entry.acl == own
@@ -44,11 +44,13 @@ impl AccessList {
             }
         }
         let neighbours = snapshot.surroundings.neighbours.as_ref();
-        if let Some(entries) = neighbours.and_then(|neighbours| neighbours.lists.get(id)) {
-            is_observed = true;
+        let foreign_entries = neighbours.and_then(|neighbours| neighbours.lists.get(id));
+        if let Some(entries) = foreign_entries {
             list.add_all(id, entries);
         }
         list.sort();
+
+        let is_observed = is_cluster_acl || foreign_entries.is_some();
         if is_observed { Some(list) } else { None }
     }
 

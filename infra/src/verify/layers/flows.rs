@@ -120,7 +120,8 @@ impl IntendedFlow {
         PacketBlock { sources: vec![IpNet::V4(zone.public)], source_ports: HIGH_PORTS, ..self.request.clone() }
     }
 
-    /// Returns the index of the zone whose NAT gateway the flow uses, if any.
+    /// Returns the index of the zone whose NAT gateway the flow uses, if any. That is the sender's zone, unless all
+    /// zones share a single gateway. An offline network has no NAT gateway.
     pub(crate) fn nat_zone(&self, network: &Network) -> Option<usize> {
         match (self.from.place, self.to.place) {
             (FlowLocation::Subnet(SubnetTier::Private, zone), FlowLocation::Outside) if !network.is_offline() => {
@@ -139,6 +140,7 @@ pub(crate) fn intended_flows(network: &Network) -> Vec<IntendedFlow> {
     flows
 }
 
+/// Returns a flow for each pair of a member's subnet and a peer. `number` is the rule's index in `Network::rules()`.
 fn rule_flows(network: &Network, rule: &TrafficRule, number: usize) -> Vec<IntendedFlow> {
     let (protocol, ports) = match rule.packets {
         // `outbound_flows` lists the flows behind the allow-all egress rule. ICMP opens no connections.
@@ -156,7 +158,7 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize) -> Vec<Inten
         // The members of a foreign group are not known here, so the whole VPC stands for them.
         RulePeer::Foreign(_) => split_into_endpoints(network, network.vpc()),
     };
-    // The extra rules come after the built-in ones.
+    // The user's extra rules come after the built-in ones. They promise only their own direction, not the peer's side.
     let is_extra = number >= network.rules().len() - network.extra_rules().len();
     // A block that extends beyond the VPC is meant for outside peers, and includes those inside only incidentally.
     let incidental = is_extra && matches!(rule.other, RulePeer::Cidr(cidr) if !network.vpc().contains(&cidr));

@@ -85,13 +85,15 @@ pub(crate) struct AttachedGroups<'a> {
 impl AttachedGroups<'_> {
     /// Returns one member address per family. That is enough, because rules treat all members alike.
     pub(crate) fn local_addresses(&self) -> Vec<IpNet> {
-        let v4 = self.samples.iter().find(|address| address.is_ipv4());
+        let v4 = self.samples.iter().copied().find(IpAddr::is_ipv4);
+        let mut v6 = self.samples.iter().copied().find(IpAddr::is_ipv6);
         // Members without an IPv6 address get a made-up one, so that IPv6 rules can still be evaluated.
-        let v6 = self.samples.iter().find(|address| address.is_ipv6()).copied().or_else(|| match v4 {
-            Some(IpAddr::V4(address)) => Some(documentation_ipv6(*address)),
-            _ => None,
-        });
-        v4.copied().into_iter().chain(v6).map(IpNet::from).collect()
+        if v6.is_none()
+            && let Some(IpAddr::V4(address)) = v4
+        {
+            v6 = Some(documentation_ipv6(address));
+        }
+        v4.into_iter().chain(v6).map(IpNet::from).collect()
     }
 
     /// Like [`Self::local_addresses`], with a member of each subnet, because their routes and ACLs may differ.
@@ -169,6 +171,13 @@ impl<'a> ResolvedGroups<'a> {
             }
         }
 
+        groups.rules = groups.resolve_observed_rules();
+        groups
+    }
+
+    /// Resolves the rules of the cluster's groups and of the foreign groups around it, once each and sorted by id.
+    fn resolve_observed_rules(&self) -> Vec<GroupRule<'a>> {
+        let snapshot = self.snapshot;
         let cluster_rules =
             snapshot.observed.of(Kind::SecurityGroupRule).filter(|resource| resource.condition != ResourceStatus::Gone);
         let cluster_rules = cluster_rules.filter_map(|resource| match &resource.spec {
@@ -178,11 +187,12 @@ impl<'a> ResolvedGroups<'a> {
         let foreign_rules = snapshot.surroundings.groups.iter().flatten();
         let foreign_rules =
             foreign_rules.flat_map(|(_, neighbour)| neighbour.rules.iter().map(|(id, rule)| (id.as_str(), rule)));
-        groups.rules = cluster_rules.chain(foreign_rules).map(|(id, rule)| groups.resolve_rule(id, rule)).collect();
-        groups.rules.sort_by_key(|rule| rule.id);
-        groups.rules.dedup_by_key(|rule| rule.id);
 
-        groups
+        let mut rules: Vec<GroupRule<'a>> =
+            cluster_rules.chain(foreign_rules).map(|(id, rule)| self.resolve_rule(id, rule)).collect();
+        rules.sort_by_key(|rule| rule.id);
+        rules.dedup_by_key(|rule| rule.id);
+        rules
     }
 
     /// The id of a group that is desired, if it exists.
@@ -233,7 +243,7 @@ impl<'a> ResolvedGroups<'a> {
         RuleTraffic::of_packets(rule.packets, remotes)
     }
 
-    /// Returns each set of groups that should share an interface. Every remaining group forms its own unit.
+    /// Returns each set of groups that should share an interface. Each other group forms a set by itself.
     pub(crate) fn units(&self, desired: &[DesiredResource]) -> Vec<AttachedGroups<'a>> {
         let mut sets: BTreeSet<BTreeSet<ClusterGroup>> = BTreeSet::new();
         for resource in desired {
@@ -249,10 +259,11 @@ impl<'a> ResolvedGroups<'a> {
                 sets.insert(BTreeSet::from([group]));
             }
         }
-        sets.into_iter().filter(|set| !set.is_empty()).map(|set| self.unit(&set)).collect()
+        sets.into_iter().filter(|set| !set.is_empty()).map(|set| self.resolve_attached_groups(&set)).collect()
     }
 
-    fn unit(&self, set: &BTreeSet<ClusterGroup>) -> AttachedGroups<'a> {
+    /// Looks up the ids of groups that share interfaces, and sample addresses of those interfaces.
+    fn resolve_attached_groups(&self, set: &BTreeSet<ClusterGroup>) -> AttachedGroups<'a> {
         let ids: Vec<(ClusterGroup, &'a str)> =
             set.iter().filter_map(|group| Some((*group, self.id(*group)?))).collect();
 
@@ -282,7 +293,8 @@ impl<'a> ResolvedGroups<'a> {
         members
     }
 
-    /// Returns an address that no host can have, which stands for the members that a group may get.
+    /// Returns an address that no host can have, which stands for the members that a group may get. It is `None` if the
+    /// group needs no such placeholder, or does not exist.
     fn future_member_of(&self, id: &str, members: &[IpNet]) -> Option<Ipv4Addr> {
         if let Some((_, placeholder)) = self.declared_foreign_groups().find(|(declared, _)| declared.to_string() == id)
         {
@@ -349,10 +361,13 @@ impl<'a> ResolvedGroups<'a> {
     }
 
     fn peer(&self, peer: &'a Peer) -> RulePeerKind<'a> {
-        let Peer::Group(group) = peer else {
-            return if matches!(peer, Peer::Cidr(_)) { RulePeerKind::Addresses } else { RulePeerKind::List };
+        let id = match peer {
+            Peer::Cidr(_) => return RulePeerKind::Addresses,
+            Peer::PrefixList(_) => return RulePeerKind::List,
+            // A key names a group of the specification. One that exists is referred to by its id.
+            Peer::Group(Reference::Key(_)) => return RulePeerKind::Gone,
+            Peer::Group(Reference::Id(id)) => id,
         };
-        let Reference::Id(id) = group else { return RulePeerKind::Gone };
         if let Some((group, _)) = self.ids.iter().find(|(_, known)| *known == id) {
             return RulePeerKind::Own(*group);
         }

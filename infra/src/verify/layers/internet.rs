@@ -34,7 +34,8 @@ pub(crate) fn exceeds_block(blocks: &[IpNet], except: &[IpNet], size: PrefixLeng
     }
     let except = [except, &PRIVATE_CIDRS].concat();
     let count_remaining = |is_in_family: fn(&IpAddr) -> bool| {
-        count_addresses(blocks.iter().chain(&except), is_in_family) - count_addresses(&except, is_in_family)
+        let union_size = count_addresses(blocks.iter().chain(&except), is_in_family);
+        union_size - count_addresses(&except, is_in_family)
     };
     count_remaining(IpAddr::is_ipv4) > limit_v4 || count_remaining(IpAddr::is_ipv6) > limit_v6
 }

@@ -28,11 +28,11 @@ impl<'a> ResourceIndex<'a> {
         let existing =
             observed.found.iter().filter(|found| !matches!(found.condition, ResourceStatus::Deleting { .. }));
         let by_id: BTreeMap<_, _> = existing.map(|found| ((found.kind(), found.id.as_str()), found)).collect();
-        let known: BTreeSet<&ResourceKey> = desired.iter().map(|resource| &resource.key).collect();
+        let desired_keys: BTreeSet<&ResourceKey> = desired.iter().map(|resource| &resource.key).collect();
         let kept = plan.ids.iter().map(|(key, id)| (key, id.as_str()));
         // The delete step of a replacement has the key of the desired resource.
         let replaced = plan.steps.iter().filter_map(|step| match &step.action {
-            StepAction::Delete { found } if known.contains(&step.key) => Some((&step.key, found.id.as_str())),
+            StepAction::Delete { found } if desired_keys.contains(&step.key) => Some((&step.key, found.id.as_str())),
             _ => None,
         });
         let pairs = kept.chain(replaced).filter_map(|(key, id)| Some((key, *by_id.get(&(key.kind, id))?)));

@@ -11,7 +11,7 @@ use super::acls::{AccessList, acl_of_subnet};
 use super::flows::{self, FlowLocation, IntendedFlow, SubnetTier, reply_block};
 use super::groups::ResolvedGroups;
 use super::lookup::ResourceIndex;
-use super::routes::{NextHop, ResolvedRouteTable, packets_to, resolve_subnet_routes};
+use super::routes::{NextHop, ResolvedRoute, ResolvedRouteTable, packets_to, resolve_subnet_routes};
 use super::subnet_acls::familiar_witness;
 use super::subnet_routes::can_target_forward;
 use crate::network::{AwsZone, ClusterGroup, Network};
@@ -175,6 +175,7 @@ impl PathEvaluator<'_> {
         PacketSet::union_of(blockages.iter().map(|blockage| &blockage.requests))
     }
 
+    /// Returns a blockage for each pair of a gate and a flow of which it drops some packets.
     fn gate_blockages(&self, flows: &[IntendedFlow]) -> Vec<GateBlockage> {
         let mut required: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
         for (number, flow) in flows.iter().enumerate() {
@@ -185,6 +186,7 @@ impl PathEvaluator<'_> {
 
         let mut blockages = Vec::new();
         for (gate, blocks) in &required {
+            // A gate whose subnet or group is missing is reported by another check.
             let Some(allowed) = self.evaluate_gate(gate) else { continue };
             let all: Vec<PacketBlock> = blocks.iter().map(|(_, block)| block.clone()).collect();
             let passes_every_flow = PacketSet::of(&all).difference(&allowed.passes).is_empty();
@@ -195,6 +197,7 @@ impl PathEvaluator<'_> {
                 let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&allowed.passes);
                 // There is a sample packet only if the gate blocks some of this flow.
                 let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
+                // The blockage is by design if the specified configuration would drop the packet too.
                 let by_design = !allowed.desired.contains(&packet);
                 let stop = FlowBlockage { layer: allowed.layer, id: allowed.id.clone(), packet, by_design };
                 let requests = failing_requests(&flows[*number], block, blocked);
@@ -214,10 +217,11 @@ impl PathEvaluator<'_> {
             let locals = unit.local_addresses();
             for direction in [Direction::In, Direction::Out] {
                 let admitted = self.groups.admitted(&ids, direction, &locals);
-                for row in self.groups.intended_rules(&unit.groups, direction) {
-                    let blocked = row.form.packets(direction, &locals).difference(&admitted);
+                for intended in self.groups.intended_rules(&unit.groups, direction) {
+                    let blocked = intended.form.packets(direction, &locals).difference(&admitted);
                     let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
-                    let Some(rule_index) = self.network.rules().iter().position(|rule| std::ptr::eq(rule, row.rule))
+                    let Some(rule_index) =
+                        self.network.rules().iter().position(|rule| std::ptr::eq(rule, intended.rule))
                     else {
                         continue;
                     };
@@ -231,8 +235,6 @@ impl PathEvaluator<'_> {
 
     /// Returns every gate that a flow and its replies must pass, with their packets.
     fn gates(&self, flow: &IntendedFlow) -> Vec<(PathGate, PacketBlock)> {
-        let request = flow.request.clone();
-        let reply = reply_block(&flow.request);
         let mut gates = Vec::new();
         // Traffic within one subnet passes no ACL and no route.
         if flow.from.place == flow.to.place {
@@ -245,40 +247,56 @@ impl PathEvaluator<'_> {
         if let FlowLocation::Subnet(side, zone) = flow.from.place
             && !is_incidental_sender
         {
-            gates.push((
-                PathGate::SecurityGroup(group_or_default(flow.from.group, side), Direction::Out),
-                request.clone(),
-            ));
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::Out), request.clone()));
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::In), reply.clone()));
-            match flow.to.place {
-                FlowLocation::Subnet(..) | FlowLocation::Elsewhere => {
-                    gates.push((PathGate::LocalRoute(side, zone), request.clone()));
-                }
-                // The route of the S3 endpoint has its own check.
-                FlowLocation::Outside if flow.rule.is_none() && self.network.is_offline() => {}
-                FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), request.clone())),
-            }
+            gates.extend(self.sender_gates(flow, side, zone));
         }
 
         // An extra outbound rule does not promise that the receiver accepts the traffic. That needs its own rule.
         if let FlowLocation::Subnet(side, zone) = flow.to.place
             && flow.only_direction != Some(Direction::Out)
         {
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::In), request.clone()));
-            gates.push((PathGate::NetworkAcl(side, zone, Direction::Out), reply.clone()));
-            match flow.from.place {
-                FlowLocation::Subnet(..) | FlowLocation::Elsewhere => {
-                    gates.push((PathGate::LocalRoute(side, zone), reply));
-                }
-                // External routes to private subnets (peering, tunnels) are not the cluster's responsibility.
-                FlowLocation::Outside if side == SubnetTier::Private || !self.network.needs_internet_gateway() => {}
-                FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), reply)),
-            }
+            gates.extend(self.receiver_gates(flow, side, zone));
         }
 
         if let Some(zone) = flow.nat_zone(self.network) {
             gates.extend(self.through_gateway(flow, zone));
+        }
+        gates
+    }
+
+    /// Returns the gates in the sender's subnet. Network ACLs are stateless, so the reply must pass one too.
+    fn sender_gates(&self, flow: &IntendedFlow, side: SubnetTier, zone: usize) -> Vec<(PathGate, PacketBlock)> {
+        let request = &flow.request;
+        let group = group_or_default(flow.from.group, side);
+        let mut gates = vec![
+            (PathGate::SecurityGroup(group, Direction::Out), request.clone()),
+            (PathGate::NetworkAcl(side, zone, Direction::Out), request.clone()),
+            (PathGate::NetworkAcl(side, zone, Direction::In), reply_block(request)),
+        ];
+
+        match flow.to.place {
+            FlowLocation::Subnet(..) | FlowLocation::Elsewhere => {
+                gates.push((PathGate::LocalRoute(side, zone), request.clone()));
+            }
+            // Without NAT gateways, an outbound flow that no rule lists goes to S3, whose route has its own check.
+            FlowLocation::Outside if flow.rule.is_none() && self.network.is_offline() => {}
+            FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), request.clone())),
+        }
+        gates
+    }
+
+    /// Returns the gates in the receiver's subnet: its network ACL in both directions, and the route of the reply.
+    fn receiver_gates(&self, flow: &IntendedFlow, side: SubnetTier, zone: usize) -> Vec<(PathGate, PacketBlock)> {
+        let reply = reply_block(&flow.request);
+        let mut gates = vec![
+            (PathGate::NetworkAcl(side, zone, Direction::In), flow.request.clone()),
+            (PathGate::NetworkAcl(side, zone, Direction::Out), reply.clone()),
+        ];
+
+        match flow.from.place {
+            FlowLocation::Subnet(..) | FlowLocation::Elsewhere => gates.push((PathGate::LocalRoute(side, zone), reply)),
+            // External routes to private subnets (peering, tunnels) are not the cluster's responsibility.
+            FlowLocation::Outside if side == SubnetTier::Private || !self.network.needs_internet_gateway() => {}
+            FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), reply)),
         }
         gates
     }
@@ -319,19 +337,25 @@ impl PathEvaluator<'_> {
             PathGate::InternetRoute(side, zone) => {
                 let routing = self.routing(*side, *zone)?;
                 let passes = routed_packets(&routing, |route| {
-                    let leaves_vpc = match route.target {
-                        NextHop::InternetGateway(_) => true,
-                        NextHop::NatGateway(_) => *side == SubnetTier::Private,
-                        // Any other target counts only if the specification declares this route to a connected network.
-                        NextHop::Other(ref target) => self.network.joined_routes().iter().any(|joined| {
-                            IpNet::V4(joined.destination) == route.destination && joined.target == *target
-                        }),
-                        NextHop::Local | NextHop::Blackhole => false,
-                    };
-                    leaves_vpc && can_target_forward(&self.lookup, route)
+                    self.leaves_vpc(*side, route) && can_target_forward(&self.lookup, route)
                 });
                 Some(GateTraffic { layer: NetworkLayer::Route, id: routing.table, passes, desired: PacketSet::all() })
             }
+        }
+    }
+
+    /// Whether a route of a subnet of `side` is meant to carry traffic out of the VPC.
+    fn leaves_vpc(&self, side: SubnetTier, route: &ResolvedRoute) -> bool {
+        match route.target {
+            NextHop::InternetGateway(_) => true,
+            NextHop::NatGateway(_) => side == SubnetTier::Private,
+            // Any other target counts only if the specification declares this route to a connected network.
+            NextHop::Other(ref target) => self
+                .network
+                .joined_routes()
+                .iter()
+                .any(|joined| IpNet::V4(joined.destination) == route.destination && joined.target == *target),
+            NextHop::Local | NextHop::Blackhole => false,
         }
     }
 
@@ -378,12 +402,15 @@ impl PathEvaluator<'_> {
             let intended: Vec<PacketSet> =
                 intended.iter().map(|row| row.form.packets(Direction::In, &locals)).collect();
             let admitted = self.groups.admitted(&ids, Direction::In, &locals);
-            let extra = admitted.difference(&PacketSet::union_of(&intended));
+            let unintended = admitted.difference(&PacketSet::union_of(&intended));
 
             let side = if *group == ClusterGroup::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
             // The routes and ACLs are evaluated only if the groups admit something unintended.
-            let delivered =
-                if extra.is_empty() { extra } else { extra.intersection(&self.deliverable_packets(side, &locals)) };
+            let delivered = if unintended.is_empty() {
+                unintended
+            } else {
+                unintended.intersection(&self.deliverable_packets(side, &locals))
+            };
 
             for (from, sources) in [("the internet", &outside), ("the network", &inside)] {
                 let from_there = PacketSet::of(&[PacketBlock::between(sources.clone(), locals.clone())]);
@@ -451,14 +478,15 @@ pub(super) fn internal_load_balancer(snapshot: &Snapshot) -> Option<&str> {
     })
 }
 
-/// Returns the requests of a flow that fail if a gate drops the `blocked` part of `block`.
+/// Returns the requests of a flow that fail if a gate drops the `blocked` part of `block`. That block is the flow as
+/// the gate sees it: its requests, its replies, or either of them after NAT.
 fn failing_requests(flow: &IntendedFlow, block: &PacketBlock, blocked: PacketSet) -> PacketSet {
     if *block == flow.request {
         blocked
     } else if *block == reply_block(&flow.request) {
         blocked.replies()
     } else {
-        // A NAT gateway has replaced the sender's address and port.
+        // A NAT gateway has replaced the sender's address and port, so all requests count as failing.
         PacketSet::of(std::slice::from_ref(&flow.request))
     }
 }
@@ -468,7 +496,7 @@ fn group_or_default(group: Option<ClusterGroup>, side: SubnetTier) -> ClusterGro
     group.unwrap_or(if side == SubnetTier::Public { ClusterGroup::LoadBalancer } else { ClusterGroup::Nodes })
 }
 
-fn routed_packets(routing: &ResolvedRouteTable, which: impl Fn(&super::routes::ResolvedRoute) -> bool) -> PacketSet {
+fn routed_packets(routing: &ResolvedRouteTable, which: impl Fn(&ResolvedRoute) -> bool) -> PacketSet {
     PacketSet::union_of(routing.routes.iter().filter(|route| which(route)).map(|route| &route.packets))
 }
 

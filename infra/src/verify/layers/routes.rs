@@ -76,14 +76,14 @@ pub(crate) fn resolve_subnet_routes(snapshot: &Snapshot, local: IpNet, subnet: &
 
     // The table is not the cluster's, so its routes come from the snapshot's surroundings. They are listed there under
     // the subnet or the table, and those of the VPC's main table separately.
-    let routes = neighbours.and_then(|neighbours| {
+    let listed_routes = neighbours.and_then(|neighbours| {
         let foreign_routes = neighbours.tables.get(subnet).or_else(|| neighbours.tables.get(&table));
         let uses_main = associated.is_none() || Some(table.as_str()) == main;
         if foreign_routes.is_none() && uses_main { Some(&neighbours.main_routes) } else { foreign_routes }
     });
-    let routes = routes.into_iter().flatten();
+    let targets = listed_routes.into_iter().flatten();
     let resolved =
-        routes.filter_map(|(destination, target)| parse_route(format!("{table}/{destination}"), destination, target));
+        targets.filter_map(|(destination, target)| parse_route(format!("{table}/{destination}"), destination, target));
     let resolved = resolved.collect();
     ResolvedRouteTable { table, routes: with_local_route(resolved, local) }
 }
@@ -107,6 +107,8 @@ pub(crate) fn resolve_routes(table: &str, routes: &BTreeMap<String, RouteTarget>
     assign_packets_by_longest_prefix(resolved.collect())
 }
 
+/// Returns `None` if the destination is not a CIDR block, such as a prefix list. The route's packets depend on the
+/// other routes, so they stay empty until [`assign_packets_by_longest_prefix`] runs.
 fn parse_route(id: String, destination: &str, target: &RouteTarget) -> Option<ResolvedRoute> {
     let target = match target {
         RouteTarget::InternetGateway(id) => NextHop::InternetGateway(id.to_string()),

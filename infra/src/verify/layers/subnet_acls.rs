@@ -180,8 +180,9 @@ pub(crate) fn acl_crossings(network: &Network, flow: &IntendedFlow, side: Subnet
     }
 
     // Traffic to the internet enters and leaves the public subnet through the NAT gateway.
+    let is_built_in_flow = flow.only_direction.is_none();
     if side == SubnetTier::Public
-        && flow.only_direction.is_none()
+        && is_built_in_flow
         && let Some(zone) = flow.nat_zone(network).and_then(|zone| network.zones().get(zone))
     {
         crossings.push(AclCrossing { direction: Direction::In, request: flow.request.clone() });

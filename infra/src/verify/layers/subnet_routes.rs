@@ -138,6 +138,7 @@ impl RouteEvaluator<'_, '_> {
         }
     }
 
+    /// Classifies a route that drops its packets. If the intended gateway is missing, that is blamed instead.
     fn classify_blackhole(&self, resolved: &ResolvedRoute) -> RouteClass {
         // The cluster's network does not use IPv6, so dropping it does no harm.
         if is_v6(resolved) {
@@ -159,10 +160,11 @@ impl RouteEvaluator<'_, '_> {
         let Some(found) = self.lookup.by_id(Kind::NatGateway, id) else {
             return self.classify_unknown_gateway(id);
         };
-        let own = self.own_gateway().is_some_and(|own| own.id == id);
-        let zone = nat_gateway_zone(self.context.network, self.lookup, found);
-        match zone {
-            _ if own => RouteClass::Intended,
+        if self.own_gateway().is_some_and(|own| own.id == id) {
+            return RouteClass::Intended;
+        }
+
+        match nat_gateway_zone(self.context.network, self.lookup, found) {
             Some(zone) if zone == self.zone.name.as_str() => RouteClass::Intended,
             Some(zone) => RouteClass::OtherZone(zone.to_owned()),
             None => RouteClass::Unintended(id.to_owned()),

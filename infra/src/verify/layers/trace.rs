@@ -69,25 +69,26 @@ impl<'a> PacketTracer<'a> {
         let route = self.route(side, zone, packet)?;
         if let Some(NextHop::NatGateway(_)) = route.map(|route| route.target) {
             // The NAT gateway forwards the packet with its own source address.
-            let zone = self.context.network.gateway_zone(zone);
-            let source = IpAddr::V4(sample_subnet_address(self.context.network, SubnetTier::Public, zone));
+            let nat_zone = self.context.network.gateway_zone(zone);
+            let source = IpAddr::V4(sample_subnet_address(self.context.network, SubnetTier::Public, nat_zone));
             let forwarded = Packet { source, ..*packet };
-            self.apply_acl(SubnetTier::Public, zone, Direction::In, packet)?;
-            self.apply_acl(SubnetTier::Public, zone, Direction::Out, &forwarded)?;
+            self.apply_acl(SubnetTier::Public, nat_zone, Direction::In, packet)?;
+            self.apply_acl(SubnetTier::Public, nat_zone, Direction::Out, &forwarded)?;
             // Only the existence of a working route matters here, not its target.
-            self.route(SubnetTier::Public, zone, &forwarded)?;
+            self.route(SubnetTier::Public, nat_zone, &forwarded)?;
         }
         Ok(())
     }
 
+    /// Applies the receiver's filters, if it is in a cluster's subnet. Fails with the id of what drops the packet.
     fn trace_ingress(&self, from: FlowLocation, to: FlowLocation, packet: &Packet) -> TraceResult {
         let Some((side, zone)) = self.subnet(to) else { return Ok(()) };
         if from != to {
             self.apply_acl(side, zone, Direction::In, packet)?;
         }
         if from == FlowLocation::Outside {
-            // An external packet enters by the route that its reply would take. A NAT gateway admits no inbound
-            // connections.
+            // An external packet enters by the route that its reply would take. Neither a NAT gateway nor the local
+            // route lets a connection in from outside.
             let back = Packet { source: packet.destination, destination: packet.source, ..*packet };
             match self.route(side, zone, &back)? {
                 Some(ResolvedRoute { id, target: NextHop::NatGateway(_) | NextHop::Local, .. }) => return Err(id),

@@ -161,6 +161,7 @@ fn entry(source: usize, to: Role, traffic: &RuleTraffic, state: TrafficState, pa
     }
 }
 
+/// Returns an entry for each specified rule that lets `source` reach the receiver. `index` is the source's row.
 fn intended_entries(
     index: usize,
     source: &Source,
@@ -174,7 +175,9 @@ fn intended_entries(
             continue;
         }
 
-        let failing = packets.difference(&receiver.admitted).union(&packets.intersection(path.blocked));
+        let refused_by_groups = packets.difference(&receiver.admitted);
+        let blocked_on_path = packets.intersection(path.blocked);
+        let failing = refused_by_groups.union(&blocked_on_path);
         let is_outside = source.kind.is_outside_vpc();
         entries.push(if !failing.is_empty() {
             entry(index, receiver.role, form, TrafficState::Blocked, failing)
@@ -187,6 +190,7 @@ fn intended_entries(
     entries
 }
 
+/// Returns an entry for each rule that admits more from `source` than is specified. `index` is the source's row.
 fn unintended_entries(
     index: usize,
     source: &Source,
@@ -230,11 +234,12 @@ fn outbound_entries(nodes_row: usize, network: &Network, blocked: &PacketSet) ->
     for flow in intended_flows(network) {
         let is_from_nodes = matches!(flow.from.group, Some(ClusterGroup::Nodes | ClusterGroup::Monitoring));
         // The flows without a rule are HTTPS to AWS services, NTP and DNS. An existing VPC has to carry only HTTPS.
-        let is_needed = match flow.rule {
+        let is_https = flow.request.destination_ports == (HTTPS..=HTTPS);
+        let is_required_outbound = match flow.rule {
             Some(_) => flow.to.place == FlowLocation::Outside,
-            None => network.vpc_id().is_none() || flow.request.destination_ports == (HTTPS..=HTTPS),
+            None => network.vpc_id().is_none() || is_https,
         };
-        if !is_from_nodes || !is_needed {
+        if !is_from_nodes || !is_required_outbound {
             continue;
         }
 

@@ -103,9 +103,9 @@ impl TrafficMatrix {
         let plan = super::plan_drift_repair(desired, snapshot);
         let groups = ResolvedGroups::of(network, snapshot, &plan);
         let mut unread = snapshot.observed.unseen.iter().flat_map(|unseen| &unseen.kinds);
-        if unread.any(|kind| REQUIRED_KINDS.contains(kind))
-            || ClusterGroup::ALL.iter().all(|one| groups.id(*one).is_none())
-        {
+        let has_unread_layer = unread.any(|kind| REQUIRED_KINDS.contains(kind));
+        let has_no_groups = ClusterGroup::ALL.iter().all(|group| groups.id(*group).is_none());
+        if has_unread_layer || has_no_groups {
             return None;
         }
 

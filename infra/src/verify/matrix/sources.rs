@@ -101,6 +101,8 @@ pub(super) fn peer_name(rule: &GroupRule<'_>) -> String {
     }
 }
 
+/// Returns the sources that are members of security groups: the nodes, the load balancer, the foreign groups in
+/// intended rules, and then those in observed rules. A group may appear more than once.
 fn group_sources(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Receiver<'_>]) -> Vec<Source> {
     let members = |group| groups.id(group).map(|id| groups.members_of(id)).unwrap_or_default();
     let mut nodes: Vec<IpNet> = network.nodes().iter().map(|node| IpNet::V4(node.address.into())).collect();
@@ -155,11 +157,14 @@ fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet
     if unintended.iter().any(|block| block.addr().is_ipv6()) {
         blocks.insert(IpNet::V6(ipnet::Ipv6Net::default()));
     }
+    // A block that is large enough to count as the internet needs no row of its own.
     unintended.retain(|block| !blocks.contains(block) && !is_internet(&[*block], &[]));
     blocks.extend(unintended.into_iter().take(MAX_UNINTENDED_BLOCKS));
     blocks
 }
 
+/// Names and classifies a block. A public block counts as the internet only if the cluster faces the internet: in its
+/// own VPC, or through a public load balancer.
 fn block_source(network: &Network, block: IpNet) -> Source {
     let is_own_vpc = network.vpc_id().is_none();
     let vpc = IpNet::V4(network.vpc());

@@ -55,7 +55,7 @@ fn fit(mut lines: Vec<String>, max_bytes: usize) -> (String, String) {
     let total = lines.len();
     let mut bytes = 0;
     lines.retain(|line| {
-        bytes += line.len() + 1;
+        bytes += line.len() + "\n".len();
         bytes <= max_bytes
     });
     let note = match total - lines.len() {

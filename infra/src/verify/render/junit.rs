@@ -32,7 +32,8 @@ pub fn render_junit(document: &VerifyDocument) -> String {
     text
 }
 
-/// The outcome of a check without its accepted findings.
+/// The outcome of a check without its accepted findings. It is unchanged if none is accepted or a failure stays open,
+/// and it is `Skipped` if the accepted findings were all that was wrong.
 fn case_outcome(document: &VerifyDocument, check: &CheckResult) -> CheckOutcome {
     let (accepted, open): (Vec<&Finding>, Vec<&Finding>) =
         document.findings_of(check).partition(|finding| finding.accepted.is_some());

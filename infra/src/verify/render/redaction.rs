@@ -28,6 +28,7 @@ pub(super) fn redact_finding(finding: &mut Finding, values: &[String]) {
     }
 }
 
+/// Whether the sample packet shows a sensitive value: as a port, as an address in that block, or in its blocker's id.
 fn reveals(witness: &Witness, value: &str) -> bool {
     let block = value.parse::<IpNet>().ok();
     let is_within = |text: &String| {
@@ -61,7 +62,7 @@ fn replace_value(text: &str, value: &str) -> String {
     result + &text[copied_until..]
 }
 
-/// An address with its prefix length counts as one word.
+/// Whether the text between `before` and `after` is a whole word. An address with its prefix length counts as one word.
 fn is_between_words(before: &str, after: &str) -> bool {
     let is_digit = |letter: char| letter.is_ascii_digit();
     let before_slash = before.strip_suffix('/').and_then(|rest| rest.rsplit([' ', '/', '(', '"']).next());

@@ -26,6 +26,8 @@ pub fn render_screen(
 ) -> String {
     let mut blocks = finding_blocks(document, paint);
     blocks.sort_by_key(|block| screen_rank(block.finding));
+
+    // The table's headline pads its columns. Here they are only two spaces apart.
     let padded = headline(document, paint);
     let columns: Vec<&str> = padded.split("  ").map(str::trim).filter(|column| !column.is_empty()).collect();
     let headline = columns.join("  ");
@@ -61,6 +63,7 @@ pub fn screen_rank(finding: &Finding) -> impl Ord + use<> {
     let is_urgent = arrives && is_confirmed(finding) && finding.severity > Severity::Info;
     let is_blocked_elsewhere = witness.is_some_and(|witness| witness.passes && witness.arrives == Some(false));
 
+    // `false` sorts first, so each flag moves a finding down the list.
     (finding.accepted.is_some(), !is_urgent, Reverse(finding.severity), !is_confirmed(finding), is_blocked_elsewhere)
 }
 
@@ -96,19 +99,22 @@ fn render_brief(block: &FindingBlock<'_>) -> String {
 
 /// Counts findings, for example `5 more (1 high, 3 low, 1 accepted)`.
 fn count_by_severity(blocks: &[FindingBlock<'_>]) -> String {
-    let mut confirmed = BTreeMap::new();
-    let mut others = BTreeMap::new();
+    let mut confirmed: BTreeMap<Severity, usize> = BTreeMap::new();
+    let mut unknown = 0;
+    let mut accepted = 0;
     for FindingBlock { finding, .. } in blocks {
-        let count: &mut usize = match finding.accepted {
-            Some(_) => others.entry("accepted").or_default(),
-            None if is_confirmed(finding) => confirmed.entry(finding.severity).or_default(),
-            None => others.entry("unknown").or_default(),
-        };
-        *count += 1;
+        if finding.accepted.is_some() {
+            accepted += 1;
+        } else if is_confirmed(finding) {
+            *confirmed.entry(finding.severity).or_default() += 1;
+        } else {
+            unknown += 1;
+        }
     }
 
     let most_severe_first = confirmed.into_iter().rev().map(|(severity, count)| (severity_name(severity), count));
-    let unknown_then_accepted = others.into_iter().rev();
+    let unknown_then_accepted =
+        [("unknown", unknown), ("accepted", accepted)].into_iter().filter(|(_, count)| *count > 0);
     let counts: Vec<String> =
         most_severe_first.chain(unknown_then_accepted).map(|(label, count)| format!("{count} {label}")).collect();
     format!("{} more ({})", blocks.len(), counts.join(", "))

@@ -125,17 +125,15 @@ pub(super) const fn verdict_label(verdict: VerifyVerdict) -> (&'static str, Repo
 /// Summarizes the results, for example `2 findings, 39 checks passed`.
 pub(super) fn format_counts(document: &VerifyDocument) -> String {
     let counts = document.counts();
-    let (accepted, findings): (Vec<_>, Vec<_>) = document
-        .findings
-        .iter()
-        .filter(|finding| is_confirmed(finding) || finding.accepted.is_some())
-        .partition(|finding| finding.accepted.is_some());
+    let accepted = document.findings.iter().filter(|finding| finding.accepted.is_some()).count();
+    let open = document.findings.iter().filter(|finding| finding.accepted.is_none() && is_confirmed(finding)).count();
+
     let mut parts = Vec::new();
-    if !findings.is_empty() {
-        parts.push(pluralize(findings.len(), "finding"));
+    if open > 0 {
+        parts.push(pluralize(open, "finding"));
     }
-    if !accepted.is_empty() {
-        parts.push(format!("{} accepted", accepted.len()));
+    if accepted > 0 {
+        parts.push(format!("{accepted} accepted"));
     }
     parts.push(format!("{} passed", pluralize(counts.passed, "check")));
     if counts.unknown > 0 {

@@ -139,6 +139,7 @@ fn redact_value(value: &mut Value, placeholders: &BTreeMap<String, String>) {
     }
 }
 
+/// Replaces each word that is an account id with its placeholder, and keeps the separators.
 fn redact_text(text: &str, placeholders: &BTreeMap<String, String>) -> String {
     let mut redacted = String::with_capacity(text.len());
     for piece in text.split_inclusive(is_word_separator) {

@@ -63,9 +63,9 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
     // The dimension that names the watched resource becomes a reference, and the others stay text.
     let mut dimensions = item.values.get("dimensions").and_then(Value::as_object).cloned().unwrap_or_default();
     let mut watched = None;
-    if let Some(index) = WATCHED_TYPES.iter().position(|(known_namespace, _)| *known_namespace == namespace) {
-        let (_, resource_type) = WATCHED_TYPES[index];
-        let (kind, dimension) = RESOURCE_DIMENSIONS[index];
+    let mut watchable = WATCHED_TYPES.into_iter().zip(RESOURCE_DIMENSIONS);
+    let in_namespace = watchable.find(|((known_namespace, _), _)| *known_namespace == namespace);
+    if let Some(((_, resource_type), (kind, dimension))) = in_namespace {
         dimensions.remove(dimension);
         let resource = reader.required_reference(item, Kind::Alarm, &["dimensions", dimension], &[resource_type]);
         watched = Some((kind, resource));

@@ -77,21 +77,21 @@ fn find_validation_zone<'a>(
 }
 
 fn read_target_group<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
-    let check = item.values.get("health_check").and_then(|check| check.get(0));
-    let health = |name: &str| read_number(check.and_then(|check| check.get(name))).unwrap_or_default();
-    let path = check.and_then(|check| check.get("path")).and_then(Value::as_str);
-    let text = |name: &str| check.and_then(|check| check.get(name)).and_then(Value::as_str);
-    let probe = text("protocol").zip(text("port")).zip(text("matcher"));
+    let health_check = item.values.get("health_check").and_then(|blocks| blocks.get(0));
+    let health_number = |name: &str| read_number(health_check.and_then(|check| check.get(name))).unwrap_or_default();
+    let health_text = |name: &str| health_check.and_then(|check| check.get(name)).and_then(Value::as_str);
+    let probe = health_text("protocol").zip(health_text("port")).zip(health_text("matcher"));
+
     let spec = TargetGroup {
         vpc: reader.required_reference(item, Kind::TargetGroup, &["vpc_id"], VPC),
         protocol: reader.text(item, Kind::TargetGroup, "protocol"),
         port: read_number(item.values.get("port")).unwrap_or_default(),
         health_probe: probe.map(|((protocol, port), matcher)| format!("{protocol} {port} {matcher}")),
-        health_path: path.unwrap_or_default().to_owned(),
-        health_interval_seconds: health("interval"),
-        health_timeout_seconds: health("timeout"),
-        healthy_after: health("healthy_threshold"),
-        unhealthy_after: health("unhealthy_threshold"),
+        health_path: health_text("path").unwrap_or_default().to_owned(),
+        health_interval_seconds: health_number("interval"),
+        health_timeout_seconds: health_number("timeout"),
+        healthy_after: health_number("healthy_threshold"),
+        unhealthy_after: health_number("unhealthy_threshold"),
         deregistration_delay_seconds: read_number(item.values.get("deregistration_delay"))
             .unwrap_or(DEFAULT_DEREGISTRATION_SECONDS),
     };
@@ -135,7 +135,8 @@ fn has_record<'a>(reader: &ResourceReader<'a>, balancer: &'a TerraformResource, 
         };
     let mut records = reader.document().items.iter().filter(|resource| resource.kind == "aws_route53_record");
     records.any(|record| {
-        (text(record, "zone_id"), text(record, "type")) == (&alias.zone, "A")
+        text(record, "zone_id") == alias.zone
+            && text(record, "type") == "A"
             && Alias::same_host(text(record, "name"), &alias.name)
             && points_to_balancer(record)
     })
@@ -146,12 +147,14 @@ fn read_listener<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     let load_balancer = reader.required_reference(item, kind, &["load_balancer_arn"], BALANCER);
     let certificate = reader.optional_reference(item, kind, &["certificate_arn"], CERTIFICATE);
     let policy = item.values.get("ssl_policy").and_then(Value::as_str).filter(|policy| !policy.is_empty());
+
+    let absent = "none";
     let spec = Listener {
         load_balancer,
         port: read_number(item.values.get("port")).unwrap_or_default(),
-        protocol: item.values.get("protocol").and_then(Value::as_str).unwrap_or("none").to_owned(),
-        tls_policy: policy.unwrap_or("none").to_owned(),
-        certificate: certificate.unwrap_or_else(|| Reference::Id("none".to_owned())),
+        protocol: item.values.get("protocol").and_then(Value::as_str).unwrap_or(absent).to_owned(),
+        tls_policy: policy.unwrap_or(absent).to_owned(),
+        certificate: certificate.unwrap_or_else(|| Reference::Id(absent.to_owned())),
         default_status: default_status(item),
     };
     let id = reader.id(item);
@@ -183,10 +186,10 @@ fn read_listener_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRe
 /// Returns the path patterns. Any other condition becomes a placeholder pattern.
 fn path_patterns(item: &TerraformResource) -> BTreeSet<String> {
     let conditions = item.values.get("condition").and_then(Value::as_array).into_iter().flatten();
-    let fields = conditions.filter_map(Value::as_object).flatten().filter(|(_, value)| match value {
-        Value::Array(all) => !all.is_empty(),
-        _ => false,
-    });
+    // A condition lists every possible kind of block, and the unused kinds are empty.
+    let is_used = |blocks: &Value| blocks.as_array().is_some_and(|blocks| !blocks.is_empty());
+    let fields = conditions.filter_map(Value::as_object).flatten().filter(|(_, blocks)| is_used(blocks));
+
     let mut paths = BTreeSet::new();
     for (name, value) in fields {
         let patterns = value.pointer("/0/values").and_then(Value::as_array);
@@ -208,8 +211,9 @@ fn forward_target<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResour
     if only.get("type")?.as_str() != Some("forward") {
         return None;
     }
-    let groups = only.pointer("/forward/0/target_group").and_then(Value::as_array).map_or(0, Vec::len);
-    match groups {
+    // The action names its target either in `target_group_arn` or in a nested `forward` block.
+    let nested_group_count = only.pointer("/forward/0/target_group").and_then(Value::as_array).map_or(0, Vec::len);
+    match nested_group_count {
         0 => reader.optional_reference(item, Kind::ListenerRule, &["action", "0", "target_group_arn"], TARGET_GROUP),
         1 => {
             let path = ["action", "0", "forward", "0", "target_group", "0", "arn"];

@@ -132,22 +132,10 @@ impl TerraformJson {
         let values = &json[if is_plan { "planned_values" } else { "values" }];
         let mut items = resources_in(values, "managed")?;
 
-        // Data sources are listed in the prior state and in the values. The latter come last, so they take precedence.
-        let prior_data = resources_in(&json["prior_state"]["values"], "data")?;
-        let mut data_by_address = BTreeMap::new();
-        for resource in prior_data.into_iter().chain(resources_in(values, "data")?) {
-            data_by_address.insert(resource.address.clone(), resource);
-        }
-        let mut data: Vec<TerraformResource> = data_by_address.into_values().collect();
+        let mut data = data_sources(json, values)?;
         add_marks(json, items.iter_mut().chain(&mut data));
 
-        let is_superseded = |resource: &&Value| {
-            array_items(&resource["change"], "actions").any(|action| action == "delete" || action == "update")
-        };
-        let mut superseded: Vec<TerraformResource> =
-            array_items(json, "resource_changes").filter(is_superseded).filter_map(resource_before).collect();
-        // `previous` finds these by binary search.
-        superseded.sort_by(|resource, other| resource.address.cmp(&other.address));
+        let superseded = superseded_resources(json);
 
         let timestamp = json.get("timestamp").and_then(Value::as_str).unwrap_or_default().to_owned();
         let text = |path: &str| json.pointer(path).and_then(Value::as_str).map(str::to_owned);
@@ -205,8 +193,33 @@ fn uses_registry(module: &Value, registry: &str) -> bool {
         || array_items(module, "child_modules").any(|child| uses_registry(child, registry))
 }
 
+/// Returns each data source once, sorted by address.
+fn data_sources(json: &Value, values: &Value) -> Result<Vec<TerraformResource>, ReadError> {
+    // Data sources are listed in the prior state and in the values. The latter come last, so they take precedence.
+    let prior_data = resources_in(&json["prior_state"]["values"], "data")?;
+    let mut data_by_address = BTreeMap::new();
+    for resource in prior_data.into_iter().chain(resources_in(values, "data")?) {
+        data_by_address.insert(resource.address.clone(), resource);
+    }
+    Ok(data_by_address.into_values().collect())
+}
+
+/// Returns the old versions of the resources that a plan deletes or updates.
+fn superseded_resources(json: &Value) -> Vec<TerraformResource> {
+    let is_superseded = |resource: &&Value| {
+        array_items(&resource["change"], "actions").any(|action| action == "delete" || action == "update")
+    };
+    let mut superseded: Vec<TerraformResource> =
+        array_items(json, "resource_changes").filter(is_superseded).filter_map(resource_before).collect();
+    // `previous` finds these by binary search.
+    superseded.sort_by(|resource, other| resource.address.cmp(&other.address));
+
+    superseded
+}
+
 /// Adds what a plan's changes mark as sensitive or unknown.
 fn add_marks<'a>(plan: &Value, items: impl Iterator<Item = &'a mut TerraformResource>) {
+    // A deposed object is the old half of a replacement, and shares its address with the current one.
     let current = array_items(plan, "resource_changes").filter(|resource| resource.get("deposed").is_none());
     let changes: BTreeMap<&str, &Value> =
         current.filter_map(|resource| Some((resource["address"].as_str()?, &resource["change"]))).collect();
@@ -214,13 +227,13 @@ fn add_marks<'a>(plan: &Value, items: impl Iterator<Item = &'a mut TerraformReso
         let Some(change) = changes.get(item.address.as_str()) else { continue };
         item.sensitive.extend(change.get("after_sensitive").filter(|marks| has_mark(marks)).cloned());
         item.unknown = change["after_unknown"].clone();
-        show_unknown(&mut item.values, &item.unknown);
+        normalize_unknown_values(&mut item.values, &item.unknown);
     }
 }
 
 /// Rewrites unknown values as version 1 of the plan format shows them: an attribute is omitted, and a list element is
 /// null. `marks` has the shape of `values`, with `true` for each unknown value.
-fn show_unknown(values: &mut Map<String, Value>, marks: &Value) {
+fn normalize_unknown_values(values: &mut Map<String, Value>, marks: &Value) {
     values.retain(|name, value| {
         let is_unknown = value.is_null() && marks[name] == true;
         !is_unknown
@@ -230,7 +243,7 @@ fn show_unknown(values: &mut Map<String, Value>, marks: &Value) {
         let Value::Array(element_marks) = &marks[name] else { continue };
         for (element, block_marks) in elements.iter_mut().zip(element_marks) {
             if let Some(block) = element.as_object_mut() {
-                show_unknown(block, block_marks);
+                normalize_unknown_values(block, block_marks);
             }
         }
 
@@ -248,6 +261,8 @@ pub(super) fn resources_in(values: &Value, mode: &str) -> Result<Vec<TerraformRe
     Ok(items)
 }
 
+/// Appends the resources of a module and its descendants whose `mode` is the given one, `managed` or `data`. A
+/// resource without an address, type or name makes the whole document unreadable.
 fn collect_resources(
     module: &Value,
     mode: &str,
@@ -270,6 +285,7 @@ pub(super) fn array_items<'a>(value: &'a Value, name: &str) -> impl Iterator<Ite
     value.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
+/// Returns `None` if the address, type or name is missing. `sensitive` mirrors `values`, with `true` for each secret.
 fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &Value) -> Option<TerraformResource> {
     let text = |name: &str| resource.get(name).and_then(Value::as_str).map(str::to_owned);
     let key = match resource.get("index") {
@@ -350,7 +366,7 @@ pub(super) fn split_traversal(traversal: &str) -> Vec<TraversalSegment<'_>> {
         if let Some(inside) = rest.strip_prefix("[\"") {
             let end = closing_quote(inside);
             parts.push(TraversalSegment::Key(inside[..end].replace("\\\"", "\"")));
-            rest = inside.get(end + 2..).unwrap_or_default();
+            rest = inside.get(end + "\"]".len()..).unwrap_or_default();
         } else if let Some(inside) = rest.strip_prefix('[') {
             let (key, after) = inside.split_once(']').unwrap_or((inside, ""));
             parts.push(TraversalSegment::Key(key.to_owned()));

@@ -92,7 +92,8 @@ fn unknown_attributes(document: &TerraformJson, values: &Value, names: &[&'stati
     names.iter().copied().filter(|name| document.is_plan && is_unknown(name)).collect()
 }
 
-/// Records the attributes of a rule that are not known yet, so that no check passes without them.
+/// Records the attributes of a rule that are not known yet, so that no check passes without them. `block` prefixes
+/// their names: it is `ingress.0.` or the like for an inline rule, and empty for a separate one.
 fn require_known(
     reader: &mut ResourceReader<'_>,
     item: &TerraformResource,
@@ -121,12 +122,12 @@ fn read_peers(values: &Value, group: &Reference, groups: impl IntoIterator<Item 
 
 pub(super) fn build_rule(
     values: &Value,
-    protocol_name: &str,
+    protocol_attribute: &str,
     group: Reference,
     direction: Direction,
     peer: Peer,
 ) -> SecurityGroupRule {
-    let protocol = normalize_protocol(values.get(protocol_name).and_then(Value::as_str).unwrap_or("-1"));
+    let protocol = normalize_protocol(values.get(protocol_attribute).and_then(Value::as_str).unwrap_or("-1"));
     // Only these four protocols use the port fields.
     let has_ports = matches!(protocol.as_str(), "tcp" | "udp" | "icmp" | "icmpv6");
     let from = read_number(values, "from_port");
@@ -188,7 +189,7 @@ fn read_vpc_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     let values = Value::Object(item.values.clone());
     let text = |name: &str| values.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     require_known(reader, item, "", &values, VPC_RULE_PORT_ATTRIBUTES);
-    let lists = &["aws_ec2_managed_prefix_list"];
+
     let peer = if let Some(cidr) = text("cidr_ipv4").or_else(|| text("cidr_ipv6")) {
         Peer::Cidr(cidr.to_owned())
     } else if let Some(other) =
@@ -196,9 +197,9 @@ fn read_vpc_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     {
         Peer::Group(other)
     } else {
-        Peer::PrefixList(
-            reader.required_reference(item, Kind::SecurityGroupRule, &["prefix_list_id"], lists).to_string(),
-        )
+        let list_types = &["aws_ec2_managed_prefix_list"];
+        let list = reader.required_reference(item, Kind::SecurityGroupRule, &["prefix_list_id"], list_types);
+        Peer::PrefixList(list.to_string())
     };
     let rule = build_rule(&values, "ip_protocol", group, direction, peer);
     let id = reader.id(item);
@@ -290,6 +291,7 @@ fn add_acl_entry<'a>(
     reader.add_child(format!("{acl}/{direction}/{rule_number}"), Spec::NetworkAclEntry(spec), origin);
 }
 
+/// Converts a protocol's name to its IANA number, which is how AWS reports ACL entries. `-1` means all protocols.
 fn acl_protocol(reported: &str) -> &str {
     match reported {
         "tcp" => "6",
@@ -315,7 +317,8 @@ fn add_acl_association(reader: &mut ResourceReader<'_>, acl: Reference, subnet: 
 /// Drops the inline copies of separate resources, including those that the plan deletes or changes.
 pub(super) fn drop_inline_duplicates(reader: &mut ResourceReader<'_>) {
     let superseded = reader.document().superseded_state();
-    let mut prior_reader = ResourceReader::new(&superseded, String::new());
+    let unused_domain = String::new();
+    let mut prior_reader = ResourceReader::new(&superseded, unused_domain);
     for item in &superseded.items {
         if let Some((_, translate)) = SEPARATE_RULE_TYPES.iter().find(|(kind, _)| *kind == item.kind) {
             translate(&mut prior_reader, item);

@@ -26,12 +26,15 @@ pub(super) fn parse_json(text: &str) -> Result<Value, ReadError> {
     if !format.starts_with("1.") && format != "0.1" && format != "0.2" {
         return Err(ReadError::NotTerraform { format });
     }
+    // An empty state has only `format_version`, and perhaps `terraform_version`.
     let is_empty_state =
         || document.as_object().is_some_and(|fields| fields.keys().all(|key| key.ends_with("_version")));
     let has_values = document.get("planned_values").unwrap_or(&document["values"]).is_object();
     if has_values || is_empty_state() { Ok(document) } else { Err(ReadError::NoResources) }
 }
 
+/// Returns `None` if the state is malformed. Each resource is wrapped in a child module of its own, which carries the
+/// address of its real module.
 fn convert_raw_state(state: &Value) -> Option<Value> {
     let mut modules = Vec::new();
     for resource in state["resources"].as_array()? {

@@ -43,10 +43,11 @@ fn read_instance<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
 
     let text = |name: &str| item.values.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     let tag = |name: &str| ["tags_all", "tags"].iter().find_map(|tags| item.values.get(*tags)?.get(name)?.as_str());
-    let tokens = item.values.get("metadata_options").and_then(|options| options.get(0)?.get("http_tokens")?.as_str());
+    let metadata_tokens =
+        item.values.get("metadata_options").and_then(|options| options.get(0)?.get("http_tokens")?.as_str());
     let running = text("instance_state").is_none_or(|state| matches!(state, "pending" | "running"));
     // Before the apply, `associate_public_ip_address` shows whether there will be a public address.
-    let public = match item.values.get("public_ip") {
+    let has_public_address = match item.values.get("public_ip") {
         Some(address) => address.as_str().is_some_and(|address| !address.is_empty()),
         None => reader.flag_or(item, "associate_public_ip_address", false),
     };
@@ -63,8 +64,8 @@ fn read_instance<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
         user_data_digest: tag(USER_DATA_TAG).unwrap_or_default().to_owned(),
         started_with: None,
         kms_key: None,
-        metadata_tokens_required: tokens == Some("required"),
-        public_address: public,
+        metadata_tokens_required: metadata_tokens == Some("required"),
+        public_address: has_public_address,
         running,
     };
     reader.add(item, Spec::Instance(spec));
@@ -79,6 +80,9 @@ fn resolve_instance_subnet<'a>(
     if item.values.contains_key("subnet_id") {
         return reader.required_reference(item, Kind::Instance, &path, SUBNET);
     }
+
+    // The subnet's id is not known before the apply, so the address picks one of the subnets that the configuration
+    // refers to. Unless exactly one fits, the reference is resolved as usual.
     let contains_address = |subnet: &&TerraformResource| {
         let block = subnet.values.get("cidr_block").and_then(Value::as_str);
         block.and_then(|block| block.parse::<Ipv4Net>().ok()).is_some_and(|block| block.contains(&address))

@@ -235,7 +235,7 @@ impl Layout {
             y += height;
         }
         // Without public subnets, the private ones start at the top and hold the load balancer.
-        if title_height.is_none() {
+        if scene.zones.iter().all(|zone| zone.public.is_none()) {
             self.middle_labels_y = y + GAP_ABOVE_LABELS;
             return top;
         }

@@ -209,7 +209,7 @@ pub(super) fn draw_lines(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
         let course = course(*link, wire, scene, layout);
         let (violations, mut intended): (Vec<&Label>, Vec<&Label>) =
             wire.labels.iter().partition(|label| label.tone > Tone::Normal);
-        // A line with several ends has no room for a parallel.
+        // The wire between the nodes has several ends and no room for a parallel, so only its violations are drawn.
         if *link == Link::Peers && !violations.is_empty() {
             intended.clear();
         }
@@ -254,6 +254,7 @@ pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
     const DISC_RADIUS: i32 = 8;
     const HEAD_WIDTH: i32 = 10;
     const HEAD_LENGTH: i32 = 9;
+    const CROSS_DIAGONALS: &str = "m-3-3l6 6m0-6l-6 6";
 
     let mut line = shifted(line, stroke.offset);
     let [.., before, end] = line[..] else { return };
@@ -270,7 +271,7 @@ pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
         let center = before_end(END_GAP + DISC_RADIUS);
         let disc = Rect::around(center, 2 * DISC_RADIUS, 2 * DISC_RADIUS);
         canvas.rect(&format!("stop {}", stroke.class), disc, DISC_RADIUS);
-        canvas.path("cross", center, "m-3-3l6 6m0-6l-6 6");
+        canvas.path("cross", center, CROSS_DIAGONALS);
     } else {
         // The arrowhead is a triangle, drawn from its tip to one corner and then along its base.
         let base = point(HEAD_WIDTH * dy, HEAD_WIDTH * dx);
@@ -312,7 +313,10 @@ fn rounded_steps(line: &[Point]) -> String {
         });
         steps.push_str(&format!("L{} {}Q{} {} {} {}", start.x, start.y, at.x, at.y, end.x, end.y));
     }
-    line.last().map_or(steps.clone(), |end| format!("{steps}L{} {}", end.x, end.y))
+    if let Some(end) = line.last() {
+        steps.push_str(&format!("L{} {}", end.x, end.y));
+    }
+    steps
 }
 
 pub(super) fn draw_labels(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {

@@ -177,7 +177,8 @@ pub(super) fn parse_protocols(text: &str) -> Option<RangeInclusive<u8>> {
 pub(super) fn parse_ports(protocols: &RangeInclusive<u8>, ports: Option<PortRange>) -> Option<RangeInclusive<u16>> {
     const ALL: RangeInclusive<u16> = 0..=u16::MAX;
     let Some(PortRange { from, to }) = ports else { return Some(ALL) };
-    if protocols.start() != protocols.end() || from == -1 {
+    let is_any_protocol = protocols.start() != protocols.end();
+    if is_any_protocol || from == -1 {
         return Some(ALL);
     }
     match *protocols.start() {
