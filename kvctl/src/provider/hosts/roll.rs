@@ -127,7 +127,8 @@ impl HostsRollDriver {
         let state_error =
             |error: state::Error| ActionError::because(&format!("cannot write the settings of {name}"), &error);
         let operation = self.lease_guard.operation();
-        let existing = HostRollbackRecord::load(&self.dir, name).map_err(state_error)?;
+        let existing = HostRollbackRecord::load(&self.dir, name)
+            .map_err(|error| ActionError::because(&format!("cannot read the settings of {name}"), &error))?;
         if let Some(rollback) = existing.filter(|rollback| rollback.operation == operation) {
             return Ok(rollback);
         }

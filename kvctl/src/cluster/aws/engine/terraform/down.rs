@@ -170,7 +170,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     if options.delete_data {
         Box::pin(transaction.delete_state()).await?;
     }
-    print_report(session, &document)
+    print_report(session, &document, &target.state_entry.label)
 }
 
 /// The resources besides the volumes that no plan may delete.
@@ -335,7 +335,7 @@ fn print_plan(
     Ok(if destroy_plan.is_empty() { Exit::Ok } else { Exit::Findings })
 }
 
-fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result<Exit, CommandError> {
+fn print_report(session: &Session, document: &TerraformDownReport<'_>, label: &str) -> Result<Exit, CommandError> {
     let TerraformDownReport { cluster, deleted, kept, seconds, .. } = document;
     let mut text = match deleted {
         0 => format!("Cluster {cluster}: nothing to delete."),
@@ -343,7 +343,8 @@ fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result
     };
     if !kept.is_empty() {
         text.push_str(&format!("\n  kept      {} data volumes: {}", kept.len(), kept.join(", ")));
-        text.push_str(&format!("\n  remove    kvctl cluster down {cluster} --engine terraform --delete-data"));
+        // A cluster in another region or account may have the same name, but never the same label.
+        text.push_str(&format!("\n  remove    kvctl cluster down {label} --engine terraform --delete-data"));
     }
     text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
     text.extend(document.kept_topic.iter().map(|name| format!("\n  kept      1 topic: {name}")));
