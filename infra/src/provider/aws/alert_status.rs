@@ -88,7 +88,7 @@ fn items(value: &Value) -> &[Value] {
 }
 
 /// Whether one of a policy's `patterns` may match a name that starts with `name_prefix`, which is in lower case.
-fn may_match(patterns: &Value, name_prefix: &str) -> bool {
+fn may_match_prefix(patterns: &Value, name_prefix: &str) -> bool {
     let mut patterns = items(patterns).iter().filter_map(Value::as_str).map(str::to_ascii_lowercase);
     patterns.any(|pattern| match pattern.strip_suffix('*') {
         // A wildcard: `sns:*` covers `sns:publish`.
@@ -98,6 +98,9 @@ fn may_match(patterns: &Value, name_prefix: &str) -> bool {
     })
 }
 
+/// How the name of the alarms' service principal starts, whatever its domain is.
+const CLOUDWATCH_PRINCIPAL_PREFIX: &str = "cloudwatch.";
+
 /// Returns whether a topic's policy has an `Allow` statement that may let CloudWatch publish.
 fn may_admit_cloudwatch(policy: &Value) -> bool {
     items(&policy["Statement"]).iter().any(|statement| {
@@ -105,8 +108,8 @@ fn may_admit_cloudwatch(policy: &Value) -> bool {
         let principal = &statement["Principal"];
         let principals = [principal, &principal["AWS"], &principal["Service"]];
         statement["Effect"] == "Allow"
-            && may_match(&statement["Action"], "sns:publish")
-            && principals.iter().any(|patterns| may_match(patterns, "cloudwatch."))
+            && may_match_prefix(&statement["Action"], "sns:publish")
+            && principals.iter().any(|patterns| may_match_prefix(patterns, CLOUDWATCH_PRINCIPAL_PREFIX))
     })
 }
 

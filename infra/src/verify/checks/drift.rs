@@ -64,12 +64,13 @@ fn changed_resource_findings<'c>(
 
 /// Returns this check's differences for the resources that no finding in `reported` mentions.
 pub(super) fn unreported_differences(check: &Check, context: &CheckContext<'_>, reported: &[Finding]) -> Vec<Finding> {
-    let mentions = |kept: &MatchedResource<'_>, finding: &Finding| {
-        finding.because.contains(&kept.found.id) || finding.desired.contains(&kept.resource.key)
+    let mentions = |changed: &MatchedResource<'_>, finding: &Finding| {
+        let blamed_ids = &finding.because;
+        blamed_ids.contains(&changed.found.id) || finding.desired.contains(&changed.resource.key)
     };
     let unreported = changed_resource_findings(check, context)
-        .filter(|(kept, _)| !reported.iter().any(|finding| mentions(kept, finding)));
-    unreported.map(|(_, finding)| finding).collect()
+        .filter(|(changed, _)| !reported.iter().any(|finding| mentions(changed, finding)));
+    unreported.map(|(_, difference)| difference).collect()
 }
 
 /// Returns the missing resources, except those whose absence has a cause that is reported instead: their kind could not

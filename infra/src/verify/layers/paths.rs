@@ -179,28 +179,29 @@ impl PathEvaluator<'_> {
     fn gate_blockages(&self, flows: &[IntendedFlow]) -> Vec<GateBlockage> {
         let mut required: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
         for (number, flow) in flows.iter().enumerate() {
-            for (gate, block) in self.gates(flow) {
-                required.entry(gate).or_default().push((number, block));
+            for (gate, packets) in self.gates(flow) {
+                required.entry(gate).or_default().push((number, packets));
             }
         }
 
         let mut blockages = Vec::new();
-        for (gate, blocks) in &required {
+        for (gate, crossing_flows) in &required {
             // A gate whose subnet or group is missing is reported by another check.
             let Some(allowed) = self.evaluate_gate(gate) else { continue };
-            let all: Vec<PacketBlock> = blocks.iter().map(|(_, block)| block.clone()).collect();
+            let all: Vec<PacketBlock> = crossing_flows.iter().map(|(_, packets)| packets.clone()).collect();
             let passes_every_flow = PacketSet::of(&all).difference(&allowed.passes).is_empty();
             if passes_every_flow {
                 continue;
             }
-            for (number, block) in blocks {
-                let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&allowed.passes);
-                // There is a sample packet only if the gate blocks some of this flow.
-                let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
+
+            for (number, packets) in crossing_flows {
+                let dropped = PacketSet::of(std::slice::from_ref(packets)).difference(&allowed.passes);
+                // There is a sample packet only if the gate drops some of this flow.
+                let Some(packet) = familiar_witness(self.network, &dropped) else { continue };
                 // The blockage is by design if the specified configuration would drop the packet too.
                 let by_design = !allowed.desired.contains(&packet);
                 let stop = FlowBlockage { layer: allowed.layer, id: allowed.id.clone(), packet, by_design };
-                let requests = failing_requests(&flows[*number], block, blocked);
+                let requests = failing_requests(&flows[*number], packets, dropped);
                 blockages.push(GateBlockage { flow: *number, requests, stop });
             }
         }

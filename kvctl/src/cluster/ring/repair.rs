@@ -48,9 +48,10 @@ pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<
     let task = session.ui.progress().task("repair");
     let results =
         try_join_all(clients.iter().map(|(name, client)| repair_node(session, name, client, deadline, &task))).await?;
-    if results.iter().any(Option::is_none) {
-        // This call fails if kvctl has lost its own connection to the cluster, so that the nodes are not reported as
-        // down.
+
+    let lost_a_node = results.iter().any(Option::is_none);
+    if lost_a_node {
+        // Check kvctl's own connection first. If that is broken, the nodes must not be reported as down.
         ring_client(session, REQUEST_TIMEOUT, "a repair").await?;
     }
 

@@ -95,10 +95,11 @@ impl<T> TurnQueue<T> {
     /// Returns a lower bound for the number of turns that new work of this kind has to wait.
     fn turns_before(&self, kind: TurnKind) -> u32 {
         let count = |kind| self.waiting.iter().filter(|waiting| waiting.kind == kind).count();
-        let turns = match kind.capacity() {
+        let turns = match kind {
             // The work needs a turn of its own. Waiting `Racing` writes do not count, because most lose without a turn.
-            1 => count(TurnKind::Single),
-            capacity => count(kind) / capacity,
+            TurnKind::Single | TurnKind::Racing => count(TurnKind::Single),
+            // The work shares a turn with its own kind, so only the full batches of that kind certainly come first.
+            _ => count(kind) / kind.capacity(),
         };
         u32::try_from(turns).unwrap_or(u32::MAX)
     }

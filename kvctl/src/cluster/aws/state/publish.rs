@@ -101,11 +101,12 @@ impl RemoteState {
         let seen_revision = copy.revision.clone();
         let kms_key = copy.key.clone();
         let text = StateBundle::new(config, &self.target.dir, kms_key.clone())?.to_json();
-        let next = ParameterRevision { revision: SharedStateStore::revision(&text), key: kms_key };
+        let next = ParameterRevision { revision: SharedStateStore::revision(&text), key: kms_key.clone() };
         if next.revision == seen_revision {
             return Ok(());
         }
 
+        // Sharing a directory that has lost a secret would take it from the other operators too.
         self.require_all_secrets()?;
         self.lock().await?;
         let store = self.parameter_store();
@@ -119,7 +120,7 @@ impl RemoteState {
             return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
         }
 
-        store.write(&text, next.key.as_deref()).await.map_err(failed)?;
+        store.write(&text, kms_key.as_deref()).await.map_err(failed)?;
         save_json(&self.target.dir, REVISION_FILE, &next)?;
         self.parameter_store_copy = Some(next);
         Ok(())
