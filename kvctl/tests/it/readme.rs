@@ -20,9 +20,14 @@ const USE_AND_STOP_NODE: &str = "kvctl() { env KVCTL_ENDPOINT=https://127.0.0.1:
     for _ in $(seq 300); do kvctl kv put probe 1 && break; sleep 0.1; done
     kvctl kv get probe && kill -INT $! && wait $!";
 
-fn first_screen_steps() -> Vec<Step> {
+fn code_blocks() -> Vec<String> {
     let readme = std::fs::read_to_string(repository_root().join("README.md")).expect("README");
-    transcript::parse(readme.split("```").nth(1).expect("a code block"))
+    readme.split("```").skip(1).step_by(2).map(str::to_owned).collect()
+}
+
+/// Returns the steps of all blocks but the first, whose commands need AWS. The test of the tour runs those.
+fn first_screen_steps() -> Vec<Step> {
+    code_blocks().iter().skip(1).flat_map(|block| transcript::parse(block)).collect()
 }
 
 fn command_for_test(printed: &str) -> String {
@@ -86,9 +91,9 @@ fn first_screen_runs_with_a_release_build() {
 
 #[test]
 fn first_screen_shows_the_main_commands() {
+    assert_eq!(code_blocks()[0].trim(), "kvctl cluster up --provider aws\nkvctl verify");
     let steps = first_screen_steps();
-    let kvctl =
-        ["cluster up", "cluster down", "verify sg-rules", "rolling-restart"].map(|name| format!("kvctl {name}"));
+    let kvctl = ["cluster down", "verify sg-rules", "rolling-restart"].map(|name| format!("kvctl {name}"));
     for command in kvctl.iter().map(String::as_str).chain(["make up", "make test", "kvnode "]) {
         assert!(steps.iter().any(|step| step.command.starts_with(command)), "{command} is missing");
     }

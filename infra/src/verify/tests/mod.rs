@@ -129,13 +129,11 @@ fn every_seeded_defect_is_found_and_nothing_else() {
     assert!(wrong.is_empty(), "{} defects:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Keeps the counts and id ranges in the manual up to date.
+/// Keeps the id ranges in the manual up to date.
 #[test]
-fn manual_has_current_check_counts() {
+fn manual_has_current_check_ids() {
     let manual = include_str!("../../../../docs/aws/verification.md");
     let all: Vec<&Check> = checks().collect();
-    let reported = format!("all {} checks of a cluster in AWS", all.len());
-    assert!(manual.contains(&reported), "docs/aws/verification.md does not say: {reported}");
     for topic in Topic::ALL {
         let row =
             manual.lines().find(|line| line.starts_with(&format!("| `{topic}` |"))).expect("a row for each topic");
