@@ -24,7 +24,7 @@ help: ## list the targets
 build: ## build kvnode and kvctl, without the AWS SDK unless `make aws` has run before
 	$(CARGO) build --release --locked --bins $(if $(wildcard $(WITH_AWS)),,--no-default-features -p kvctl -p kvnode)
 
-aws: ## build kvnode and kvctl with the AWS SDK, which needs 7 GB of memory
+aws: ## build kvnode and kvctl with the AWS SDK, which needs 8 GB of memory
 	$(CARGO) build --release --locked --bins
 	@mkdir -p $(dir $(WITH_AWS)) && touch $(WITH_AWS)
 
