@@ -112,7 +112,8 @@ fn tests_cited_in_docs_exist() {
 /// A new measurement should need only one edit. README repeats the headline results, which must match.
 #[test]
 fn benchmark_results_are_not_duplicated() {
-    let performance = read("docs/performance.md");
+    let pages = ["docs/performance.md", "docs/internals/benchmarks.md"];
+    let performance = pages.map(read).concat();
     let cells =
         performance.lines().filter(|line| line.starts_with('|')).flat_map(|line| line.split('|').map(str::trim));
     let measurements: BTreeSet<&str> = cells.filter(|cell| is_measurement(cell)).collect();
@@ -124,9 +125,9 @@ fn benchmark_results_are_not_duplicated() {
             let headline = headline.expect("README names the page");
             let quoted = measurements.iter().filter(|figure| contains_number(headline, figure)).count();
             assert!(quoted >= 2, "README's headline figures are not those of docs/performance.md: {headline}");
-        } else if name != "docs/performance.md" && !name.starts_with("docs/adr") && !document.is_generated() {
+        } else if !pages.contains(&name.as_str()) && !name.starts_with("docs/adr") && !document.is_generated() {
             let twice: Vec<_> = measurements.iter().filter(|figure| contains_number(&document.text, figure)).collect();
-            assert!(twice.is_empty(), "{name} repeats figures of docs/performance.md: {twice:?}");
+            assert!(twice.is_empty(), "{name} repeats results of {pages:?}: {twice:?}");
         }
     }
 }

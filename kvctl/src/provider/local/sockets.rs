@@ -159,7 +159,6 @@ pub use self::list_bound_sockets as bound;
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, UdpSocket};
-    use std::path::Path;
 
     use super::*;
 
