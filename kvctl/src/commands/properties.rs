@@ -171,7 +171,7 @@ impl<'a> CommandProperties<'a> {
                 Self::through_api(Effect::Reads, ApiAccess::Keys)
             }
             kv::Command::Watch(_) => Self::through_api(Effect::Reads, ApiAccess::Keys).without_idle_notice(),
-            // `Writes` includes local files, such as that of an export.
+            // An export counts as `Writes`, so that an interruption, which cuts its output short, is reported.
             kv::Command::Put(_)
             | kv::Command::Increment(_)
             | kv::Command::Renew(_)

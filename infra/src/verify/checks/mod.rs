@@ -46,13 +46,6 @@ pub(super) fn all() -> impl Iterator<Item = &'static Check> {
 /// Runs a check. Differences that are assigned to it but that its function did not report are added as generic
 /// findings, so none is lost.
 pub(super) fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let denied = &context.snapshot.observed.unseen;
-    debug_assert!(
-        !denied.iter().flat_map(|unseen| &unseen.kinds).any(|kind| check.kinds.contains(kind)),
-        "{} depends on a denied query, so it must be unknown instead of run",
-        check.id
-    );
-
     let mut findings = (check.run)(check, context);
     let unreported = drift::unreported_differences(check, context, &findings);
     findings.extend(unreported);

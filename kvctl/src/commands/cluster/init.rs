@@ -38,8 +38,8 @@ pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, Comm
     let name = init.name.as_deref();
     let layout = init.layout.layout();
     let in_existing_vpc = init.vpc.is_some();
-    let region_of_aws_config = dispatch::configured_region(&layout, in_existing_vpc).await;
-    let region = init.region.as_deref().or(region_of_aws_config.as_deref());
+    let configured_region = dispatch::configured_region(&layout, in_existing_vpc).await;
+    let region = init.region.as_deref().or(configured_region.as_deref());
     let specification = match &init.vpc {
         Some(vpc) => Box::pin(dispatch::specification_in_vpc(session, name, region, layout, vpc)).await?,
         None => dispatch::initial_specification(name, region, &layout)?,

@@ -124,11 +124,10 @@ impl HostsRollDriver {
     /// Returns a node's rollback record for this operation, and saves it on the first call.
     async fn rollback_record(&self, host: &Host) -> Result<HostRollbackRecord, ActionError> {
         let name = &host.node.name;
-        let state_error =
-            |error: state::Error| ActionError::because(&format!("cannot write the settings of {name}"), &error);
+        let read_error =
+            |error: state::Error| ActionError::because(&format!("cannot read the settings of {name}"), &error);
         let operation = self.lease_guard.operation();
-        let existing = HostRollbackRecord::load(&self.dir, name)
-            .map_err(|error| ActionError::because(&format!("cannot read the settings of {name}"), &error))?;
+        let existing = HostRollbackRecord::load(&self.dir, name).map_err(read_error)?;
         if let Some(rollback) = existing.filter(|rollback| rollback.operation == operation) {
             return Ok(rollback);
         }
@@ -137,9 +136,11 @@ impl HostsRollDriver {
             .await
             .map_err(|error| ActionError::because("cannot inspect the node", &error))?;
         let old_certificate =
-            if self.certificates { CertificateAndKey::read(&self.dir, name).map_err(state_error)? } else { None };
+            if self.certificates { CertificateAndKey::read(&self.dir, name).map_err(read_error)? } else { None };
         let rollback = HostRollbackRecord { operation, start: start_config, identity: old_certificate };
-        rollback.save(&self.dir, name).map_err(state_error)?;
+        rollback
+            .save(&self.dir, name)
+            .map_err(|error| ActionError::because(&format!("cannot write the settings of {name}"), &error))?;
         Ok(rollback)
     }
 

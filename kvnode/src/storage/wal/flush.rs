@@ -262,7 +262,7 @@ impl Wal {
         let mut batch = Batch::default();
         let mark_row = keyspace::tally_row();
         for (row, value) in changes {
-            // The mark is written last, by `write_step`. A row that a newer log entry changes is obsolete, but only if
+            // The mark is written last, by `end_flush`. A row that a newer log entry changes is obsolete, but only if
             // that entry is synced, because a crash could lose it otherwise.
             if row == mark_row || active.is_changed_by(&row, last_synced_entry) {
                 continue;
