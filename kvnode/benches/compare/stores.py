@@ -56,7 +56,10 @@ def unpack():
 
 
 def free_ports(count):
-    sockets = [socket.create_server((HOST, 0)) for _ in range(count)]
+    sockets = [socket.socket() for _ in range(count)]
+    for one in sockets:
+        # Each node has a loopback address of its own, so a port must be free on all addresses.
+        one.bind(("", 0))
     ports = [one.getsockname()[1] for one in sockets]
     for one in sockets:
         one.close()
