@@ -18,7 +18,7 @@ use super::layers::subnet_acls::SAMPLE_INTERNET_HOST;
 use super::snapshot::SnapshotAclEntry;
 use crate::network::{EPHEMERAL, Network};
 use crate::observed::ObservedResource;
-use crate::resource::{Direction, SHARED_TAG, Spec};
+use crate::resource::{Direction, Reference, SHARED_TAG, Spec};
 
 /// The services that nodes call: for the binary, for secrets and commands, and for their volume's history.
 const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
@@ -208,18 +208,16 @@ impl OwnerVpc<'_> {
             .collect()
     }
 
-    /// Fails unless the subnet's ACL admits all packets of `block`, and names the rule that denies a sample of them.
-    fn check_acl(&self, subnet: &str, direction: Direction, block: &PacketBlock) -> PathResult {
-        let acl = self.specs().find_map(|spec| match spec {
+    fn subnet_acl(&self, subnet: &str) -> Option<&Reference> {
+        self.specs().find_map(|spec| match spec {
             Spec::NetworkAclAssociation(association) if association.subnet.to_string() == subnet => {
                 Some(&association.acl)
             }
             _ => None,
-        });
-        let Some(acl) = acl else {
-            return untraceable(subnet, format!("the network ACL of {subnet} is not visible"), &to_packet_set(block));
-        };
+        })
+    }
 
+    fn acl_entries(&self, acl: &Reference) -> Vec<SnapshotAclEntry> {
         let entries = self.specs().filter_map(|spec| match spec {
             Spec::NetworkAclEntry(entry) if entry.acl == *acl => Some(SnapshotAclEntry {
                 direction: entry.direction,
@@ -231,12 +229,22 @@ impl OwnerVpc<'_> {
             }),
             _ => None,
         });
+        entries.collect()
+    }
+
+    /// Fails unless the subnet's ACL admits all packets of `block`, and names the rule that denies a sample of them.
+    fn check_acl(&self, subnet: &str, direction: Direction, block: &PacketBlock) -> PathResult {
+        let Some(acl) = self.subnet_acl(subnet) else {
+            return untraceable(subnet, format!("the network ACL of {subnet} is not visible"), &to_packet_set(block));
+        };
+
         let id = acl.to_string();
-        let entries = entries.collect::<Vec<_>>();
+        let entries = self.acl_entries(acl);
         let list = AccessList::of_entries(&id, &entries);
 
         let denied = to_packet_set(block).difference(&list.admitted(direction));
         let Some(packet) = denied.witness() else { return Ok(()) };
+
         let direction_name = if direction == Direction::In { "inbound" } else { "outbound" };
         match list.first_match(direction, &packet) {
             Some(rule) => blocked(

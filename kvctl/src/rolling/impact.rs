@@ -44,8 +44,8 @@ pub fn compute_quorum_impact(
     health: &NodeHealthSets,
     consent: SafetyExceptions,
 ) -> QuorumImpact {
-    let mut impact = QuorumImpact { nodes: stopped_nodes.to_vec(), ..QuorumImpact::default() };
-    let Some(ring) = &observation.ring else { return impact };
+    let no_impact = QuorumImpact { nodes: stopped_nodes.to_vec(), ..QuorumImpact::default() };
+    let Some(ring) = &observation.ring else { return no_impact };
 
     // The health model refers to each replica holder by its index in this sorted list.
     let names: Vec<&NodeName> = ring.partitions.iter().flatten().collect::<BTreeSet<_>>().into_iter().collect();
@@ -56,24 +56,35 @@ pub fn compute_quorum_impact(
 
     // With one or two replicas, a quorum needs all of them. `--accept-outage` lets one stop nevertheless.
     let max_needed = if consent.outage { facts.replicas.saturating_sub(1) } else { facts.replicas };
-    let is_endangered =
-        |remainder: &Remainder| remainder.is_weakened && remainder.left.len() < remainder.quorum.min(max_needed);
-    impact.partitions = remainders.len();
-    impact.endangered = remainders.iter().filter(|remainder| is_endangered(remainder)).count();
+    let Some(worst) = worst_affected(&remainders, max_needed) else { return no_impact };
 
-    let endangered_first_then_fewest_replicas =
-        |remainder: &&Remainder| (!is_endangered(remainder), remainder.left.len());
-    if let Some(worst) = remainders.iter().min_by_key(endangered_first_then_fewest_replicas) {
-        let names_of = |members: &[usize]| members.iter().map(|member| names[*member].clone()).collect::<Vec<_>>();
-        impact.left = names_of(&worst.left);
-        impact.missing = names_of(&worst.missing);
-        let zones: BTreeSet<&ZoneName> = impact.left.iter().filter_map(|node| observation.zone(node)).collect();
-        impact.worst = Some(worst.partition);
-        impact.of = facts.replicas;
-        impact.needed = worst.quorum.min(max_needed);
-        impact.zones = zones.len();
+    let names_of = |members: &[usize]| members.iter().map(|member| names[*member].clone()).collect::<Vec<_>>();
+    let survivors = names_of(&worst.left);
+    QuorumImpact {
+        nodes: stopped_nodes.to_vec(),
+        partitions: remainders.len(),
+        endangered: remainders.iter().filter(|remainder| is_endangered(remainder, max_needed)).count(),
+        worst: Some(worst.partition),
+        zones: count_zones(observation, &survivors),
+        left: survivors,
+        of: facts.replicas,
+        needed: worst.quorum.min(max_needed),
+        missing: names_of(&worst.missing),
     }
-    impact
+}
+
+fn is_endangered(remainder: &Remainder, max_needed: usize) -> bool {
+    remainder.is_weakened && remainder.left.len() < remainder.quorum.min(max_needed)
+}
+
+/// Prefers an endangered partition, and then the one with the fewest surviving replicas.
+fn worst_affected(remainders: &[Remainder], max_needed: usize) -> Option<&Remainder> {
+    remainders.iter().min_by_key(|remainder| (!is_endangered(remainder, max_needed), remainder.left.len()))
+}
+
+fn count_zones(observation: &ClusterObservation, nodes: &[NodeName]) -> usize {
+    let zones: BTreeSet<&ZoneName> = nodes.iter().filter_map(|node| observation.zone(node)).collect();
+    zones.len()
 }
 
 /// Builds the health model's input for the sorted replica holders `names`. A node that is unhealthy or lacks hinted

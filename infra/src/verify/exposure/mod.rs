@@ -120,37 +120,13 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
     let unseen = exposed::blocking_unseen_groups(&index);
     let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unseen) } else { Vec::new() };
 
+    let rule_reviews = inventory.groups.iter().filter_map(|group| review_rules(&index, &prior, &tracer, group, scope));
+    let exposure_reviews = exposures.into_iter().map(|exposure| review_exposure(&index, &tracer, exposure));
     let mut has_examined_rules = false;
-    let mut examine = |review: GroupReview<'_>| {
+    for review in rule_reviews.chain(exposure_reviews) {
         has_examined_rules = true;
         findings.extend(review.findings());
         findings.extend(denied::violations(&review, rows));
-    };
-
-    for group in &inventory.groups {
-        let rules = parse_rules(&index, group, Direction::In);
-        let mut redaction = Redaction::default();
-        redaction.add(group, &rules);
-
-        // Without `only_changes`, `before` stays empty, so every rule is examined.
-        let mut before = Vec::new();
-        if only_changes && let Some(old) = prior.counterpart(group) {
-            before = parse_rules(&prior, old, Direction::In);
-            redaction.add(old, &before);
-        }
-
-        let examined = subtract(&rules, &before);
-        if !examined.is_empty() {
-            let exposed = Vec::new();
-            examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
-        }
-    }
-
-    // Unchanged rules are examined too, for the members that the plan newly exposes to them.
-    for GroupExposure { group, rules, members, redaction } in exposures {
-        let exposed = members.iter().flat_map(|member| member.interfaces.clone()).collect();
-        let examined = members.into_iter().flat_map(|member| member.rules).collect();
-        examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
     }
 
     // This is decided before unmatched names are added, so that they do not make the other checks undetermined.
@@ -165,6 +141,45 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
         VerifyReport { verdict: VerifyVerdict::Unknown, checks: ALL.iter().map(checked).collect(), findings };
     report.sort_and_update_verdict();
     report
+}
+
+/// Selects the group's inbound rules that are in `scope`, if there are any.
+fn review_rules<'a>(
+    index: &'a InventoryIndex<'a>,
+    prior: &'a InventoryIndex<'a>,
+    tracer: &'a ArrivalTracer<'a>,
+    group: &'a InventoryGroup,
+    scope: ReviewScope,
+) -> Option<GroupReview<'a>> {
+    let rules = parse_rules(index, group, Direction::In);
+    let mut redaction = Redaction::default();
+    redaction.add(group, &rules);
+
+    let mut out_of_scope = Vec::new();
+    if scope == ReviewScope::Changes
+        && let Some(prior_group) = prior.counterpart(group)
+    {
+        out_of_scope = parse_rules(prior, prior_group, Direction::In);
+        redaction.add(prior_group, &out_of_scope);
+    }
+
+    let examined = subtract(&rules, &out_of_scope);
+    if examined.is_empty() {
+        return None;
+    }
+    Some(GroupReview { index, tracer, group, exposed: Vec::new(), rules, examined, redaction })
+}
+
+/// Selects the unchanged rules to which the plan newly exposes members.
+fn review_exposure<'a>(
+    index: &'a InventoryIndex<'a>,
+    tracer: &'a ArrivalTracer<'a>,
+    exposure: GroupExposure<'a>,
+) -> GroupReview<'a> {
+    let GroupExposure { group, rules, members, redaction } = exposure;
+    let exposed = members.iter().flat_map(|member| member.interfaces.clone()).collect();
+    let examined = members.into_iter().flat_map(|member| member.rules).collect();
+    GroupReview { index, tracer, group, exposed, rules, examined, redaction }
 }
 
 /// Reports a gap in the input, such as a partial plan, and a call that AWS refused.

@@ -7,6 +7,7 @@ use std::time::Instant;
 use kvnode_runtime::clock;
 
 use super::account::binaries;
+use super::account::connection::AwsConnection;
 use super::account::failure::{CommandStage, DURING_UP};
 use super::change::StagesOutcome;
 use super::engine::interface::{Engine, UpSummary};
@@ -49,6 +50,7 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     if options.plan.is_none() {
         Box::pin(credentials::renew_due(command, connected)).await?;
     }
+
     let mut pending = Box::pin(observe_and_check(command, engine, options)).await?;
     let before = &pending.resources.observed;
     let job_change = jobs::record_change(target, before)?;
@@ -56,37 +58,43 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     pending.failed_boots = boots.find_failed(before, &pending.resources.plan).await;
 
     // `propose` asks for confirmation, so it runs before the lock is taken, which others may be waiting for.
-    let plan = Box::pin(engine.propose(&pending)).await?;
-    let has_changes = plan.is_some();
-    if has_changes {
-        // Record the intent before the first change, so that another machine can resume.
-        transaction.lock().await?;
-        lost_data::mark_if_new(target, before)?;
-        pending.nodes.begin()?;
-        target.save_state_before_change(session, &connected.caller, connected.engine)?;
-        transaction.record_up(connected, pending.state.shares_secrets).await?;
-    }
-
-    let change = async {
-        let Some(plan) = &plan else {
+    let Some(plan) = Box::pin(engine.propose(&pending)).await? else {
+        let finish_unchanged = async {
             pending.nodes.end()?;
             let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
-            return engine.report(&summary, None, &pending.resources.plan);
+            engine.report(&summary, None, &pending.resources.plan)
         };
+        return warn_of_cost_on_failure(command, connected, finish_unchanged.await).await;
+    };
 
+    // Record the intent before the first change, so that another machine can resume.
+    transaction.lock().await?;
+    lost_data::mark_if_new(target, before)?;
+    pending.nodes.begin()?;
+    target.save_state_before_change(session, &connected.caller, connected.engine)?;
+    transaction.record_up(connected, pending.state.shares_secrets).await?;
+
+    let apply_and_finish = async {
         job_change.stop_disabled(command, connected).await;
         boots.retry_failed(before, &pending.failed_boots).await?;
         let stages = Box::pin(pending.nodes.apply_stages(command, engine, &boots)).await?;
-        let remaining = Box::pin(engine.apply(plan, stages, &boots)).await?;
+        let remaining = Box::pin(engine.apply(&plan, stages, &boots)).await?;
         // `end` deletes the saved progress of the node change, which the next `up` needs for pending deletions.
         if stages != StagesOutcome::DeletionsPending {
             pending.nodes.end()?;
         }
 
         let summary = Box::pin(finish(command, engine, &boots, began, DURING_UP)).await?;
-        engine.report(&summary, Some(plan), &remaining)
+        engine.report(&summary, Some(&plan), &remaining)
     };
-    let result = change.await;
+    warn_of_cost_on_failure(command, connected, apply_and_finish.await).await
+}
+
+async fn warn_of_cost_on_failure(
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
+    result: Result<Exit, CommandError>,
+) -> Result<Exit, CommandError> {
     if result.is_err() {
         Box::pin(remains::warn_of_running_cost(command, connected)).await;
     }

@@ -153,48 +153,66 @@ impl Resolver<'_> {
 
     /// Resolves a command without a file: by the typed name, else the selected context, else the default cluster.
     fn by_name(&self) -> Result<Target, CommandError> {
-        let ClusterArguments { name, scope, may_create, .. } = *self.arguments;
-        let selected = self.session.settings.context.as_deref().or(self.contexts.current.as_deref());
-        let (label, source) = match (name, selected) {
-            (Some(name), _) => (name, TargetSource::Name),
-            (None, Some(selected)) => (selected, TargetSource::Context),
-            (None, None) => (DEFAULT_CLUSTER, TargetSource::Default),
-        };
-        let requested_provider =
-            if let ProviderScope::Only(provider) = scope { Some(provider) } else { self.arguments.layout.provider };
-
-        // A remote cluster is one that is known only by its API. `--provider local` overrides it only in a command that
-        // creates clusters, so that other commands are not diverted to an existing local cluster.
-        let may_be_remote = match requested_provider {
-            None => true,
-            Some(Provider::Local) => !may_create,
-            Some(Provider::Hosts | Provider::Aws) => false,
-        };
-        if may_be_remote && let Some((label, context)) = self.session.api_only_among(self.contexts, name)? {
-            let has_endpoint = name.is_none() && !self.session.settings.reach.endpoints.is_empty();
-            let source = if has_endpoint { TargetSource::Endpoint } else { source };
-            let location = Location::ApiOnly(Box::new(context));
-            return Ok(Target { request: ClusterRequest::recorded(&label), source, location });
+        let (label, source) = self.selected_label();
+        if let Some(target) = self.api_only_target(source)? {
+            return Ok(target);
         }
 
-        let provider = match requested_provider {
+        let provider = match self.requested_provider() {
             Some(provider) => provider,
             None if source == TargetSource::Default => Provider::Local,
             None => self.recorded_provider(label),
         };
-        let falls_back_to_aws = provider == Provider::Local && scope == ProviderScope::NotLocal;
+        let falls_back_to_aws = provider == Provider::Local && self.arguments.scope == ProviderScope::NotLocal;
         if provider == Provider::Aws || falls_back_to_aws {
             return self.in_aws(label, source);
         }
 
         let mut request = ClusterRequest::recorded(label);
-        if name.is_none()
+        if self.arguments.name.is_none()
             && let Some(context) = self.contexts.contexts.get(label)
         {
             // A context may have another name than its cluster.
             request.cluster.clone_from(&context.cluster);
         }
         Ok(Target { request, source, location: Location::Managed(provider) })
+    }
+
+    fn selected_label(&self) -> (&str, TargetSource) {
+        let selected = self.session.settings.context.as_deref().or(self.contexts.current.as_deref());
+        match (self.arguments.name, selected) {
+            (Some(name), _) => (name, TargetSource::Name),
+            (None, Some(selected)) => (selected, TargetSource::Context),
+            (None, None) => (DEFAULT_CLUSTER, TargetSource::Default),
+        }
+    }
+
+    fn requested_provider(&self) -> Option<Provider> {
+        if let ProviderScope::Only(provider) = self.arguments.scope {
+            Some(provider)
+        } else {
+            self.arguments.layout.provider
+        }
+    }
+
+    /// Returns the selected cluster if it is known only by its API, and no requested provider overrides it.
+    fn api_only_target(&self, source: TargetSource) -> Result<Option<Target>, CommandError> {
+        let ClusterArguments { name, may_create, .. } = *self.arguments;
+        let is_overridden = match self.requested_provider() {
+            None => false,
+            // A command that creates no cluster must not be diverted to an existing local one.
+            Some(Provider::Local) => may_create,
+            Some(Provider::Hosts | Provider::Aws) => true,
+        };
+        if is_overridden {
+            return Ok(None);
+        }
+        let Some((label, context)) = self.session.api_only_among(self.contexts, name)? else { return Ok(None) };
+
+        let has_endpoint = name.is_none() && !self.session.settings.reach.endpoints.is_empty();
+        let source = if has_endpoint { TargetSource::Endpoint } else { source };
+        let location = Location::ApiOnly(Box::new(context));
+        Ok(Some(Target { request: ClusterRequest::recorded(&label), source, location }))
     }
 
     /// Finds a cluster in AWS. A context of another provider selects none, so the default applies.

@@ -54,18 +54,17 @@ pub(super) struct HostsUpOptions<'a> {
 pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
     let target = resolve(session, options.request)?;
-    save_context::check_writable(session, target.name().as_str())?;
-    certificates::check_api_certificate(target.desired.topology())?;
-    partitions::warn_for_topology(session, target.desired.topology());
+    check_local_inputs(session, &target)?;
     let ssh = observation::ssh_client(session, &target)?;
 
     let lock = target.dir.lock()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
     let mut target = resolve(session, options.request)?;
+
     let ansible = find_ansible(session, options.ansible).await?;
     let change = observe_all(session, &target, &ssh, options).await?;
-    let reached = change.absent.exclude_from(target.desired.hosts());
-    let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
+    let reachable_hosts = change.absent.exclude_from(target.desired.hosts());
+    let inspections = requirements::check(session, &ssh, &target.desired, &reachable_hosts).await?;
 
     access::open_tunnels(session, &target).await?;
     if target.state.formed {
@@ -75,14 +74,7 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let resize_plan = change.preview_resize(target.state.formed).await;
     resize_plan.show_and_confirm(session, target.name().as_str())?;
 
-    // `save_state_and_secrets` overwrites the saved specification, so the comparison must come first.
-    if target.state.formed {
-        warn_if_api_certificate_toggled(session, &target);
-    }
-
-    store_binary(session, &mut target, options.binary)?;
-    save_state_and_secrets(&target)?;
-    certificates::renew_due(session, &target.dir, target.hosts.topology())?;
+    prepare_cluster_dir(session, &mut target, options.binary)?;
 
     let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
     let run =
@@ -92,13 +84,32 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
         return Err(absent_hosts_error);
     }
 
-    let was_formed = target.state.formed;
+    let is_new_cluster = !target.state.formed;
     let hosts_changed = run.apply(&mut target).await?;
-    let changed = hosts_changed || !was_formed || !resize_plan.is_empty();
+    let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty();
     drop(lock);
 
     let stale = nodes_needing_restart(&ssh, &target).await;
     print_report(session, &target, changed, &stale, began)
+}
+
+fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
+    save_context::check_writable(session, target.name().as_str())?;
+    certificates::check_api_certificate(target.desired.topology())?;
+    partitions::warn_for_topology(session, target.desired.topology());
+    Ok(())
+}
+
+fn prepare_cluster_dir(session: &Session, target: &mut HostsTarget, binary: Option<&Path>) -> Result<(), CommandError> {
+    // `save_state_and_secrets` overwrites the saved specification, so the comparison must come first.
+    if target.state.formed {
+        warn_if_api_certificate_toggled(session, target);
+    }
+
+    store_binary(session, target, binary)?;
+    save_state_and_secrets(target)?;
+    certificates::renew_due(session, &target.dir, target.hosts.topology())?;
+    Ok(())
 }
 
 /// Warns if the desired specification adds or removes `api_certificate`.

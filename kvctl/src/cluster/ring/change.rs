@@ -63,36 +63,30 @@ impl RingChangeMonitor<'_> {
     pub(crate) async fn await_stable(&self, begun: Option<&RingChangeResponse>) -> Result<RingDocument, CommandError> {
         let task = self.progress.task("moving");
         let min_epoch = begun.map_or(0, |begun| begun.epoch);
-        let mut receiver_down_since: Option<Instant> = None;
+        let mut receivers = ReceiverWatch::default();
         let mut transfers = TransferWatch::new(clock::monotonic_now());
         loop {
             let now = clock::monotonic_now();
 
             let waiting_for = match self.client.ring().await {
                 Ok(ring) if ring.epoch < min_epoch => "a node to adopt the epoch".to_owned(),
-                Ok(ring) => match &ring.change {
-                    None => {
+                Ok(ring) => {
+                    let Some(change) = &ring.change else {
                         task.done(&format!("rebalance finished, epoch {}", ring.epoch));
                         return Ok(ring);
-                    }
-                    Some(change) if change.held => {
+                    };
+                    if change.held {
                         task.failed("aborted");
                         return Err(aborted_error());
                     }
-                    Some(_) => {
-                        if let Some(node) = down_receiver(&ring) {
-                            let down_since = *receiver_down_since.get_or_insert(now);
-                            if now >= down_since + RECEIVER_DOWN_TIMEOUT {
-                                task.failed(&format!("{node} is gone"));
-                                return Err(receiver_down_error(&node));
-                            }
-                        } else {
-                            receiver_down_since = None;
-                        }
-                        transfers.refresh(self.client, now).await;
-                        describe_progress(&ring, begun) + &transfers.text
+                    if let Some(node) = receivers.down_too_long(&ring, now) {
+                        task.failed(&format!("{node} is gone"));
+                        return Err(receiver_down_error(&node));
                     }
-                },
+
+                    transfers.refresh(self.client, now).await;
+                    describe_progress(&ring, begun) + &transfers.text
+                }
                 // A failed poll is shown, but does not end the wait.
                 Err(error) => error.to_string(),
             };
@@ -101,13 +95,33 @@ impl RingChangeMonitor<'_> {
             let deadline = self.deadline.unwrap_or(transfers.progressed_at + STALL_TIMEOUT);
             if now >= deadline {
                 task.failed("still running");
-                let message = format!("timed out; still waiting: {waiting_for}");
-                return Err(CommandError::new(Exit::TimedOut, message).hint(
-                    "the nodes continue by themselves; check with kvctl ring show, or repeat the command to wait",
-                ));
+                return Err(wait_timeout_error(&waiting_for));
             }
             wait(&task, &waiting_for).await;
         }
+    }
+}
+
+fn wait_timeout_error(waiting_for: &str) -> CommandError {
+    let message = format!("timed out; still waiting: {waiting_for}");
+    CommandError::new(Exit::TimedOut, message)
+        .hint("the nodes continue by themselves; check with kvctl ring show, or repeat the command to wait")
+}
+
+/// Tracks how long the ring has had a receiving node that is down.
+#[derive(Default)]
+struct ReceiverWatch {
+    down_since: Option<Instant>,
+}
+
+impl ReceiverWatch {
+    fn down_too_long(&mut self, ring: &RingDocument, now: Instant) -> Option<String> {
+        let Some(node) = down_receiver(ring) else {
+            self.down_since = None;
+            return None;
+        };
+        let down_since = *self.down_since.get_or_insert(now);
+        if now >= down_since + RECEIVER_DOWN_TIMEOUT { Some(node) } else { None }
     }
 }
 

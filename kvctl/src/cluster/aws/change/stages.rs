@@ -183,6 +183,7 @@ impl NodeChange<'_> {
         // The first Ctrl-C must not leave a node without an instance, so the current replacement ignores it.
         let mut uninterruptible = Session::clone(session);
         uninterruptible.interruption = Interruption::default();
+        let command = AwsCommand { session: &uninterruptible, ..command };
 
         let in_progress = replace::nodes_in_progress(&target.dir)?;
         let outdated = self.observe().await?.outdated;
@@ -190,19 +191,16 @@ impl NodeChange<'_> {
         // An interrupted run may have left such a node.
         let already_replaced = in_progress.iter().flatten().find(|node| !outdated.contains(node));
         let booting_node = RefCell::new(already_replaced.cloned());
+
         let replace_node = async |node: &NodeName| {
             booting_node.replace(None);
-            let NodeTransition { outdated: mut to_replace, absent, .. } = self.observe().await?;
-            to_replace.retain(|name| name == node);
-            let scope = StageScope { replaced: &to_replace, absent: &absent, ..StageScope::default() };
-            Box::pin(engine.apply_stage(AwsCommand { session: &uninterruptible, ..command }, scope)).await?;
+            let has_new_instance = Box::pin(self.ensure_current_instance(command, engine, node)).await?;
             booting_node.replace(Some(node.clone()));
-            let has_new_instance = !to_replace.is_empty() || absent.contains(node);
             Ok(has_new_instance)
         };
 
         let timeout = engine.timeout().min(FIRST_BOOT_TIMEOUT);
-        let rolling = async {
+        let replace_all = async {
             // Finish the interrupted replacement separately. If the specification has changed since, that node is
             // outdated again afterwards.
             if in_progress.is_some() {
@@ -211,15 +209,34 @@ impl NodeChange<'_> {
             }
             replace::run(session, target, &self.observe().await?.outdated, timeout, &replace_node).await
         };
-        let rolled = boots.monitor_during(rolling, |node| booting_node.borrow().as_ref() == Some(node)).await;
+        let rolled = boots.monitor_during(replace_all, |node| booting_node.borrow().as_ref() == Some(node)).await;
 
         // A failed boot cuts the roll short, before it has removed its temporary tokens from the other nodes.
-        if rolled.is_err()
-            && let Ok(instances) = find_instances(session, target, &RollChange::default()).await
-        {
-            instances.leave().await;
+        if rolled.is_err() {
+            self.remove_temporary_tokens().await;
         }
         rolled
+    }
+
+    /// Replaces the node's instance if it is outdated, and brings up absent ones. Returns whether the node got one.
+    async fn ensure_current_instance(
+        &self,
+        command: AwsCommand<'_>,
+        engine: &impl StageEngine,
+        node: &NodeName,
+    ) -> Result<bool, CommandError> {
+        let NodeTransition { outdated: mut to_replace, absent, .. } = self.observe().await?;
+        to_replace.retain(|name| name == node);
+        let scope = StageScope { replaced: &to_replace, absent: &absent, ..StageScope::default() };
+        Box::pin(engine.apply_stage(command, scope)).await?;
+        Ok(!to_replace.is_empty() || absent.contains(node))
+    }
+
+    async fn remove_temporary_tokens(&self) {
+        let Self { session, target, .. } = self;
+        if let Ok(instances) = find_instances(session, target, &RollChange::default()).await {
+            instances.leave().await;
+        }
     }
 
     /// Waits until `nodes` respond.

@@ -277,12 +277,7 @@ impl RemoteState {
             return Err(self.conflict_error());
         }
 
-        let mut next = self.record.clone();
-        change(&mut next);
-        next.serial += 1;
-        if let Some(lock) = &mut next.lock {
-            lock.expires_at = clock::wall_seconds() + LOCK_LIFETIME.as_secs();
-        }
+        let next = self.next_record(change);
         let bytes = serde_json::to_vec(&next).expect("invariant: plain structs serialize");
 
         let mut is_missing = false;
@@ -303,10 +298,7 @@ impl RemoteState {
                 continue;
             }
 
-            let owner = self.owner()?;
-            let has_own_lock = current.lock.as_ref().is_some_and(|lock| lock.owner == owner);
-            let is_changed_by_other_operator = etag != self.etag && !has_own_lock;
-            if is_changed_by_other_operator {
+            if self.is_changed_by_other_operator(&current, etag.as_deref())? {
                 if self.status == LockStatus::NotHeld {
                     // This error names the lock's holder, which the general one below cannot.
                     self.refuse_locked(&current)?;
@@ -323,6 +315,22 @@ impl RemoteState {
         }
         self.is_missing = is_missing;
         Err(self.conflict_error())
+    }
+
+    fn next_record(&self, change: impl FnOnce(&mut StateRecord)) -> StateRecord {
+        let mut next = self.record.clone();
+        change(&mut next);
+        next.serial += 1;
+        if let Some(lock) = &mut next.lock {
+            lock.expires_at = clock::wall_seconds() + LOCK_LIFETIME.as_secs();
+        }
+        next
+    }
+
+    fn is_changed_by_other_operator(&self, current: &StateRecord, etag: Option<&str>) -> Result<bool, CommandError> {
+        let owner = self.owner()?;
+        let has_own_lock = current.lock.as_ref().is_some_and(|lock| lock.owner == owner);
+        Ok(etag != self.etag.as_deref() && !has_own_lock)
     }
 
     /// Releases the lock. A failure is only a warning, because the lock expires.

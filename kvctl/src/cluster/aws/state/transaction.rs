@@ -57,7 +57,21 @@ pub(crate) async fn in_transaction<T>(
 
     let _abort_postponed = session.interruption.postpone_abort();
     let transaction = &Transaction { remote: Mutex::new(remote) };
-    let mut command = Box::pin(command(AwsCommand { session, target, transaction }));
+    let running = Box::pin(command(AwsCommand { session, target, transaction }));
+    let result = run_while_renewing_lock(session, transaction, running).await;
+    let published = publish_and_unlock(transaction).await;
+
+    let value = result?;
+    published?;
+    Ok(value)
+}
+
+/// Runs `command` until it ends, is aborted or loses the lock.
+async fn run_while_renewing_lock<T>(
+    session: &Session,
+    transaction: &Transaction,
+    mut command: impl Future<Output = Result<T, CommandError>> + Unpin,
+) -> Result<T, CommandError> {
     let result = tokio::select! {
         biased;
         () = await_abort(session, &transaction.remote) => Err(session.interruption.abort_error()),
@@ -75,6 +89,10 @@ pub(crate) async fn in_transaction<T>(
 
     // An aborted command may still hold the mutex.
     drop(command);
+    result
+}
+
+async fn publish_and_unlock(transaction: &Transaction) -> Result<(), CommandError> {
     let mut remote = transaction.remote.lock().await;
     let published = match remote.status {
         // A command that runs without a record in S3 may still have to update the copy in Parameter Store.
@@ -84,10 +102,7 @@ pub(crate) async fn in_transaction<T>(
     if remote.status == LockStatus::Held {
         remote.unlock().await;
     }
-
-    let value = result?;
-    published?;
-    Ok(value)
+    published
 }
 
 /// Waits for an abort, and then for a write of the record that is in flight: it may be the one that takes the lock.
