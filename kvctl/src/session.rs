@@ -77,7 +77,7 @@ impl Session {
         self.settings.output != OutputMode::Table
     }
 
-    /// Returns the selected context and its name, with the connection overrides applied. Also tells the UI which
+    /// Returns the selected context and its name, with the connection overrides applied. Also sets in the UI which
     /// cluster its suggested commands must refer to.
     ///
     /// # Errors

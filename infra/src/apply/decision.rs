@@ -123,7 +123,7 @@ pub(super) enum DenialCause {
 /// Returns the action to take after a denial that may not mean a missing permission.
 pub(super) fn decide_after_denial(cause: DenialCause, history: RetryHistory, limits: &ApplyLimits) -> RetryDecision {
     match cause {
-        // A tag added to an existing resource takes a while to reach the policies. The first attempts ignore the time
+        // A tag added to an existing resource reaches the policies with a delay. The first attempts ignore the time
         // limit, which waiting behind other steps may have used up.
         DenialCause::LateTag if history.attempt < MIN_LATE_TAG_ATTEMPTS => {
             RetryDecision::Again { after: backoff(history, PROPAGATION_BACKOFF) }

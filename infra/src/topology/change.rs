@@ -28,7 +28,7 @@ impl LocalSpec {
     #[must_use]
     pub fn after(mut self, current: &Self) -> Self {
         let mut taken: BTreeSet<usize> = (0..current.zones.len()).map(|index| current.address_slot(index)).collect();
-        // `places` stores the address slots, which the loop assigns anew.
+        // `places` stores the address slots, which the loop reassigns.
         self.places.clear();
         for index in 0..self.zones.len() {
             let current_slot = self.zones.get(index).and_then(|zone| current.address_slot_of(&zone.name));

@@ -93,7 +93,7 @@ async fn relay_until_abandoned(requests: &mut StopRequests, interruption: &Inter
     }
 }
 
-/// Tries to tell the user that kvctl exits although the command has not stopped. kvctl must exit even if this fails.
+/// Tries to report that kvctl exits although the command has not stopped. kvctl must exit even if this fails.
 fn report_abandoned(interruption: &Interruption) {
     if interruption.is_quiet() {
         return;

@@ -50,7 +50,7 @@ pub fn check<'a>(path: &Path, machines: impl IntoIterator<Item = (String, &'a Ma
         }
     }
 
-    // The error's hint suggests a build for the processor of the first incompatible machine.
+    // The error's hint suggests a build for the CPU of the first incompatible machine.
     let Some(first) = incompatible_machines.first() else { return Ok(()) };
     Err(Error::Misfit { path: path.to_owned(), machines: reasons, processor: first.processor })
 }

@@ -117,7 +117,7 @@ impl Aws {
             |resource: &&DesiredResource| resource.key.kind == Kind::Certificate && resource.key.role == "lb";
         let Some(resource) = desired.iter().find(is_balancer_certificate) else { return Ok(()) };
 
-        // This made-up difference tells `configure` that the certificate expires soon, which makes it reimport.
+        // This synthetic difference shows `configure` that the certificate expires soon, which makes it reimport.
         let changes = [FieldDifference {
             field: "ends soon".to_owned(),
             from: "true".to_owned(),

@@ -107,7 +107,7 @@ impl PacketPath {
         let source = matrix.sources.iter().position(|source| source.packets.contains(&request))?;
         let is_from_inside = !matrix.sources[source].kind.is_outside_vpc();
         let leaves_vpc = !IpNet::V4(network.vpc()).contains(&request.destination);
-        // Blocked HTTPS from a node is a call to an AWS service. Its address cannot tell, because VPC endpoints share
+        // Blocked HTTPS from a node is a call to an AWS service. Its address is ambiguous, because VPC endpoints share
         // their subnets with the load balancer or the nodes.
         let calls_service =
             matrix.sources[source].kind == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS;

@@ -259,7 +259,7 @@ impl Wiring<'_> {
         let vpc_clients = card("Clients in the VPC", &[Link::ToBalancer(Origin::Vpc)]);
         let vpc_hosts = card("Hosts in the VPC", &[Link::ToNodes(Origin::Vpc)]);
 
-        // A scene with an internet gateway already has a plain card for the internet, which stays if nobody sends.
+        // A scene with an internet gateway already has a plain card for the internet, kept if there is no sender.
         if internet.is_some() {
             self.scene.internet = internet;
         }

@@ -256,7 +256,7 @@ impl Opening<'_> {
     /// Names the services among `ports` that this opening is about.
     pub(super) fn services(&self, ports: &[RuleTraffic]) -> Vec<&'static str> {
         // Other ports and web ports have no service names. If `ports` also holds ports of another class, the name of
-        // the class tells the reader which of them the finding is about.
+        // the class shows which of them the finding is about.
         let [_administration, _database, (_, other_ports), (_, web_ports)] = &*PORT_CLASSES;
         let name_if_mixed =
             |class: &PacketSet, name| if to_set(ports).is_subset_of(class) { Vec::new() } else { vec![name] };

@@ -100,7 +100,7 @@ impl Rotation<'_> {
         self.session.ui.outcome("The gossip key is replaced. Peer connections made with the old key alone are closed.")
     }
 
-    /// Makes the nodes trust a new CA, and pauses until the clients have it too. With `finish`, it goes on to reissue
+    /// Makes the nodes trust a new CA, and pauses until the clients have it too. With `finish`, it proceeds to reissue
     /// the certificates and remove the old CA.
     async fn rotate_ca(&self, finish: bool, dry_run: bool) -> Result<(), CommandError> {
         let dir = self.cluster.dir();

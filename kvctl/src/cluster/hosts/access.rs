@@ -63,7 +63,7 @@ pub(super) async fn open_tunnels(session: &Session, target: &HostsTarget) -> Res
     Ok(())
 }
 
-/// Tells the operator which nodes are reached through ssh, and which cannot be reached at all.
+/// Reports which nodes are reached through ssh, and which cannot be reached at all.
 fn announce_tunnels(session: &Session, blocked_nodes: &[BlockedNode<'_>]) {
     let tunnelled = blocked_nodes.iter().filter(|blocked| blocked.ssh_failure.is_none());
     let names: Vec<&str> = tunnelled.map(|blocked| blocked.host.node.name.as_str()).collect();

@@ -54,7 +54,7 @@ pub(super) async fn require_keyring(api: &KubernetesApi<'_>) -> Result<(), Comma
     Ok(())
 }
 
-/// Refuses to create a missing Secret anew once the cluster is `formed`.
+/// Refuses to recreate a missing Secret once the cluster is `formed`.
 /// A node that restarted with a new CA or gossip key would be cut off from the others.
 fn refuse_replacement(release: &Release, secret: &str, formed: bool) -> Result<(), CommandError> {
     if !formed {

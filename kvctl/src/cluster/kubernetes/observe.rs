@@ -109,7 +109,7 @@ pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> R
         filled_in?;
     }
 
-    // The reconciler may have formed and recorded the ring after the nodes were asked. Their answers would then look
+    // The reconciler may have formed and recorded the ring after the nodes were asked. The responses would then look
     // like a lost ring, so the caller must observe again.
     if record != record::load(api).await? {
         return Err(CommandError::failed(format!("the ConfigMap {} has just changed", api.release.record)));

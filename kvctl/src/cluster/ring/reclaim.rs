@@ -47,7 +47,7 @@ async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
 
 /// Waits for running rewrites, then rewrites the store of one node.
 ///
-/// `Ok(Err(reason))` means that this node's rewrite failed, so the caller can go on with other nodes. `Err` means that
+/// `Ok(Err(reason))` means that this node's rewrite failed, so the caller can still try other nodes. `Err` means that
 /// a request failed or the deadline passed.
 pub(super) async fn run(
     session: &Session,

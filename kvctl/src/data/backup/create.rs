@@ -114,7 +114,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
 }
 
-/// Tells the cluster when its latest full backup began, so that it can warn once that is older than `warn_after`.
+/// Reports when the latest full backup began, so that the cluster can warn once that is older than `warn_after`.
 async fn record_backup_time(
     session: &Session,
     head: &BackupHeader,

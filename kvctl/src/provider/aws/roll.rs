@@ -148,7 +148,7 @@ impl AwsRollDriver {
         response.ok_or_else(|| ActionError { reason: format!("{node} sent no response") })
     }
 
-    /// Takes the node out of the load balancer, if there is one, and then tells it to drain.
+    /// Takes the node out of the load balancer, if there is one, and then requests its drain.
     async fn drain(&self, node: &NodeName) -> Result<(), ActionError> {
         if let Some(id) = self.registration(node) {
             match self.cluster.cloud.delete(Kind::TargetRegistration, &id).await {

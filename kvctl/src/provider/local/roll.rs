@@ -267,7 +267,7 @@ impl LocalRollDriver {
             StartedNode::start(&launch.program, node, &self.dir, launch.arguments).map_err(start_error)?;
 
         // Only an exit is an error. A node that is still silent at the deadline may be recovering its data, and the
-        // roll or drill goes on waiting for it.
+        // roll or drill keeps waiting for it.
         let deadline = clock::monotonic_now() + START_TIMEOUT;
         while clock::monotonic_now() < deadline && !self.nodes.answers(&node.name).await {
             started.check().map_err(start_error)?;

@@ -107,7 +107,7 @@ impl RollMachine {
             // Waiting will not help, so the roll only rules out a lost response before it refuses to start.
             observations >= self.limits.confirmations
         } else if is_between_batches && is_transient {
-            // Under load, replicas may keep lagging for a while. A long wait is harmless while every node is up.
+            // Under load, replicas may be slow to catch up. A long wait is harmless while every node is up.
             now >= since + self.limits.gate_timeout()
         } else {
             now >= since + self.limits.settle

@@ -134,7 +134,7 @@ pub(crate) async fn run(
     };
     let traffic = async {
         match plan.fault {
-            // A pause is judged by its own samples below, so its count of lost writes is unused.
+            // A pause is evaluated from its own samples below, so its count of lost writes is unused.
             DrillFault::Pause => (0, Some(load.run_for_pause(plan.drill.connections).await)),
             DrillFault::Crash | DrillFault::Cut => (load.run(plan.drill.connections).await, None),
         }

@@ -146,7 +146,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         }
     }
 
-    /// Passes the first Ctrl-C on to the state machine, and tells the user which nodes it will still finish.
+    /// Passes the first Ctrl-C on to the state machine, and reports which nodes it will still finish.
     fn handle_interruption(&mut self) {
         if !self.session.interruption.is_requested() || self.reported_interruption {
             return;

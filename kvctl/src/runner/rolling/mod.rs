@@ -158,7 +158,7 @@ impl<D: RollDriver> Roll<'_, D> {
 
 /// Returns the error for an existing journal, whose roll is either still running or was interrupted.
 fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError {
-    // A running roll holds the lock, so trying to take it tells the two cases apart.
+    // A running roll holds the lock, so trying to take it distinguishes the two cases.
     if let Err(busy @ state::Error::Busy { .. }) = dir.lock() {
         return CommandError::new(Exit::Refused, busy.to_string())
             .hint("nothing was changed; wait for it to finish")

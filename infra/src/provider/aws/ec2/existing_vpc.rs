@@ -207,7 +207,7 @@ pub(crate) async fn observe_owner_resources(
     for found in &mut all {
         found.tags.clear();
     }
-    // This tag exists only in the result. It tells the caller that another account owns the VPC.
+    // This tag exists only in the result. It indicates that another account owns the VPC.
     if is_shared(clients, vpc.owner_id()).await?
         && let Some(observed_vpc) = all.first_mut()
     {

@@ -113,7 +113,7 @@ pub(crate) async fn read_owner_and_dependents(
     Ok((tags.remove(CLUSTER_TAG), detail.in_use_by.unwrap_or_default()))
 }
 
-/// Returns the cluster's certificates. Each is matched by its role tag to a desired certificate, which tells the domain
+/// Returns the cluster's certificates. Each is matched by its role tag to a desired certificate, which gives the domain
 /// and the validation zone to look for.
 pub(crate) async fn observe(
     clients: &AwsClients,

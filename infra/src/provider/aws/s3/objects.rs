@@ -106,7 +106,7 @@ impl BucketClient {
         let get = self.clients.s3.get_object().bucket(&self.bucket).key(&object.key).set_if_match(object.etag.clone());
         let get = get.range(format!("bytes={}-{}", range.start, range.end.saturating_sub(1)));
 
-        // `clients.read` retries the request, but not a body that breaks off afterwards. This loop retries that.
+        // `clients.read` retries the request, but not a body that is aborted afterwards. This loop retries that.
         for _ in 0..BODY_ATTEMPTS {
             let response = self.clients.read(GET, || get.clone().send()).await?;
             let Ok(body) = response.body.collect().await else { continue };

@@ -96,7 +96,7 @@ impl RecordStore {
     /// See [`StateBucket::ensure`].
     pub async fn ensure_bucket(&self, clients: &AwsClients, pause: impl AsyncFn()) -> Result<(), StateBucketError> {
         use FailureClass::{Exists, Gone, InUse, Throttled, Transient, Unknown};
-        // `ensure` observes the bucket anew each time, so a retry also resolves a race with another change to it.
+        // `ensure` observes the bucket again each time, so a retry also resolves a race with another change to it.
         let is_retryable =
             |failure: &CloudFailure| matches!(failure.class, Exists | Gone | InUse | Throttled | Transient | Unknown);
 

@@ -89,7 +89,7 @@ fn find_dormant_extra_rules(
     let member_addresses = attached.local_addresses();
     let mut findings = Vec::new();
     for (group, id) in &attached.ids {
-        // Two groups with the same members would look alike as peers. `with_future_members` tells them apart by giving
+        // Two groups with the same members would look alike as peers. `with_future_members` separates them by giving
         // each an imaginary member that has only that group.
         let intended_rules = with_future_members.intended_rules(&[*group], direction);
         let intended_blocks: Vec<_> =

@@ -60,7 +60,7 @@ const NETWORK_ACLS: ListSchema<SnapshotAclEntry> = ListSchema {
     read_row: read_acl_entry,
 };
 
-/// What is assumed about a route table or ACL that is not a resource of the document.
+/// The assumption about a route table or ACL that is not a resource of the document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum IfUndescribed {
     Unknown,

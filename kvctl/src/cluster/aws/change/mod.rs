@@ -117,7 +117,7 @@ impl<'a> NodeChange<'a> {
         Ok(change)
     }
 
-    /// Asks the nodes how the ring would change, if it may have to, and stores their answer in the preview. If the ring
+    /// Asks the nodes how the ring would change, if it may have to, and stores the response in the preview. If the ring
     /// must change and the query fails, the failure is stored as an obstacle to stages.
     async fn preview_ring(&mut self, observed: &ObservedCluster) {
         let healthy_targets =
@@ -169,7 +169,7 @@ impl<'a> NodeChange<'a> {
         if self.is_staged() { None } else { plan.outage(self.target.network.replicas()) }
     }
 
-    /// Decides between a staged change and `plan`, which applies everything at once. Afterwards, `is_staged` tells
+    /// Decides between a staged change and `plan`, which applies everything at once. Afterwards, `is_staged` reports
     /// which was chosen.
     ///
     /// # Errors

@@ -148,7 +148,7 @@ impl<F: AsyncFn(&NodeName) -> Result<bool, CommandError>> ReplacementDriver<'_, 
 
         let has_new_instance = outcome?;
         if !has_new_instance {
-            // The roll goes on only when the node runs a new process, so the node is restarted. The result is ignored:
+            // The roll proceeds only when the node runs a new process, so the node is restarted. The result is ignored:
             // an instance that is still booting refuses, but starts a new process anyway.
             drop(self.instances().perform(restart).await);
         }

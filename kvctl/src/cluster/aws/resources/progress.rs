@@ -38,7 +38,7 @@ struct KindProgress {
     waits: BTreeMap<StepId, StepWait>,
 }
 
-/// What a step is waiting for, shown as `RESOURCE (DETAIL 41 s)`.
+/// The reason for a step's wait, shown as `RESOURCE (DETAIL 41 s)`.
 #[derive(Debug)]
 struct StepWait {
     resource: String,

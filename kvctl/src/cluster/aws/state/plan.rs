@@ -74,7 +74,7 @@ impl StatePlan {
     }
 }
 
-/// Tells the operator if the secrets are kept in an unwanted or risky place, which `up` does not change.
+/// Reports if the secrets are kept in an unwanted or risky place, which `up` does not change.
 fn advise_on_sharing(session: &Session, target: &AwsTarget, cached: &CachedVersions) {
     let share_secrets = target.network.draft().share_secrets;
     let is_in_parameter_store = cache::is_in_parameter_store(&target.dir);

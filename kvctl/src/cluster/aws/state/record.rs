@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::context::AwsEngine;
 
-/// How long a lock lasts unless its holder renews it. Expiry is judged by the operators' clocks.
+/// How long a lock lasts unless its holder renews it. Expiry is checked against the operators' clocks.
 pub(super) const LOCK_LIFETIME: Duration = Duration::from_secs(5 * 60);
 
 /// The contents of files, by their path in the cluster's directory.

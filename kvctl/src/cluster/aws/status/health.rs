@@ -89,7 +89,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
     };
     checks.extend(token_expiry::doctor_checks(&target.dir));
 
-    // Nodes that know of no backup cannot tell that one is overdue, so a check of the bucket replaces theirs.
+    // Nodes that know of no backup cannot detect that one is overdue, so a check of the bucket replaces theirs.
     let nodes_report_backup = health.as_ref().and_then(HealthDocument::last_backup).is_some();
     if target.network.has_backups()
         && !nodes_report_backup

@@ -62,7 +62,7 @@ impl<'a> DashboardBackend<'a> {
             }
             DashboardRoute::Observations => json_response(StatusCode::OK, &self.observations().await),
             DashboardRoute::Loads => {
-                // The page shows the loads that are available, so nodes that do not respond are left out.
+                // The dashboard shows the loads that are available, so nodes that do not respond are left out.
                 let views = self.survey().await.map(|survey| survey.views).unwrap_or_default();
                 let loads = join_all(views.iter().map(|view| view.client.load())).await;
                 let loads: Vec<_> = loads.into_iter().filter_map(Result::ok).collect();
