@@ -204,45 +204,52 @@ impl<S: NodeService> Api<S> {
         is_lease: bool,
         session: &ConnectionSession,
     ) -> Result<Caller, ApiError> {
-        let shared = &self.shared;
-        let is_open_metrics = action == ApiAction::Metrics && shared.access.metrics_are_open();
+        let is_open_metrics = action == ApiAction::Metrics && self.shared.access.metrics_are_open();
         let required_role = if is_open_metrics { None } else { action.role() };
-        let TokenGrant { account, role, rate, prefix } = self.authenticate(required_role, parts)?;
-        account.count_request();
+        let mut grant = self.authenticate(required_role, parts)?;
+        grant.account.count_request();
 
-        if let Some(prefix) = prefix {
+        if let Some(prefix) = grant.prefix.take() {
             scope::check_request(action, parts, prefix)?;
         }
 
+        // A retry may repeat a write that took effect, so its refusal must not claim "not applied".
+        let role = grant.role;
+        self.apply_token_limits(action, required_role, grant, is_lease, session).map_err(|refused| {
+            conditional::adjust_overload_outcome(may_have_idempotency_key(action, role, parts), refused)
+        })
+    }
+
+    fn apply_token_limits(
+        &self,
+        action: ApiAction,
+        required_role: Option<Role>,
+        grant: TokenGrant,
+        is_lease: bool,
+        session: &ConnectionSession,
+    ) -> Result<Caller, ApiError> {
+        let TokenGrant { account, role, rate, .. } = grant;
         // Views and admin requests of operators and monitoring must get through to an overloaded node.
         let is_exempt = !action.is_on_keys() && matches!(role, Role::Admin | Role::Metrics);
-        // A request with an idempotency key may repeat a write that took effect, so its refusal must not claim "not
-        // applied". A batch has not been read yet, and may hold such a write.
-        let may_have_idempotency_key = || match action {
-            ApiAction::Write | ApiAction::Delete => super::idempotency_key::is_in(&parts.headers),
-            ApiAction::Batch => role >= Role::Write,
-            _ => false,
-        };
-        let adjust_outcome = |refused| conditional::adjust_overload_outcome(may_have_idempotency_key(), refused);
-
         let lease_account = if is_lease { account.admit_lease(rate, clock::monotonic_now()) } else { None };
-        let may_refuse = !is_exempt && lease_account.is_none();
 
         // A connection beyond the token's share ends after this response, but may still renew or release a lease.
         let exceeds_connection_share = required_role.is_some() && !session.connection.claim(&account);
         if exceeds_connection_share && !is_exempt {
             session.end();
         }
-        if exceeds_connection_share && may_refuse {
-            return Err(adjust_outcome(shared.shed(&account, AdmissionRefusal::Connections)));
+        if is_exempt || lease_account.is_some() {
+            return Ok(Caller { ticket: AdmissionTicket::new(lease_account.unwrap_or(account)), rate, is_exempt });
         }
 
+        if exceeds_connection_share {
+            return Err(self.shared.shed(&account, AdmissionRefusal::Connections));
+        }
         // A batch counts its operations once it has been read.
-        if may_refuse && action != ApiAction::Batch {
-            shared.limit_rate(&account, rate, 1).map_err(adjust_outcome)?;
+        if action != ApiAction::Batch {
+            self.shared.limit_rate(&account, rate, 1)?;
         }
-
-        Ok(Caller { ticket: AdmissionTicket::new(lease_account.unwrap_or(account)), rate, is_exempt })
+        Ok(Caller { ticket: AdmissionTicket::new(account), rate, is_exempt })
     }
 
     /// Runs a get or a listing. If unread responses leave no room for the result, it is dropped and read again later.
@@ -368,6 +375,15 @@ fn is_lease_request(action: ApiAction, parts: &Parts, body_bytes: Option<u64>) -
         && parts.headers.contains_key(header::IF_MATCH)
         && parts.headers.get(KV_PRIORITY).is_some_and(|value| value == "lease")
         && body_bytes.is_some_and(|bytes| bytes <= MAX_LEASE_BYTES)
+}
+
+fn may_have_idempotency_key(action: ApiAction, role: Role, parts: &Parts) -> bool {
+    match action {
+        ApiAction::Write | ApiAction::Delete => super::idempotency_key::is_in(&parts.headers),
+        // The batch has not been read yet, and any write in it may have one.
+        ApiAction::Batch => role >= Role::Write,
+        _ => false,
+    }
 }
 
 /// Strips the body from a response to HEAD, and keeps its length. In HTTP/2, no lower layer does this.

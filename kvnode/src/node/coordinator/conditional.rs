@@ -102,25 +102,17 @@ impl Submission<'_> {
                 self.mark_as_retry();
             }
             debug_assert!(self.work.issued().is_some(), "only work with an issue time may reach several proposers");
+
             let sent_at = clock::monotonic_now();
             let attempt = handover::send(coordinator, (&route, key), (node, on_contention), self.work.clone(), options);
             // Earlier attempts stay in the set, because a silent proposer may still be the first to apply the write.
             attempts.push(attempt.map(move |result| (index, result)));
 
-            // Hedging asks the next replica too if a peer stays silent, so that a stalled peer cannot use up the
-            // deadline. Only tests turn it off.
-            let has_alternative = || proposers.get(index + 1).is_some_and(|(next, _)| coordinator.reaches(*next));
-            let may_hedge = node != coordinator.id && has_alternative() && Safeguard::ForwardHedging.is_on();
-            let pending = await_attempt_result(&mut attempts, index).map(|(responder_index, result)| {
-                if responder_index < index {
-                    // A replica that was marked as silent has responded first after all. The mark is removed, because
-                    // sending later work elsewhere would only make proposers compete.
-                    coordinator.silent_proposers.remove(proposers[responder_index].0);
-                }
-                result
-            });
-
+            let next_proposer = proposers.get(index + 1).map(|(next, _)| *next);
+            let may_hedge = self.may_hedge(node, next_proposer);
+            let pending = await_proposers(coordinator, &proposers, &mut attempts, index);
             let result = if may_hedge { self.unless_silent(&route, node, pending).await } else { pending.await };
+
             match result {
                 HandoverResult::Finished(result) => {
                     return result.inspect(|_| self.active.note_result(node, sent_at, clock::monotonic_now()));
@@ -136,6 +128,13 @@ impl Submission<'_> {
         }
 
         Err(last_failure)
+    }
+
+    /// Hedging asks the next replica too if a peer stays silent, so that a stalled peer cannot use up the deadline.
+    /// Only tests turn it off.
+    fn may_hedge(&self, proposer: NodeId, next_proposer: Option<NodeId>) -> bool {
+        let is_peer = proposer != self.coordinator.id;
+        is_peer && next_proposer.is_some_and(|next| self.coordinator.reaches(next)) && Safeguard::ForwardHedging.is_on()
     }
 
     /// Returns the replicas in the order in which they are tried: responsive ones, then silent ones, then unreachable
@@ -196,7 +195,7 @@ impl Submission<'_> {
             }
 
             // This node's disk is slow, so the peer's probably is too. A second proposer would only compete with the
-            // peer and slow both down, so the wait goes on for as long as the peer responds at all.
+            // peer and slow both down, so the wait continues for as long as the peer responds at all.
             check_at = clock::monotonic_now() + delay;
             if !handover::responds(self.coordinator, peer, check_at).await {
                 return;
@@ -258,6 +257,22 @@ impl Submission<'_> {
         self.work.set_issued(Some(IssueTime { seconds: earliest_accepted, ..issued }));
         earliest_accepted > issued.seconds
     }
+}
+
+/// Returns the result that [`await_attempt_result`] selects. If it comes from an earlier proposer, that replica no
+/// longer counts as silent, because sending later work elsewhere would only make proposers compete.
+async fn await_proposers(
+    coordinator: &Coordinator,
+    proposers: &[(NodeId, OnContention)],
+    attempts: &mut FuturesUnordered<impl Future<Output = (usize, HandoverResult)>>,
+    latest: usize,
+) -> HandoverResult {
+    let (responder_index, result) = await_attempt_result(attempts, latest).await;
+    if responder_index < latest {
+        let (responder, _) = proposers[responder_index];
+        coordinator.silent_proposers.remove(responder);
+    }
+    result
 }
 
 /// Returns the index and result of the attempt `latest`, or of an earlier attempt that applied the write first.

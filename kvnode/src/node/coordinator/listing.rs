@@ -14,7 +14,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -211,8 +211,11 @@ pub(in crate::node) fn is_missing_on_some_replica(
     holders < asked_nodes
 }
 
-/// The page of each scan, by its node and partitions. It is `None` while the scan runs, and after it has failed.
-type PagesByScan = BTreeMap<(NodeId, Vec<PartitionId>), Option<ReplicaPage>>;
+/// Identifies a scan within a round by its node and partitions.
+type ScanId = (NodeId, Vec<PartitionId>);
+
+/// The page of each scan. It is `None` while the scan runs, and after it has failed.
+type PagesByScan = BTreeMap<ScanId, Option<ReplicaPage>>;
 
 fn has_all_pages(plan: &ScanPlan, pages: &PagesByScan) -> bool {
     plan.iter().all(|(node, partitions)| pages.get(&(*node, partitions.clone())).is_some_and(Option::is_some))
@@ -236,24 +239,16 @@ pub(in crate::node) async fn read_round(
     excluded: impl Fn() -> HashSet<NodeId>,
     request: impl Fn(Vec<PartitionId>, usize) -> ScanRequest,
 ) -> Result<(ScanPlan, MergedPage), FailedOperation> {
-    let mut failed = HashSet::new();
-    let mut stalled = HashSet::new();
-    let mut plans = Vec::<ScanPlan>::new();
-    let mut pages = PagesByScan::new();
+    let mut round = ScanRound { hedge_delay: HEDGE_AFTER, ..ScanRound::default() };
     let mut scans = FuturesUnordered::new();
-    let mut hedge_delay = HEDGE_AFTER;
 
     loop {
-        // The plan avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
-        let plan_without = |nodes: &HashSet<NodeId>| plan_scans(coordinator, ring, consistency, &(nodes | &excluded()));
-        let plan_without_stalled = plan_without(&(&failed | &stalled));
-        let needs_stalled_nodes = plan_without_stalled.is_err();
-        let plan = plan_without_stalled.or_else(|_| plan_without(&failed))?;
+        let plan = round.next_plan(|avoided| plan_scans(coordinator, ring, consistency, &(avoided | &excluded())))?;
         let version_only_nodes = nodes_without_values(values, &plan, ring, coordinator.id);
 
         for (node, partitions) in plan.clone() {
             // Plans share their identical scans.
-            if let Entry::Vacant(entry) = pages.entry((node, partitions.clone())) {
+            if let Entry::Vacant(entry) = round.pages.entry((node, partitions.clone())) {
                 entry.insert(None);
                 let request = request(partitions.clone(), plan.len());
                 let versions_only = version_only_nodes.contains(&node);
@@ -263,46 +258,91 @@ pub(in crate::node) async fn read_round(
                 });
             }
         }
-        plans.push(plan);
+        round.plans.push(plan);
 
-        // This loop collects pages until some plan is complete, or until a failure or a stall calls for another plan.
-        let mut hedge_at = deadline.min(clock::monotonic_now() + hedge_delay);
-        loop {
-            let ended_scans = pages.len() - scans.len();
-            let is_complete = |plan: &ScanPlan| plan.len() <= ended_scans && has_all_pages(plan, &pages);
-            if let Some(complete) = plans.iter().find(|plan| is_complete(plan)) {
-                for node in stalled.iter().filter(|node| !complete.contains_key(node)) {
-                    coordinator.mark_slow(*node);
-                }
-                let round = merge(complete.clone().into_iter().filter_map(|scan| pages.remove(&scan).flatten()));
-                return Ok((complete.clone(), round));
-            }
-
-            match clock::until(hedge_at, scans.next()).await.flatten() {
-                Some((Some(page), scan)) => {
-                    pages.insert(scan, Some(page));
-                    if needs_stalled_nodes {
-                        // A plan without the remaining slow nodes may be possible now.
-                        hedge_at = hedge_at.min(clock::monotonic_now() + HEDGE_AFTER);
-                    }
-                }
-                Some((None, (failed_node, _))) => {
-                    failed.insert(failed_node);
-                    break;
-                }
-                None => {
-                    // The hedge timer fired, so every node that still owes a page counts as stalled.
-                    stalled = pages.iter().filter(|(_, page)| page.is_none()).map(|((node, _), _)| *node).collect();
-                    hedge_delay = (hedge_delay * 2).min(MAX_HEDGE_DELAY);
-                    break;
-                }
-            }
+        if let Some(complete_plan) = round.collect_pages(&mut scans, deadline).await {
+            round.mark_bypassed_nodes_slow(coordinator, &complete_plan);
+            let page = round.take_merged_page(&complete_plan);
+            return Ok((complete_plan, page));
         }
-
         if clock::monotonic_now() >= deadline {
             // The failure must name a partition, but a timeout concerns none in particular.
             return Err(quorum_failure(coordinator, ring, PartitionId(0), consistency, QuorumFailureKind::Deadline));
         }
+    }
+}
+
+/// The competing plans of one [`read_round`], and the results of their scans.
+#[derive(Default)]
+struct ScanRound {
+    plans: Vec<ScanPlan>,
+    pages: PagesByScan,
+    failed: HashSet<NodeId>,
+    stalled: HashSet<NodeId>,
+    /// Whether the latest plan had to include stalled nodes.
+    needs_stalled_nodes: bool,
+    hedge_delay: Duration,
+}
+
+impl ScanRound {
+    /// Avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
+    fn next_plan(
+        &mut self,
+        plan_without: impl Fn(&HashSet<NodeId>) -> Result<ScanPlan, FailedOperation>,
+    ) -> Result<ScanPlan, FailedOperation> {
+        let plan_without_stalled = plan_without(&(&self.failed | &self.stalled));
+        self.needs_stalled_nodes = plan_without_stalled.is_err();
+        plan_without_stalled.or_else(|_| plan_without(&self.failed))
+    }
+
+    /// Returns the first plan to get all its pages, or `None` if a failure or a stall calls for another plan.
+    async fn collect_pages(
+        &mut self,
+        scans: &mut FuturesUnordered<impl Future<Output = (Option<ReplicaPage>, ScanId)>>,
+        deadline: Instant,
+    ) -> Option<ScanPlan> {
+        let mut hedge_at = deadline.min(clock::monotonic_now() + self.hedge_delay);
+        loop {
+            if let Some(plan) = self.find_complete_plan(scans.len()) {
+                return Some(plan.clone());
+            }
+
+            let Some((page, (node, partitions))) = clock::until(hedge_at, scans.next()).await.flatten() else {
+                self.record_stall();
+                return None;
+            };
+            let Some(page) = page else {
+                self.failed.insert(node);
+                return None;
+            };
+
+            self.pages.insert((node, partitions), Some(page));
+            if self.needs_stalled_nodes {
+                // A plan without the remaining slow nodes may be possible now.
+                hedge_at = hedge_at.min(clock::monotonic_now() + HEDGE_AFTER);
+            }
+        }
+    }
+
+    fn find_complete_plan(&self, running_scans: usize) -> Option<&ScanPlan> {
+        let ended_scans = self.pages.len() - running_scans;
+        self.plans.iter().find(|plan| plan.len() <= ended_scans && has_all_pages(plan, &self.pages))
+    }
+
+    fn record_stall(&mut self) {
+        let unanswered_scans = self.pages.iter().filter(|(_, page)| page.is_none());
+        self.stalled = unanswered_scans.map(|((node, _), _)| *node).collect();
+        self.hedge_delay = (self.hedge_delay * 2).min(MAX_HEDGE_DELAY);
+    }
+
+    fn mark_bypassed_nodes_slow(&self, coordinator: &Coordinator, complete_plan: &ScanPlan) {
+        for node in self.stalled.iter().filter(|node| !complete_plan.contains_key(node)) {
+            coordinator.mark_slow(*node);
+        }
+    }
+
+    fn take_merged_page(&mut self, complete_plan: &ScanPlan) -> MergedPage {
+        merge(complete_plan.clone().into_iter().filter_map(|scan| self.pages.remove(&scan).flatten()))
     }
 }
 

@@ -142,7 +142,7 @@ pub(in crate::node) async fn watch(
     Ok(Box::pin(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) })))
 }
 
-/// Returns the wall time in microseconds from which the client is told of expiries. A cursor holds it in seconds.
+/// Returns the wall time in microseconds from which expiries are reported. A cursor holds it in seconds.
 fn expiry_reporting_start(hub: &WatchHub, start: &WatchStart) -> u64 {
     match start {
         WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
@@ -151,43 +151,56 @@ fn expiry_reporting_start(hub: &WatchHub, start: &WatchStart) -> u64 {
 }
 
 impl Watcher {
-    /// Positions the watcher at `start`. If a cursor cannot be resumed, [`Viewer::overrun`] schedules a reset, after
-    /// which the client gets all current values.
+    /// Positions the watcher at `start`. If a cursor cannot be resumed, the client gets a reset and all current values.
     async fn begin(&mut self, start: &WatchStart) {
-        let hub = &self.hub;
-        // Reads in flight may be older than what the client has seen, possibly on another node, so wait for them.
-        let (last_read, keys_in_flight) = self.rejoin();
-        while !hub.follower.lock().has_ended(last_read) {
-            clock::sleep(JOIN_POLL_INTERVAL).await;
-        }
+        let keys_in_flight = self.join_follower().await;
 
-        let is_cursor_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&hub.members));
+        let is_cursor_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&self.hub.members));
         if let (WatchScope::Key(key), Some(view)) = (&self.subscription.scope, &mut self.key_view) {
             // The viewer's first step reads the key, which finds every change since the cursor.
-            self.key_feeds = Some(KeyFeeds::new(key.clone(), &hub.follower.lock().sources, hub.now()));
-            if let WatchStart::Cursor(cursor) = start {
-                let is_resumed = is_cursor_recent && view.resume(cursor);
-                if !is_resumed {
-                    self.subscription.update(Viewer::overrun);
-                }
+            self.key_feeds = Some(KeyFeeds::new(key.clone(), &self.hub.follower.lock().sources, self.hub.now()));
+            let WatchStart::Cursor(cursor) = start else { return };
+            let is_resumed = is_cursor_recent && view.resume(cursor);
+            if !is_resumed {
+                self.schedule_reset();
             }
             return;
         }
 
-        let keys_in_flight = keys_in_flight.into_iter().filter(|key| self.subscription.watches(key));
-        // These are the keys that the client has missed, or `None` if they cannot be determined.
-        let changed = match start {
-            WatchStart::Present => return,
-            WatchStart::Now => Some(BTreeSet::new()),
+        match start {
+            WatchStart::Present => {}
+            WatchStart::Now => self.schedule_catch_up(BTreeSet::new(), keys_in_flight),
             WatchStart::Cursor(cursor) if is_cursor_recent && cursor.has_feed_positions() => {
-                resume::keys_changed_since(hub, cursor, &self.subscription).await
+                self.resume_from_feeds(cursor, keys_in_flight).await;
             }
-            WatchStart::Cursor(_) => None,
-        };
-        self.subscription.update(|viewer| match changed {
-            Some(keys) => viewer.catch_up(keys.into_iter().chain(keys_in_flight)),
-            None => viewer.overrun(),
-        });
+            WatchStart::Cursor(_) => self.schedule_reset(),
+        }
+    }
+
+    /// Joins the follower and returns the keys that it was reading. It waits for those reads, because they may be older
+    /// than what the client has seen, possibly on another node.
+    async fn join_follower(&self) -> Vec<Key> {
+        let (last_read, keys_in_flight) = self.rejoin();
+        while !self.hub.follower.lock().has_ended(last_read) {
+            clock::sleep(JOIN_POLL_INTERVAL).await;
+        }
+        keys_in_flight
+    }
+
+    async fn resume_from_feeds(&self, cursor: &WatchCursor, keys_in_flight: Vec<Key>) {
+        match resume::keys_changed_since(&self.hub, cursor, &self.subscription).await {
+            Some(missed_keys) => self.schedule_catch_up(missed_keys, keys_in_flight),
+            None => self.schedule_reset(),
+        }
+    }
+
+    fn schedule_catch_up(&self, missed_keys: BTreeSet<Key>, keys_in_flight: Vec<Key>) {
+        let watched_in_flight = keys_in_flight.into_iter().filter(|key| self.subscription.watches(key));
+        self.subscription.update(|viewer| viewer.catch_up(missed_keys.into_iter().chain(watched_in_flight)));
+    }
+
+    fn schedule_reset(&self) {
+        self.subscription.update(Viewer::overrun);
     }
 
     /// Reads the version after which the key's changes are sent. The response must not start before that, because the
@@ -237,20 +250,8 @@ impl Watcher {
 
             let step = self.pending_step.take().unwrap_or_else(|| self.subscription.update(Viewer::step));
             match step {
-                ViewerStep::Reset => {
-                    self.cursors = CursorPacer::default();
-                    if let Some(view) = &mut self.key_view {
-                        view.reset();
-                    }
-                    return Some(WatchNotice::Reset);
-                }
-                ViewerStep::Complete => {
-                    self.owes_cursor = true;
-                    if let Some(view) = &mut self.key_view {
-                        view.complete();
-                    }
-                    return Some(WatchNotice::Complete);
-                }
+                ViewerStep::Reset => return Some(self.announce_reset()),
+                ViewerStep::Complete => return Some(self.announce_complete()),
                 ViewerStep::Tell { what: change, is_all: is_caught_up } => {
                     let is_new_to_client = self.advance_key_view(&change);
                     if is_new_to_client {
@@ -259,32 +260,61 @@ impl Watcher {
                     }
                 }
                 ViewerStep::Wait => {
-                    let is_cursor_due = self.owes_cursor || clock::monotonic_now() >= heartbeat_at;
-                    if is_cursor_due && let Some(cursor) = self.next_cursor(Some(feed_cursor)) {
+                    if let Some(cursor) = self.cursor_if_due(feed_cursor, heartbeat_at) {
                         return Some(WatchNotice::Quiet(Some(cursor)));
                     }
                     if self.check_key_feeds() == KeyFeedsVerdict::Unreachable {
                         return None;
                     }
-                    if self.pending_step.is_none() {
-                        let woken = pin!(self.subscription.woken.notified());
-                        clock::until(self.cursors.due_at().unwrap_or(heartbeat_at), woken).await;
-                    }
+                    self.wait_for_work(heartbeat_at).await;
                 }
                 ViewerStep::List { .. } | ViewerStep::Read(_) => {
                     let has_failed = !self.read(&step).await;
                     if has_failed {
-                        // The next call retries the step. Meanwhile the client gets a heartbeat without a cursor.
-                        self.pending_step = Some(step);
-                        if self.check_key_feeds() == KeyFeedsVerdict::Unreachable {
-                            return None;
-                        }
-                        clock::sleep(READ_RETRY_DELAY).await;
-                        return Some(WatchNotice::Quiet(None));
+                        return self.postpone_read(step).await;
                     }
                 }
             }
         }
+    }
+
+    fn announce_reset(&mut self) -> WatchNotice {
+        self.cursors = CursorPacer::default();
+        if let Some(view) = &mut self.key_view {
+            view.reset();
+        }
+        WatchNotice::Reset
+    }
+
+    fn announce_complete(&mut self) -> WatchNotice {
+        self.owes_cursor = true;
+        if let Some(view) = &mut self.key_view {
+            view.complete();
+        }
+        WatchNotice::Complete
+    }
+
+    fn cursor_if_due(&mut self, feed_cursor: Arc<WatchCursor>, heartbeat_at: Instant) -> Option<Arc<WatchCursor>> {
+        let is_due = self.owes_cursor || clock::monotonic_now() >= heartbeat_at;
+        if is_due { self.next_cursor(Some(feed_cursor)) } else { None }
+    }
+
+    async fn wait_for_work(&self, heartbeat_at: Instant) {
+        if self.pending_step.is_some() {
+            return;
+        }
+        let woken = pin!(self.subscription.woken.notified());
+        clock::until(self.cursors.due_at().unwrap_or(heartbeat_at), woken).await;
+    }
+
+    /// Keeps a failed read for a retry. Returns a heartbeat; `None` if the client must switch to another node.
+    async fn postpone_read(&mut self, step: ViewerStep<Arc<WatchedChange>>) -> Option<WatchNotice> {
+        self.pending_step = Some(step);
+        if self.check_key_feeds() == KeyFeedsVerdict::Unreachable {
+            return None;
+        }
+        clock::sleep(READ_RETRY_DELAY).await;
+        Some(WatchNotice::Quiet(None))
     }
 
     /// Records a change of a single key. Returns false if the client already has it.
@@ -347,7 +377,7 @@ impl Watcher {
         if matches!(step, ViewerStep::List { is_quiet: true, .. })
             && !are_expiries_retained(self.expired_since, clocks::now_micros(&self.hub.members))
         {
-            self.subscription.update(Viewer::overrun);
+            self.schedule_reset();
         }
 
         self.pass_to_viewer(step, &changes, next, ticket);

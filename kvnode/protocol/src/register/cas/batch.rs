@@ -13,6 +13,7 @@ use crate::record::{Content, Record, Value, Version};
 use crate::register::acceptor::{Ballot, OperationId, Proposal, RecordedOutcome};
 use crate::register::fingerprint::Fingerprint;
 use crate::register::gc_horizon::GcHorizon;
+use crate::register::history::UpdateHistory;
 use crate::register::retries::{Issuer, KnownResults, Lookup};
 use crate::register::update::{
     AtomicUpdate, BatchKeyState, MAX_BATCH_UPDATES, UpdateEffect, UpdateId, UpdateResult, UpdateStatus,
@@ -30,6 +31,15 @@ fn stamp_final_results(verdicts: &mut [UpdateResult], final_state: &BatchKeyStat
             verdict.step = 0;
         }
     }
+}
+
+/// The effect of a batch on the version that was read.
+struct AppliedBatch {
+    /// `None` if no update changed the key.
+    new_record: Option<Record>,
+    verdicts: Vec<UpdateResult>,
+    /// The idempotency keys and indexes of the updates that had no earlier result.
+    newly_decided: Vec<(UpdateId, usize)>,
 }
 
 #[derive(Debug, Default)]
@@ -58,6 +68,13 @@ impl UpdateBatch {
         Some(Value { bytes: Bytes::new(), content_type: None, expires_at: None })
     }
 
+    /// Stores the results of a new attempt and returns its id.
+    fn record_attempt(&mut self, batch_id: OperationId, verdicts: Vec<UpdateResult>) -> OperationId {
+        let attempt_id = OperationId(batch_id.0.wrapping_add(self.attempts.len() as u128));
+        self.attempts.push((attempt_id, verdicts));
+        attempt_id
+    }
+
     /// Returns the outcome and results of the attempt that `proposal` includes, if any.
     pub(super) fn decided_in(&self, proposal: &Proposal) -> Option<(RecordedOutcome, &[UpdateResult])> {
         self.attempts.iter().find_map(|(id, verdicts)| Some((proposal.outcome_of(*id)?, verdicts.as_slice())))
@@ -73,7 +90,7 @@ impl UpdateBatch {
             Lookup::New => None,
             // Without a reliable issue time, an update is new if no result within the retry window is missing.
             Lookup::NewSinceArrival { .. } | Lookup::Untimed if known.covers_window(name) => None,
-            // The update is no newer than an evicted result. If this proposer never proposed it, the result also tells
+            // The update is no newer than an evicted result. If this proposer never proposed it, the result also shows
             // the sender from which issue time it would count as new.
             Lookup::BelowMark(mark) if !was_proposed() => Some(UpdateResult::below_mark(mark)),
             _ => Some(UNKNOWN_RESULT),
@@ -232,23 +249,11 @@ impl Cas {
             return self.accept(ProposalPurpose::Settle, Proposal { record: None, ..latest });
         }
 
-        let is_live = version.is_live(now_micros);
-        let (base, stamp) = self.stamps_after(version, now_micros);
-        let value = if is_live { batch.live_value() } else { None };
-        let mut state = BatchKeyState { value, read: version.stamp, base, steps: 0 };
         let history = self.history_of(&latest, now_micros);
-        let may_be_applied = self.proposed.is_some() && self.lists_may_lack_attempt(&latest);
-        let (mut verdicts, newly_decided) =
-            batch.apply(&mut state, &self.known_results(&history), may_be_applied, self.confirmed_seconds);
-
-        let has_changed = state.steps > 0;
-        if has_changed {
-            stamp_final_results(&mut verdicts, &state, stamp);
-        }
-
-        let content = if has_changed { Some(state.value.map_or(Content::Tombstone, Content::Value)) } else { None };
+        let AppliedBatch { new_record, verdicts, newly_decided } =
+            self.apply_batch(batch, &latest, &history, version, now_micros);
         // Extending a value's lifetime needs a prepare, which stops the replicas from reclaiming the value.
-        if content.as_ref().is_some_and(|content| self.needs_promise(version, content, now_micros)) {
+        if new_record.as_ref().is_some_and(|record| self.needs_promise(version, &record.content, now_micros)) {
             return self.fall_back_to_prepare();
         }
 
@@ -262,13 +267,37 @@ impl Cas {
             return CasStep::Done(super::CasOutcome::NotMet(version));
         }
 
-        let attempt_id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
-        batch.attempts.push((attempt_id, verdicts));
-        let mut proposal = match content {
-            Some(content) => latest.followed_by(Record { stamp, content }, attempt_id, is_live, self.retained_outcomes),
+        let attempt_id = batch.record_attempt(self.change.id, verdicts);
+        let is_live = version.is_live(now_micros);
+        let mut proposal = match new_record {
+            Some(record) => latest.followed_by(record, attempt_id, is_live, self.retained_outcomes),
             None => latest.refusing(attempt_id, version.stamp, is_live, self.retained_outcomes),
         };
         self.record_results(history, &results, &mut proposal, now_micros);
         self.accept_own(proposal)
+    }
+
+    fn apply_batch(
+        &self,
+        batch: &UpdateBatch,
+        latest: &Proposal,
+        history: &UpdateHistory,
+        version: Version,
+        now_micros: u64,
+    ) -> AppliedBatch {
+        let (base, stamp) = self.stamps_after(version, now_micros);
+        let value = if version.is_live(now_micros) { batch.live_value() } else { None };
+        let mut state = BatchKeyState { value, read: version.stamp, base, steps: 0 };
+
+        let may_be_applied = self.proposed.is_some() && self.lists_may_lack_attempt(latest);
+        let (mut verdicts, newly_decided) =
+            batch.apply(&mut state, &self.known_results(history), may_be_applied, self.confirmed_seconds);
+        if state.steps == 0 {
+            return AppliedBatch { new_record: None, verdicts, newly_decided };
+        }
+
+        stamp_final_results(&mut verdicts, &state, stamp);
+        let content = state.value.map_or(Content::Tombstone, Content::Value);
+        AppliedBatch { new_record: Some(Record { stamp, content }), verdicts, newly_decided }
     }
 }

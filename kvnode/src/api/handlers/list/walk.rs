@@ -170,6 +170,13 @@ where
     Ok(walk.found)
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScannedValues {
+    AsRequested,
+    /// The client wants values, but the page was read without them.
+    Missing,
+}
+
 /// Decides which pages a listing with a delimiter reads. It finds keys without their values first, so that no value
 /// under a common prefix is read.
 struct DelimiterWalk<'a> {
@@ -216,46 +223,69 @@ impl<'a> DelimiterWalk<'a> {
     /// them, up to `reread_until`.
     fn add_page(&mut self, page: ListResult) {
         let reread_until = self.reread_until.take();
-        let room_before = self.room();
-        let lacks_values = self.query.with_values && reread_until.is_none();
-        let mut next = page.next.or(reread_until);
-        let mut items = page.items.into_iter().peekable();
+        let values = if self.query.with_values && reread_until.is_none() {
+            ScannedValues::Missing
+        } else {
+            ScannedValues::AsRequested
+        };
+        self.found.next = page.next.or(reread_until);
+        self.found.epoch = page.epoch.0;
 
+        let room_before = self.room();
+        self.add_entries(page.items, values);
+        // The fewer entries a page yields, the more of its keys were skipped, and the smaller the next scan is.
+        let added_entries = room_before - self.room();
+        self.scan_limit = (added_entries * KEYS_PER_ENTRY).max(MIN_PAGE_KEYS);
+
+        let is_past_end = |next: &Bytes| !self.query.end.is_empty() && *next >= self.query.end;
+        if self.found.next.as_ref().is_some_and(is_past_end) {
+            self.found.next = None;
+        }
+    }
+
+    /// Adds entries until the result is full or a plain key lacks its value. The next page then starts at that key.
+    fn add_entries(&mut self, items: Vec<(Key, Record)>, values: ScannedValues) {
+        let mut items = items.into_iter().peekable();
         while let Some((key, record)) = items.next() {
             if self.room() == 0 {
-                next = Some(key.to_bytes());
-                break;
+                self.found.next = Some(key.to_bytes());
+                return;
             }
 
             if let Some(prefix) = self.delimiter.common_prefix(&key) {
                 // One entry stands for all keys under the prefix, so the walk skips them here and in later pages.
                 while items.next_if(|(other, _)| other.as_bytes().starts_with(prefix)).is_some() {}
-                if next.as_ref().is_some_and(|next| next.starts_with(prefix)) {
-                    next = key_after_prefix(prefix).map(Bytes::from);
-                }
-                self.found.prefixes.push(prefix.to_vec());
-            } else if lacks_values {
-                // The next page reads this key and the plain keys that follow it again, with their values.
-                let later_keys = items.map(|(later, _)| later);
-                let run = later_keys.take_while(|later| self.delimiter.common_prefix(later).is_none());
-                let last_key = run.last().unwrap_or_else(|| key.clone());
-                let just_after_last_key = [last_key.as_bytes(), &[0]].concat();
-                self.reread_until = Some(just_after_last_key.into());
-                next = Some(key.to_bytes());
-                break;
+                self.add_common_prefix(prefix);
+            } else if values == ScannedValues::Missing {
+                self.schedule_reread(&key, items.map(|(later_key, _)| later_key));
+                return;
             } else {
-                self.value_bytes += record.value_bytes();
-                let mut item = (key, record);
-                detach_from_message(&mut item);
-                self.found.items.push(item);
+                self.add_plain_key(key, record);
             }
         }
+    }
 
-        // The fewer entries a page yields, the more of its keys were skipped, and the smaller the next scan is.
-        let added_entries = room_before - self.room();
-        self.scan_limit = (added_entries * KEYS_PER_ENTRY).max(MIN_PAGE_KEYS);
-        self.found.next = next.filter(|next| self.query.end.is_empty() || *next < self.query.end);
-        self.found.epoch = page.epoch.0;
+    fn add_common_prefix(&mut self, prefix: &[u8]) {
+        if self.found.next.as_ref().is_some_and(|next| next.starts_with(prefix)) {
+            self.found.next = key_after_prefix(prefix).map(Bytes::from);
+        }
+        self.found.prefixes.push(prefix.to_vec());
+    }
+
+    fn add_plain_key(&mut self, key: Key, record: Record) {
+        self.value_bytes += record.value_bytes();
+        let mut item = (key, record);
+        detach_from_message(&mut item);
+        self.found.items.push(item);
+    }
+
+    /// Makes the next page read `first_key` and the plain keys that follow it again, with their values.
+    fn schedule_reread(&mut self, first_key: &Key, later_keys: impl Iterator<Item = Key>) {
+        let plain_keys = later_keys.take_while(|key| self.delimiter.common_prefix(key).is_none());
+        let last_key = plain_keys.last().unwrap_or_else(|| first_key.clone());
+        let just_after_last_key = [last_key.as_bytes(), &[0]].concat();
+        self.reread_until = Some(just_after_last_key.into());
+        self.found.next = Some(first_key.to_bytes());
     }
 }
 
