@@ -37,7 +37,7 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Returns the limit. Once per probe interval, it cuts the limit and measures the fastest latencies anew, so that
+    /// Returns the limit. Once per probe interval, it cuts the limit and measures the fastest latencies again, so that
     /// the delay that a large window causes does not come to count as normal.
     pub(super) fn limit(&mut self, now: Duration) -> usize {
         if now >= self.next_probe {

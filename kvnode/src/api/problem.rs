@@ -243,7 +243,7 @@ fn api_error_kind(kind: FailureKind, may_be_applied: bool) -> ApiErrorKind {
     match kind {
         FailureKind::Deadline => DEADLINE,
         FailureKind::DiskFull => DISK_FULL,
-        // The kinds below tell the client that nothing was applied, so a write that may have been must not get them.
+        // The kinds below report that nothing was applied, so a write that may have been must not get them.
         _ if may_be_applied => UNCONFIRMED,
         FailureKind::QuorumUnavailable => QUORUM_UNAVAILABLE,
         FailureKind::Overloaded => OVERLOADED,

@@ -60,7 +60,7 @@ impl CredentialSnapshot {
             Authentication::Off => None,
         };
 
-        // These files are lists, which look valid even when half written. Their identity tells the reloader whether one
+        // These files are lists, which look valid even when half written. Their identity shows the reloader whether one
         // was replaced whole, or is being rewritten in place.
         let list_files = [(CERTIFICATE, &files.ca_file), (KEYRING, &files.gossip_key_file), (TOKENS, &paths.tokens)];
         let lists =

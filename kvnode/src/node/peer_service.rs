@@ -74,7 +74,7 @@ impl PeerService for Node {
                 Ok(reply) => PeerReply::GossipExchange(reply),
                 Err(_) => PeerReply::Refused(ReplicaRefusal::StoreFailed),
             }),
-            // Once the API is open, `server` passes relayed requests to it. Until then, this refusal tells the sender
+            // Once the API is open, `server` passes relayed requests to it. Until then, this refusal informs the sender
             // that its request was not executed.
             PeerRequest::Relay(_) => respond(PeerReply::Refused(ReplicaRefusal::NotReplica)),
             PeerRequest::FetchEpoch => {

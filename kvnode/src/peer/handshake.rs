@@ -326,7 +326,7 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     // The session keeps the proofs, so that they can be checked again when the keyring is reloaded.
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
 
-    // The dialer is told which other processes have used its node id, so that it can detect a duplicate. There is no
+    // The dialer learns which other processes have used its node id, so that it can detect a duplicate. There is no
     // registration if either end does not identify its process, as in release 0.1.0.
     let (registration, others) =
         ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process).unzip();

@@ -44,7 +44,7 @@ impl PeerService for RelayReceiver {
             };
             respond(match response {
                 Some(response) => PeerReply::Relay(response),
-                // The message is malformed or the API is full. This refusal tells the sender that nothing was executed.
+                // The message is malformed or the API is full. This refusal reports that nothing was executed.
                 None => PeerReply::Refused(ReplicaRefusal::NotReplica),
             });
         });

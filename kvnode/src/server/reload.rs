@@ -147,7 +147,7 @@ impl CredentialReloader {
 
     /// Loads each group of files, and reports which were refused. The files have been unchanged for `stable_for`.
     fn apply(&mut self, mut snapshot: CredentialSnapshot, is_sighup: bool, stable_for: Duration) {
-        // A file that was edited in place, and not replaced by a rename, may still be incomplete for a while.
+        // A file that was edited in place, and not replaced by a rename, may still be incomplete for `REWRITE_GRACE`.
         let is_in_grace_period = !is_sighup && stable_for < REWRITE_GRACE;
         let is_same_file = |group: &str| snapshot.lists.get(group) == self.loaded_files.get(group);
         let ca_may_be_partial = is_in_grace_period && is_same_file(CERTIFICATE);
@@ -173,7 +173,7 @@ impl CredentialReloader {
             self.refused.insert(name.to_owned(), reason);
         }
 
-        // The identities of the accepted files let the next call tell an edit in place from a rename.
+        // The identities of the accepted files let the next call distinguish an edit in place from a rename.
         for (group, file_identity) in snapshot.lists {
             if !self.refused.contains_key(group) {
                 self.loaded_files.insert(group, file_identity);

@@ -335,7 +335,7 @@ impl<'a> TimedSearch<'a> {
                 continue;
             }
 
-            // Other puts whose value nobody reads are skipped, because they are applied along with the next overwrite.
+            // Other puts whose value is never read are skipped, because they are applied along with the next overwrite.
             let candidates = self.in_flight.iter().filter(|&&other| other == index || !self.is_unobserved_put[other]);
             let after_steps = candidates.filter_map(|&other| Some((self.after_step(&state, other)?, used_deletes)));
             let after_delete = self.after_unknown_delete(&state, used_deletes);
@@ -389,7 +389,7 @@ impl<'a> TimedSearch<'a> {
         }
 
         let mut applied_steps = state.applied_steps.clone();
-        // A put whose value nobody reads does no harm just before an unconditional write, so all such puts go here.
+        // A put whose value is never read is harmless just before an unconditional write, so all such puts go here.
         if matches!(effect, RegisterEffect::Write(_)) {
             for &put in self.in_flight.iter().filter(|&&other| self.is_unobserved_put[other]) {
                 if let Err(position) = applied_steps.binary_search(&put) {

@@ -272,7 +272,7 @@ impl Membership {
         }
     }
 
-    /// Ends the relayed probes that have timed out, and tells each origin that its target did not reply.
+    /// Ends the relayed probes that have timed out, and notifies each origin that its target did not reply.
     fn send_nacks(&mut self, step: &mut MembershipStep<'_>) {
         let due: Vec<u64> = self
             .prober

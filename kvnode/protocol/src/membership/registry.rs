@@ -166,7 +166,7 @@ fn other_processes(
     now: MonotonicTime,
 ) -> Vec<OtherProcess> {
     // A ping can arrive after its sender has exited. It proves liveness only if it came well after the handshake, and
-    // its connection then stayed open for a while.
+    // its connection then stayed open for `PING_CONFIRMATION_DELAY`.
     let proves_liveness =
         |at: MonotonicTime| at >= since + IN_FLIGHT_PING_WINDOW && now >= at + PING_CONFIRMATION_DELAY;
 

@@ -344,7 +344,7 @@ impl<T> Viewer<T> {
         let ViewerPhase::Listing { is_quiet, .. } = self.phase else { return };
         self.phase = match next {
             Some(next) => ViewerPhase::Listing { next, is_quiet, is_reading: false },
-            // A quiet listing only looks for missed changes, so the client is not told of its end.
+            // A quiet listing only looks for missed changes, so the client is not notified of its end.
             None if is_quiet => ViewerPhase::Live,
             None => ViewerPhase::Complete,
         };

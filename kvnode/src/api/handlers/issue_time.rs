@@ -85,7 +85,7 @@ pub(super) fn check(
     issued: Option<Issued>,
 ) -> Result<Option<u32>, ApiError> {
     let Some(issued) = issued else { return Ok(None) };
-    // Replicas tell retries from new writes by the issue time, so it must be plausible. Only a test skips the check.
+    // Replicas recognize retries by the issue time, so it must be plausible. Only a test skips the check.
     if Safeguard::IssueTimeRange.is_on()
         && let Err(refused) = check_range(issued, node.now_micros() / MICROS_PER_SECOND)
     {

@@ -38,7 +38,7 @@ pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Http
     let query::ReadinessQuery { verbose, excluded } = query::ReadinessQuery::parse(parts.uri.query())?;
     let mut checks = api.node.readiness();
 
-    // The node lists a quorum check only if its own operations are failing. Otherwise the quorum is judged here, from
+    // The node lists a quorum check only if its own operations are failing. Otherwise the quorum is checked here, from
     // the members' liveness.
     let has_quorum_check = checks.iter().any(|check| check.name == "quorum");
     let wants_quorum_check = excluded != Some("quorum");

@@ -76,7 +76,7 @@ impl<T: AsyncWrite + Unpin> ProblemBodyStream<T> {
             }
         }
 
-        // hyper must be told that its own bytes were written, whatever the length of the replacement.
+        // Report hyper's own bytes as written, whatever the length of the replacement.
         self.replacement.take().map(|replacement| Poll::Ready(Ok(replacement.original_len)))
     }
 }

@@ -142,8 +142,8 @@ pub(super) async fn handle_forwarded(
 
     let activities = &coordinator.activities;
     let options = OperationOptions { consistency, deadline };
-    // Registering the request detects whether several nodes send work for the key. The reply then tells the peer that
-    // the key is contended, so that it keeps forwarding.
+    // Registering the request detects whether several nodes send work for the key. The reply then reports that
+    // the key is contended, so that the peer keeps forwarding.
     let _active = activities.start(&key, from, clock::monotonic_now());
     match coordinate(coordinator, route, key.clone(), work, options, OnContention::Retry).await {
         Ok(UpdateReceipt { verdict, wrote }) if activities.is_contended(&key, clock::monotonic_now()) => {

@@ -104,7 +104,7 @@ impl TurnRequest<'_> {
             Some(result) => result.ok(),
             // The deadline passed while the work was still queued.
             None if queues.withdraw(key, ticket) => return TurnResult::TooLate,
-            // The running turn ends at this same deadline, and its result tells whether the write was proposed.
+            // The running turn ends at this same deadline, and its result shows whether the write was proposed.
             None if has_own_turn => result_rx.await.ok(),
             // A shared turn may run on until the later deadline of another request.
             None => None,

@@ -123,7 +123,7 @@ impl OperationMachine for ReadOperation {
     fn finish(self, target: &OperationContext, outbox: &mut Outbox) {
         let OperationContext { coordinator, route, options, .. } = target;
         let (record, repaired) = match self.progress {
-            // The value did not fit into a shared message. Dropping `result_tx` tells the caller to read it again.
+            // The value did not fit into a shared message. Dropping `result_tx` makes the caller read it again.
             get::ReadProgress::Pending => return,
             get::ReadProgress::Done { record, repaired } => (record, repaired),
             // Full disks refused the read repair, but a quorum of just those replicas may need none.

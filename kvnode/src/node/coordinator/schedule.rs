@@ -40,7 +40,7 @@ struct ScheduleState {
     has_frequent_starts: bool,
 }
 
-/// What a sweep left in the schedule.
+/// The state of the schedule after a sweep.
 enum AfterSweep {
     /// There is more to do, and the time of the next sweep is set.
     Rescheduled,

@@ -39,7 +39,7 @@ pub(super) async fn erase(gc: &Gc, which: Erase, pause_factor: u32) -> Option<Sw
     let ring = gc.replica.ring()?;
     let retention = if which == Erase::All { MIN_RETENTION } else { ROUTINE_RETENTION };
     let sweep = Sweep::ExpiredValues { expired_by: gc.steady_micros()?.saturating_sub(micros(retention)) };
-    // A watcher that reconnects can no longer find a value that was erased early, so the change feed must tell it.
+    // A watcher that reconnects can no longer find a value that was erased early, so the change feed must report it.
     let notify_watchers = |page: &SweptPage| {
         if which == Erase::All && Safeguard::ErasuresInFeed.is_on() {
             page.selected.iter().for_each(|erased| gc.replica.feed.record_write(&erased.key, erased.stamp));

@@ -100,7 +100,7 @@ impl<'a> Sweeper<'a> {
             // Garbage that stays is harmless, but an unfinished sweep holds up the other partitions and anti-entropy.
             Err(WriteError::Damaged) => {
                 tracing::warn!(%partition, "{job} skips the rest of a corrupt partition until the store is rebuilt");
-                // An empty page ends the partition. The postponed row tells the caller that garbage may remain.
+                // An empty page ends the partition. The postponed row signals that garbage may remain.
                 Some(SweptPage { postponed: 1, ..SweptPage::default() })
             }
             Ok(page) if page.corrupt > 0 => {

@@ -46,7 +46,7 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
 
         let gc_horizon = ring.floor();
         // A very recent horizon means that the run is urgent, and erases all expired values. That is remembered,
-        // because the horizon ages while the run goes on.
+        // because the horizon ages during the run.
         if gc_horizon.is_pending() && policy::erases_all_expired(gc_horizon, clocks::now_micros(&gc.members)) {
             urgent_horizon = gc_horizon.announced;
         }

@@ -42,7 +42,7 @@ async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
         for found in page.selected {
             match (gc.settle_votes)(found.key.clone()).await {
                 Ok(()) => {}
-                // The key is skipped, because GC must go on to free space. That is safe: GC keeps a pending value's
+                // The key is skipped, because GC must continue to free space. That is safe: GC keeps a pending value's
                 // votes.
                 Err(failed) if failed.failure.kind == FailureKind::DiskFull => {
                     without_space.insert(found.key);

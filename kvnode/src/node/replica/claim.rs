@@ -65,7 +65,7 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 
     await_peer_reports(replica, claim).await;
     claim.serve();
-    // The pings tell the peers at once that this process now serves.
+    // The pings notify the peers at once that this process now serves.
     replica.peers.ping_all();
 
     loop {

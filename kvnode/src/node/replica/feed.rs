@@ -178,7 +178,7 @@ impl FeedRecorder {
     }
 }
 
-/// Whether a page tells the follower something: changes, a gap, or the position from which to start.
+/// Whether a page has new information for the follower: changes, a gap, or the position from which to start.
 fn has_news(page: &FeedPage, since: FeedStart) -> bool {
     let has_changes = !page.hints.is_empty();
     let has_gap = !page.continues;

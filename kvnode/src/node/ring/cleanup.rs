@@ -132,7 +132,7 @@ async fn persist_stale(state: &RingState, stale: BTreeSet<PartitionId>) -> Optio
     Some(())
 }
 
-/// What remains of a partition after a page of it was deleted.
+/// The state of a partition after a page of it was deleted.
 #[derive(PartialEq, Eq)]
 enum RowsLeft {
     None,

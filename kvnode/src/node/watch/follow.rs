@@ -77,7 +77,7 @@ pub(in crate::node) async fn run(hub: Arc<WatchHub>) {
             let mut session = FollowSession::new(Arc::clone(&hub));
             session.run().await;
         }
-        // This loop also stops the node's own feed once nobody polls it, which is why the wait above has a timeout.
+        // This loop also stops the node's own feed once no node polls it, which is why the wait above has a timeout.
         hub.replica.feed.stop_if_idle();
     }
 }

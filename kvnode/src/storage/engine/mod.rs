@@ -79,7 +79,7 @@ pub enum Error {
     Closed,
 }
 
-/// What the write-ahead log has done to a row, which the engine may not show yet.
+/// The write-ahead log's change to a row, which the engine may not show yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum LoggedChange {
     Unchanged,

@@ -173,7 +173,7 @@ impl<D: Database> Store for DiskEngine<D> {
         self.end_rewrite(Some(Error::Full));
 
         let mut database = self.database.write();
-        // After a failed switch to a rewritten copy, only the next start can tell which copy is the store.
+        // After a failed switch to a rewritten copy, only the next start can determine which copy is the store.
         if matches!(&*database, Err(Error::Closed)) || self.is_active_copy_unknown.load(Ordering::Relaxed) {
             return Err(Error::Closed);
         }

@@ -224,7 +224,7 @@ impl Wal {
         self.end_flush(progress, table)
     }
 
-    /// Writes the mark, the row that tells a restart which entries of the log the engine has, and frees the frozen
+    /// Writes the mark, the row that records which entries of the log the engine has, and frees the frozen
     /// table. All its other rows must be synced.
     fn end_flush(&self, progress: &mut FlushProgress, table: &WalTable) -> Result<(), Error> {
         let mark_row = keyspace::tally_row();

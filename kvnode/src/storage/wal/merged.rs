@@ -56,7 +56,7 @@ impl Iterator for MergedRows<'_> {
                 match self.engine.next().transpose() {
                     Ok(stored) => self.next_in_engine = stored,
                     Err(error) => {
-                        // The scan must not go on with the log's rows alone, which would leave gaps.
+                        // The scan must not continue with the log's rows alone, which would leave gaps.
                         self.tables.clear();
                         return Some(Err(error));
                     }

@@ -246,7 +246,7 @@ impl Wal {
         }
 
         match self.switch_halves(files) {
-            // The other half cannot be freed now. The active one may exceed its size for a while, so that deletes still
+            // The other half cannot be freed now. The active one may exceed its size temporarily, so that deletes still
             // work on a full disk.
             Err(Error::Full) if self.may_overrun(files, table_bytes) => Ok(()),
             outcome => outcome,

@@ -99,7 +99,7 @@ impl Cas {
     }
 
     /// Predicts from the version on the proposer's own replica which first step takes the fewest round trips.
-    /// Returns `None` if the caller should go on with the shortcut. A wrong prediction costs only time.
+    /// Returns `None` if the caller should continue with the shortcut. A wrong prediction costs only time.
     #[doc(hidden)]
     pub fn predict_first_step(&mut self, own: Version, now_micros: u64) -> Option<CasStep> {
         // An expired value counts as a match, because even a refusal then needs a vote.

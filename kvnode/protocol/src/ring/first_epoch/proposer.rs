@@ -200,7 +200,7 @@ impl FirstEpochProposer {
         }
 
         let Some((decided, stored_by)) = &mut self.committing else {
-            // An earlier run decided this ring, so this one skips the vote and tells the remaining nodes.
+            // An earlier run decided this ring, so this one skips the vote and notifies the remaining nodes.
             return self.commit(epoch, BTreeSet::from([from]));
         };
         stored_by.insert(from);
@@ -216,7 +216,7 @@ impl FirstEpochProposer {
             return self.finish(epoch);
         }
 
-        // Only the voting is finished. The run goes on for as long as `committing` is set.
+        // Only the voting is finished. The run continues for as long as `committing` is set.
         self.rounds.phase = Phase::Finished;
         self.committing = Some((Arc::clone(&epoch), stored_by));
         FirstEpochStep::Send { to: missing, request: FirstEpochRequest::Commit { epoch } }

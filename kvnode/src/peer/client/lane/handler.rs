@@ -28,7 +28,7 @@ const BULK_SILENCE_FACTOR: u32 = 5;
 /// Maximum number of outstanding pings.
 const MAX_PINGS: usize = 16;
 
-/// Queues a ping, unless [`MAX_PINGS`] are unanswered. A ping requests the peer's wall clock. Its payload tells the
+/// Queues a ping, unless [`MAX_PINGS`] are unanswered. A ping requests the peer's wall clock. Its payload shows the
 /// peer how far this node's store has advanced, and is 0 if this process has no verified claim to its node id.
 pub(super) fn ping(queue: &mut SendQueueState<LaneState>, shared: &PoolShared, now: Instant) {
     queue.state.last_ping = Some(now);
