@@ -57,6 +57,8 @@ pub enum Error {
     },
     #[error("the CA has expired")]
     ExpiredAuthority,
+    #[error("the CA's key does not belong to its certificate; restore both files from the same backup")]
+    MismatchedCaKey,
     /// Key generation or signing failed.
     #[error("cannot create the certificate")]
     Generate {
@@ -155,7 +157,16 @@ impl CertificateAuthority {
     /// Signs the CA's certificate again with the same name and key, so that copies of the old one still verify.
     #[doc(hidden)]
     pub fn extend(&self, validity: Duration) -> Result<Self, Error> {
+        self.check_key()?;
         Self::self_sign(&self.facts.common_name, KeyPair::from_pem(&self.issued.key_pem)?, validity)
+    }
+
+    /// Refuses a key of another CA, because no peer would trust its signatures.
+    fn check_key(&self) -> Result<(), Error> {
+        if self.facts.matches_key(&self.issued.key_pem) == Some(false) {
+            return Err(Error::MismatchedCaKey);
+        }
+        Ok(())
     }
 
     fn self_sign(common_name: &str, key: KeyPair, validity: Duration) -> Result<Self, Error> {
@@ -171,7 +182,7 @@ impl CertificateAuthority {
     }
 
     /// Loads an existing CA, created by [`Self::create`] or any other tool. Of several certificates, the one
-    /// that belongs to the key is used, or the first if none does.
+    /// that belongs to the key is used, or the first if none does. Such a CA refuses to sign.
     pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, Error> {
         let key = KeyPair::from_pem(key_pem).map_err(|source| Error::Authority { what: "key", source })?;
         let matching = CertificateFacts::all(certificate_pem).find(|facts| facts.matches_key(key_pem) == Some(true));
@@ -223,6 +234,7 @@ impl CertificateAuthority {
         usages: Vec<ExtendedKeyUsagePurpose>,
         validity: Duration,
     ) -> Result<CertificateWithKey, Error> {
+        self.check_key()?;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = base_params(label, validity)?;
 
@@ -401,6 +413,15 @@ mod tests {
             check_client(new.issued().certificate_pem.as_bytes(), pem.as_bytes()).expect("trusted");
             assert_eq!(expiry(&pem).expect("readable") == new.facts().not_after, is_bounded);
         }
+    }
+
+    #[test]
+    fn key_of_another_ca_signs_nothing() {
+        let [own, other] = ["own", "other"].map(|name| CertificateAuthority::create(name, DAY).expect("made"));
+        let ca =
+            CertificateAuthority::from_pem(&own.issued().certificate_pem, &other.issued().key_pem).expect("loaded");
+        assert!(matches!(ca.issue(&NodeCertificateRequest::new(name("a1"), vec![])), Err(Error::MismatchedCaKey)));
+        assert!(matches!(ca.extend(DAY), Err(Error::MismatchedCaKey)));
     }
 
     #[test]
