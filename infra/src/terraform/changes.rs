@@ -71,6 +71,10 @@ pub struct TerraformResourceChange {
     pub kind: String,
     /// The `Name` tag, or else the provider's name or id; may be empty.
     pub name: String,
+    /// Whether the resource has no name, so that `name` is a generated id or empty.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_unnamed: bool,
     pub deed: ChangeAction,
     /// Whether the change loses data.
     pub destructive: bool,
@@ -215,7 +219,8 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
     let replace_paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
     Some(TerraformResourceChange {
         address: text("address"),
-        name: resource_name(value),
+        name: first_attribute(value, &["tags/Name", "name", "bucket", "id"]).unwrap_or_default().to_owned(),
+        is_unnamed: first_attribute(value, &["tags/Name", "name", "bucket"]).is_none(),
         destructive: is_destroyed && STATEFUL_TYPES.contains(&kind.as_str()),
         disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
         deed: action,
@@ -225,17 +230,12 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
     })
 }
 
-/// Returns the resource's name after the change, or else before it.
-fn resource_name(value: &Value) -> String {
-    let sides = ["after", "before"].map(|side| value.pointer(&format!("/change/{side}")));
-    for side in sides.into_iter().flatten() {
-        for pointer in ["/tags/Name", "/name", "/bucket", "/id"] {
-            if let Some(name) = side.pointer(pointer).and_then(Value::as_str) {
-                return name.to_owned();
-            }
-        }
-    }
-    String::new()
+/// Returns the first of `attributes` that the resource has after the change, or else before it.
+fn first_attribute<'a>(value: &'a Value, attributes: &[&str]) -> Option<&'a str> {
+    let first_of_side = |side: &str| {
+        attributes.iter().find_map(|attribute| value.pointer(&format!("/change/{side}/{attribute}"))?.as_str())
+    };
+    first_of_side("after").or_else(|| first_of_side("before"))
 }
 
 /// Returns the first segment of an attribute path.

@@ -48,9 +48,10 @@ fn wrap_line(line: &str, width: usize) -> String {
         let is_command = PROGRAMS.contains(&phrase[0].bare());
         // A sentence may also begin with a program's name, so only a phrase with flags is continued with backslashes.
         let has_flags = phrase.iter().any(|word| word.text.starts_with('-'));
+        let is_count = matches!(phrase, [number, _noun] if number.text.parse::<usize>().is_ok());
         let fits_a_row = indent + visible_width(unsplit.text) <= width;
 
-        if fits_a_row && (is_command || visible_width(unsplit.text) <= MAX_UNSPLIT_PHRASE) {
+        if fits_a_row && (is_command || is_count || visible_width(unsplit.text) <= MAX_UNSPLIT_PHRASE) {
             rows.push(&unsplit);
         } else if is_command && has_flags {
             rows.push_long_command(phrase);
@@ -216,6 +217,12 @@ mod tests {
               --group-id sg-1 --description \
               'a b c d e f'
         ");
+    }
+
+    #[test]
+    fn count_stays_with_a_long_noun() {
+        let wrapped = wrap("create   1 vpc, 7 vpc_security_group_ingress_rule", 44);
+        assert_eq!(wrapped, "create   1 vpc,\n         7 vpc_security_group_ingress_rule");
     }
 
     #[test]

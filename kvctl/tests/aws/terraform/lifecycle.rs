@@ -2,6 +2,7 @@
 
 use super::kit::{DOWN, STATE_BUCKET, TerraformTestBed, UP};
 use crate::network::reference_lines;
+use crate::terminal::TerminalRun;
 use crate::{backups, harness};
 
 const PLAN: &str = "cluster plan --provider aws --engine terraform";
@@ -97,6 +98,10 @@ fn down_keeps_volumes_and_up_imports_them() {
     assert!(run.exits(0).stderr.contains("import   module.nodes.aws_ebs_volume.data[\"a1\"]"), "{run}");
     lab.inventory().assert_lines(&reference_lines(), &run);
     assert_eq!(volumes(), before, "the same disks");
+
+    let screen = TerminalRun::start(&lab.command(&format!("{DOWN} --dry-run")), 80).exits(10);
+    assert!(screen.contains(r#"3 lb_target_group_attachment: node["a1"], node["b1"], node["c1"]"#), "{screen}");
+    assert!(!screen.contains("arn:"), "{screen}");
     let run = lab.kvctl(DOWN);
     run.exits(0);
     lab.inventory().assert_lines(&[], &run);

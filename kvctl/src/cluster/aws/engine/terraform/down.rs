@@ -82,15 +82,7 @@ impl DestroyPlan {
     }
 
     fn render(&self, cluster: &str, is_short: bool) -> String {
-        let mut text = if is_short {
-            let named = self.changes.changes.iter().map(|change| {
-                let name = if change.name.is_empty() { &change.address } else { &change.name };
-                (change.kind.as_str(), name.as_str())
-            });
-            short_plan::render_names("  delete  ", named, output::short_type_name)
-        } else {
-            self.changes.listing()
-        };
+        let mut text = if is_short { output::render_short_deletions(&self.changes) } else { self.changes.listing() };
         for (name, why) in &self.leftovers {
             text.push_str(&format!("  delete   {name}  ({why})\n"));
         }
@@ -237,7 +229,8 @@ async fn plan_destroy(
     });
 
     let own_volumes = current.observed.of(Kind::Volume).filter(|found| is_own(found));
-    let kept_volumes = if delete_data { Vec::new() } else { own_volumes.map(|found| found.name.clone()).collect() };
+    let mut kept_volumes = if delete_data { Vec::new() } else { own_volumes.map(|found| found.name.clone()).collect() };
+    kept_volumes.sort();
     Ok(DestroyPlan { changes, detached, leftovers: deletions.collect(), kept_volumes, kept_buckets, kept_topic })
 }
 

@@ -104,18 +104,41 @@ pub(super) fn render_plan(
 
 /// Lists the changes. If there are many creations, those are only counted by kind.
 fn render_short_changes(changes: &TerraformChanges) -> String {
-    let (created, others): (Vec<_>, Vec<_>) =
-        changes.changes.iter().cloned().partition(|change| change.deed == ChangeAction::Create);
-    if created.len() <= MAX_LISTED_CREATIONS {
-        return changes.listing();
+    // A generated id adds nothing to the address, and some are wider than a terminal.
+    let mut listed = changes.clone();
+    for change in listed.changes.iter_mut().filter(|change| change.is_unnamed) {
+        change.name.clear();
     }
 
-    let kinds = created.iter().map(|change| change.kind.as_str()).collect();
-    short_plan::render_counts("create", kinds, short_type_name) + &TerraformChanges { changes: others }.listing()
+    let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
+    let created_kinds: Vec<&str> = created.map(|change| change.kind.as_str()).collect();
+    if created_kinds.len() <= MAX_LISTED_CREATIONS {
+        return listed.listing();
+    }
+
+    listed.changes.retain(|change| change.deed != ChangeAction::Create);
+    short_plan::render_counts("create", created_kinds, short_type_name) + &listed.listing()
+}
+
+/// Lists the resources of a destroy plan, with one line for each kind.
+pub(super) fn render_short_deletions(changes: &TerraformChanges) -> String {
+    let named = changes.changes.iter().map(|change| (change.kind.as_str(), short_name(change)));
+    short_plan::render_names("  delete  ", named, short_type_name)
+}
+
+/// Returns a resource's name, or else what follows the type in its address, such as `data["a1"]`.
+fn short_name(change: &TerraformResourceChange) -> &str {
+    if !change.is_unnamed {
+        return &change.name;
+    }
+    match change.address.split_once(&format!("{}.", change.kind)) {
+        Some((_modules, label)) => label,
+        None => &change.address,
+    }
 }
 
 /// Names a Terraform resource type without its provider, whatever the count.
-pub(super) fn short_type_name(kind: &str, _count: usize) -> String {
+fn short_type_name(kind: &str, _count: usize) -> String {
     kind.trim_start_matches("aws_").to_owned()
 }
 
@@ -154,6 +177,28 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn short_forms_show_addresses_instead_of_generated_ids() {
+        let deletion = |kind: &str, before: serde_json::Value| {
+            let address = format!("module.nodes.{kind}.node[\"a1\"]");
+            let change = json!({ "actions": ["delete"], "before": before });
+            json!({ "address": address, "mode": "managed", "type": kind, "change": change })
+        };
+        let all = [
+            deletion("aws_instance", json!({ "id": "i-1", "tags": { "Name": "shop-node-a1" } })),
+            deletion("aws_volume_attachment", json!({ "id": "vai-2451992808" })),
+        ];
+        let changes = TerraformChanges::parse(&json!({ "resource_changes": all }).to_string()).expect("a plan");
+
+        insta::assert_snapshot!(render_short_changes(&changes) + &render_short_deletions(&changes), @r#"
+        ! delete   module.nodes.aws_instance.node["a1"]  shop-node-a1
+        ! delete   module.nodes.aws_volume_attachment.node["a1"]
+          delete   1 instance: shop-node-a1
+          delete   1 volume_attachment: node["a1"]
+        "#);
+        assert!(changes.listing().contains("vai-2451992808"), "scripts still get the id");
+    }
 
     #[test]
     fn short_plan_counts_creations_and_lists_the_rest() {
