@@ -374,6 +374,7 @@ impl LocalUpRun<'_> {
         let client = clients.of(&node.name).expect("invariant: every node of the topology has a client");
         let responded = self.deadline.wait(started, task).answers(&node.name, client).await;
         match &responded {
+            Ok(()) if started.is_empty() => task.done("running"),
             Ok(()) => task.done(&format!("up in {:.1} s", seconds_since(begun))),
             Err(_) => task.failed("does not answer"),
         }
