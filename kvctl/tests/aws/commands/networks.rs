@@ -139,6 +139,11 @@ fn check_only_cluster_resources_change(bed: &AwsTestBed, engine: &str, kvctl: im
     std::fs::write(bed.file("moved.yaml"), "provider: aws\n").expect("written");
     let refused = kvctl("cluster up -f moved.yaml --yes --accept-outage");
     assert!(refused.exits(13).stderr.contains("cannot move from vpc-"), "{refused}");
+
+    // The state in S3 replaces a damaged local copy before the comparison.
+    std::fs::write(bed.file("state/.aws/kvstore-dev/cluster.yaml"), "provider: [").expect("written");
+    let refused = kvctl("cluster up -f moved.yaml --yes --accept-outage");
+    assert!(refused.exits(13).stderr.contains("cannot move from vpc-"), "{refused}");
 }
 
 /// Creates and deletes a cluster without internet access with `engine`.
