@@ -385,7 +385,7 @@ async fn scan_node(
     node: NodeId,
     mut request: ScanRequest,
     versions_only: bool,
-    deadline: std::time::Instant,
+    deadline: Instant,
 ) -> Option<ReplicaPage> {
     let lacks_values = versions_only && request.with_values;
     if lacks_values {
