@@ -117,11 +117,13 @@ impl NodeIdClaim {
         if self.is_serving() { (self.batch)().saturating_add(1) } else { 0 }
     }
 
-    /// Evaluates a peer's report of other processes with this node's id.
+    /// Evaluates a peer's report of other processes with this node's id, and records a conflict if there is one. A peer
+    /// whose report is inconclusive stays in `doubts`, so that it is asked again.
     pub(super) fn evaluate_report(&self, reporter: &PeerIdentity, others: &[OtherProcess]) {
         let serving = self.is_serving();
-        let can_wait_for_proof = self.began.elapsed() < LIVENESS_PROOF_TIMEOUT;
-        let evaluated = others.iter().map(|other| (self.lineage.judge(other, serving, can_wait_for_proof), other));
+        let can_await_liveness_proof = self.began.elapsed() < LIVENESS_PROOF_TIMEOUT;
+        let evaluated =
+            others.iter().map(|other| (self.lineage.judge(other, serving, can_await_liveness_proof), other));
         let worst = evaluated.max_by_key(|(verdict, _)| *verdict);
 
         if matches!(worst, Some((IdClaimVerdict::Doubt, _))) {
@@ -166,13 +168,14 @@ impl NodeIdClaim {
 pub(super) struct ProcessRegistration {
     local: Arc<LocalIdentity>,
     id: NodeId,
-    writer: u64,
+    process_id: u64,
     /// Whether this connection has carried a ping.
     pinged: bool,
 }
 
 impl ProcessRegistration {
-    /// Registers a process, and returns the others seen with its id. `None` if either end runs release 0.1.0.
+    /// Registers a peer's process, and returns the others seen with its node id. Returns `None` if this process has no
+    /// claim, or if the peer did not identify its process.
     pub(super) fn register(
         local: &Arc<LocalIdentity>,
         id: NodeId,
@@ -181,14 +184,14 @@ impl ProcessRegistration {
         let claim = local.claim()?;
         let process = process?;
         let others = claim.registry.lock().greeted(claim.now(), id, process);
-        Some((Self { local: Arc::clone(local), id, writer: process.writer, pinged: false }, others))
+        Some((Self { local: Arc::clone(local), id, process_id: process.writer, pinged: false }, others))
     }
 
     /// Records a ping from the process.
     pub(super) fn record_ping(&mut self, ping: u64) {
         self.pinged = true;
         if let Some(claim) = self.local.claim() {
-            claim.registry.lock().heard(claim.now(), self.id, self.writer, ping.checked_sub(1));
+            claim.registry.lock().heard(claim.now(), self.id, self.process_id, ping.checked_sub(1));
         }
     }
 }
@@ -200,9 +203,9 @@ impl Drop for ProcessRegistration {
             // The pings of an ended connection do not prove that the process lives, because they may have been
             // retransmitted after it died.
             if self.pinged {
-                registry.forget_pings(self.id, self.writer);
+                registry.forget_pings(self.id, self.process_id);
             }
-            registry.closed(self.id, self.writer);
+            registry.closed(self.id, self.process_id);
         }
     }
 }

@@ -78,6 +78,7 @@ pub(super) fn missing_bytes(buffer: &[u8]) -> usize {
     (u32::from_be_bytes(*length) as usize).min(MAX_FRAME_BYTES).saturating_sub(received.len())
 }
 
+/// Parses a frame without its length field. The caller has checked that it holds at least the kind and the id.
 fn parse(mut frame: Bytes) -> Result<Frame, Malformed> {
     let kind = frame.get_u8();
     let id = frame.get_u64();
@@ -143,11 +144,12 @@ pub fn put_pong(out: &mut BytesMut, id: u64) {
     put_frame(out, PONG, id, |_| Ok(())).expect("invariant: an empty frame fits");
 }
 
+/// Appends a frame whose body `put_body` writes. On error `out` is unchanged.
 fn put_frame(
     out: &mut BytesMut,
     kind: u8,
     id: u64,
-    body: impl FnOnce(&mut BytesMut) -> Result<(), TooLarge>,
+    put_body: impl FnOnce(&mut BytesMut) -> Result<(), TooLarge>,
 ) -> Result<(), TooLarge> {
     let start = out.len();
     // The length is filled in once the body is encoded.
@@ -155,7 +157,7 @@ fn put_frame(
     out.put_u8(kind);
     out.put_u64(id);
 
-    let result = body(out).and_then(|()| {
+    let length_field = put_body(out).and_then(|()| {
         let length = out.len() - start - LENGTH_BYTES;
         match u32::try_from(length) {
             Ok(field) if length <= MAX_FRAME_BYTES => Ok(field),
@@ -163,7 +165,7 @@ fn put_frame(
         }
     });
 
-    match result {
+    match length_field {
         Ok(length) => {
             out[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
             Ok(())

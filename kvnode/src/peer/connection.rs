@@ -111,7 +111,7 @@ pub(super) trait ConnectionHandler<S> {
     /// Handles the timer, and returns the delay until the next tick. An error closes the connection.
     fn tick(&mut self, send_queue: &SendQueue<S>, progress: ConnectionActivity) -> Result<Duration, CloseReason>;
     /// Returns the longest tick interval while frames are being sent; `None` leaves it to [`ConnectionHandler::tick`].
-    fn busy_tick(&self) -> Option<Duration>;
+    fn max_tick_delay_while_sending(&self) -> Option<Duration>;
 }
 
 /// The recent activity of a connection, for [`ConnectionHandler::tick`].
@@ -225,7 +225,7 @@ enum Refill {
     Taken,
     Nothing,
     /// Only a few bytes are queued; yield so that other tasks can add more.
-    Later,
+    Deferred,
 }
 
 impl<T, S, H> ConnectionDriver<'_, T, S, H>
@@ -287,7 +287,7 @@ where
             let delay = self.handler.tick(self.send_queue, activity)?;
             // A handler may need frequent ticks while it sends. If this delay is too long for that, the next write cuts
             // it short.
-            self.is_tick_soon = self.handler.busy_tick().is_some_and(|max_delay| delay <= max_delay);
+            self.is_tick_soon = self.handler.max_tick_delay_while_sending().is_some_and(|max_delay| delay <= max_delay);
             self.timer = Box::pin(clock::sleep_until(now + delay));
         }
         Ok(())
@@ -296,13 +296,13 @@ where
     /// Reads and dispatches frames. Returns `Waits` once the socket is empty, and `More` if it stops before that, at
     /// the byte limit of a turn or for back-pressure.
     fn read(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
-        let mut total = 0;
+        let mut total_bytes = 0;
         let result = loop {
-            if total >= READ_TURN_BYTES {
+            if total_bytes >= READ_TURN_BYTES {
                 break Ok(IoStep::More);
             }
 
-            self.reserve_read_space(total);
+            self.reserve_read_space(total_bytes);
 
             // Without a limit, TLS would decrypt until the whole buffer is full.
             let mut space = (&mut self.incoming).limit(READ_BYTES);
@@ -312,7 +312,7 @@ where
                 Poll::Ready(Ok(0)) => break Err(CloseReason::Closed),
                 Poll::Ready(Ok(length)) => length,
             };
-            total += length;
+            total_bytes += length;
 
             let mut frames = 0;
             while let Some(frame) = codec::take_frame(&mut self.incoming)? {
@@ -327,7 +327,7 @@ where
         };
 
         // The frames are delivered even after a read error, because a stopping peer replies just before it closes.
-        if total > 0 {
+        if total_bytes > 0 {
             self.received = now;
             self.handler.on_frames_done(self.send_queue, now);
         }
@@ -344,13 +344,15 @@ where
         self.incoming.reserve(if is_large { missing } else { room });
     }
 
+    /// Writes queued frames. Returns `Waits` once none are left or the socket is full, and `More` if a small write was
+    /// deferred to the next turn.
     fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
         loop {
             if self.written == self.writing.len() {
                 match self.refill(cx) {
                     Refill::Taken => {}
                     Refill::Nothing => return self.flush(cx, now),
-                    Refill::Later => return Ok(IoStep::More),
+                    Refill::Deferred => return Ok(IoStep::More),
                 }
             }
             match Pin::new(&mut self.stream).poll_write(cx, &self.writing[self.written..]) {
@@ -383,15 +385,15 @@ where
         // A small write is deferred once, so that other tasks can add their frames to it.
         if queue.outgoing.len() < COALESCE_BYTES && !self.has_deferred_write {
             self.has_deferred_write = true;
-            return Refill::Later;
+            return Refill::Deferred;
         }
         self.has_deferred_write = false;
         std::mem::swap(&mut self.writing, &mut queue.outgoing);
         drop(queue);
 
-        // The new frames may need timeout checks long before an idle timer fires. An immediate tick lets the handler
-        // set a shorter one.
-        let needs_frequent_ticks = self.handler.busy_tick().is_some();
+        // The new frames may be calls that time out before the handler's next tick. The timer therefore fires at once,
+        // so that the handler can choose a shorter delay.
+        let needs_frequent_ticks = self.handler.max_tick_delay_while_sending().is_some();
         if needs_frequent_ticks && !self.is_tick_soon {
             self.timer = Box::pin(std::future::ready(()));
             cx.waker().wake_by_ref();

@@ -148,13 +148,13 @@ impl LocalIdentity {
         }
     }
 
-    /// Returns the reason to refuse the peer at `side`, if there is one.
+    /// Returns the reason to refuse the peer that sent `hello` and `proofs`, if there is one.
     fn refusal_reason(
         &self,
         hello: &Hello,
         proofs: &[KeyProof],
         session: &TlsSession,
-        side: HandshakeSide,
+        peer_side: HandshakeSide,
     ) -> Option<HelloRefusal> {
         let own = &self.identity;
         let peer = &hello.identity;
@@ -171,7 +171,7 @@ impl LocalIdentity {
             return Some(HelloRefusal::Version { versions: wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION });
         }
 
-        let nonce = side.nonce(&session.binding);
+        let nonce = peer_side.nonce(&session.binding);
         let now = clock::monotonic_now();
         if let Some(trust) = self.trust()
             && let Err(refusal) = trust.admit(peer.id, proofs, nonce, now)
@@ -251,11 +251,11 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
     purpose: ConnectionPurpose,
     session: &TlsSession,
 ) -> Result<PeerIdentity, HandshakeError> {
-    let hello = |out: &mut BytesMut| {
+    let put_hello = |out: &mut BytesMut| {
         wire::encode_hello(out, &local.hello(purpose));
         local.put_proofs(out, session, HandshakeSide::Dialer);
     };
-    send(stream, hello).await?;
+    send(stream, put_hello).await?;
 
     let (welcome, proofs) = wire::decode_welcome_with_proofs(receive(stream).await?)?;
     match welcome {
@@ -266,6 +266,7 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
             if let (HelloRefusal::SameNode { holder: Some(holder) }, Some(claim)) = (&refusal, &local.claim)
                 && local.trust().is_none_or(|trust| trust.keyring().verifies(&proofs, nonce))
             {
+                // The peer that reports this has this node's own id, so the local identity stands for it.
                 claim.evaluate_report(&local.identity, std::slice::from_ref(holder));
             }
             Err(HandshakeError::Refused { refusal })
@@ -312,13 +313,13 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     let version = wire::negotiate_version(&peer_hello.versions);
     let objection = local.refusal_reason(&peer_hello, &proofs, session, HandshakeSide::Dialer);
 
-    let encode = |out: &mut BytesMut, welcome: &Welcome| {
+    let put_welcome_and_proofs = |out: &mut BytesMut, welcome: &Welcome| {
         wire::encode_welcome(out, welcome);
         local.put_proofs(out, session, HandshakeSide::Acceptor);
     };
 
     if let Some(refusal) = objection {
-        send(stream, |out| encode(out, &Welcome::Refused(refusal.clone()))).await?;
+        send(stream, |out| put_welcome_and_proofs(out, &Welcome::Refused(refusal.clone()))).await?;
         stream.shutdown().await?;
         return Err(HandshakeError::objection(peer_hello, refusal));
     }
@@ -327,7 +328,7 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
 
     // The dialer learns which other processes have used its node id, so that it can detect a duplicate. There is no
-    // registration if either end does not identify its process, as in release 0.1.0.
+    // registration if either end does not identify its process.
     let (registration, others) =
         ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process).unzip();
     let others = others.unwrap_or_default();
@@ -335,7 +336,7 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     // The fallback is never used, because a peer without a common version was refused above.
     let version = version.unwrap_or(wire::WIRE_VERSION);
     let welcome = Welcome::Accepted { version, hello: own_hello, others };
-    send(stream, |out| encode(out, &welcome)).await?;
+    send(stream, |out| put_welcome_and_proofs(out, &welcome)).await?;
     Ok(AcceptedPeer { identity: peer_hello.identity, purpose: peer_hello.purpose, registration })
 }
 

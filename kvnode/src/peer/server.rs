@@ -193,8 +193,9 @@ impl<S: PeerService> PeerServer<S> {
             };
             let requests = self.shared.counters.requests.load(Ordering::Relaxed);
             let is_idle = !send_queues.iter().any(owes_replies);
-            // No reply was pending at the previous check and no request has arrived since, so all replies are sent.
-            if send_queues.is_empty() || (is_idle && requests_when_idle == Some(requests)) {
+            let stayed_idle = is_idle && requests_when_idle == Some(requests);
+            let has_no_connections = send_queues.is_empty();
+            if has_no_connections || stayed_idle {
                 return true;
             }
             if clock::monotonic_now() >= deadline {
@@ -246,7 +247,7 @@ impl<S: PeerService> ServerShared<S> {
         let handshake = self.handshake(stream);
         let (accepted, session, stream) =
             match clock::until(deadline, handshake).await.unwrap_or(Err(AcceptError::TimedOut)) {
-                Ok(proven) => proven,
+                Ok(authenticated) => authenticated,
                 Err(refused) => return self.log_refusal(remote, &refused),
             };
 
@@ -264,7 +265,7 @@ impl<S: PeerService> ServerShared<S> {
         let mut handler =
             ServerHandler { shared: Arc::clone(&self), send_queue: Arc::clone(&send_queue), identity, registration };
         let end = {
-            let _ending = EndOnDrop(&send_queue);
+            let _discard_replies_on_exit = EndOnDrop(&send_queue);
             tokio::select! {
                 biased;
                 end = connection::drive(stream, purpose, &send_queue, &mut handler) => end,
@@ -308,6 +309,7 @@ impl<S: PeerService> ServerShared<S> {
         let mut stream = TlsAcceptor::from(self.tls.accept()).accept(tcp).await.map_err(AcceptError::Tls)?;
 
         let (_, tls) = stream.get_ref();
+        // Both ends derive this secret from the TLS session, which ties their key proofs to this connection.
         let channel_binding = tls.export_keying_material([0; _], EXPORTER_LABEL, None);
         let session = TlsSession::new(tls.peer_certificates(), channel_binding).map_err(AcceptError::Tls)?;
         let accepted = handshake::accept(&mut stream, &self.local, &session).await?;
@@ -372,6 +374,7 @@ impl ReplyHandle {
             if queue.state.ended {
                 return;
             }
+            // Only replies that carry data are subject to the limit. The outcome of a write is always sent.
             let is_full = may_be_large(reply) && queue.outgoing.len() >= MAX_QUEUED_BYTES;
             let is_queued = !is_full && codec::put_reply(&mut queue.outgoing, self.id, reply).is_ok();
             if !is_queued {
@@ -426,9 +429,10 @@ fn refusal_replacing_reply(reply: &PeerReply, refusal: ReplicaRefusal) -> PeerRe
     match reply {
         PeerReply::Register(_) => PeerReply::Register(ReplicaReply::Refused(refusal)),
         PeerReply::Many(replies) => {
-            let without_content =
+            // The outcomes of writes stay in the batch, because a refusal would claim that they were not applied.
+            let refuse_if_large =
                 |reply: &ReplicaReply| if has_content(reply) { ReplicaReply::Refused(refusal) } else { reply.clone() };
-            PeerReply::Many(replies.iter().map(|reply| reply.as_ref().map(without_content)).collect())
+            PeerReply::Many(replies.iter().map(|reply| reply.as_ref().map(refuse_if_large)).collect())
         }
         PeerReply::Forward(_) => PeerReply::Forward(ForwardReply::Failed(OperationFailure {
             kind: FailureKind::Overloaded,
@@ -440,7 +444,8 @@ fn refusal_replacing_reply(reply: &PeerReply, refusal: ReplicaRefusal) -> PeerRe
     }
 }
 
-/// Builds the reply to a request that is not executed.
+/// Builds the reply to a request that is not executed. A forwarded client operation fails with `kind`, and any other
+/// request gets `refusal`.
 fn refusal_for_request(request: &PeerRequest, refusal: ReplicaRefusal, kind: FailureKind) -> PeerReply {
     match request {
         PeerRequest::Register { .. } => PeerReply::Register(ReplicaReply::Refused(refusal)),
@@ -489,9 +494,10 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
     fn on_frame(&mut self, frame: Frame, now: Instant) -> Result<(), Malformed> {
         let (id, remaining, body) = match frame {
             Frame::Request { id, remaining, body, .. } => (id, remaining, body),
-            Frame::Ping { id } => {
+            Frame::Ping { id: payload } => {
+                // A ping shows that the peer's process is alive, which matters if another one claims its node id.
                 if let Some(registration) = &mut self.registration {
-                    registration.record_ping(id);
+                    registration.record_ping(payload);
                 }
                 self.send_queue.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));
                 return Ok(());
@@ -535,24 +541,25 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
         queue.state.in_flight >= MAX_IN_FLIGHT || queue.outgoing.len() >= PAUSE_BYTES
     }
 
+    /// Closes a connection whose peer has stopped reading or sending. Otherwise returns the delay to the next tick.
     fn tick(
         &mut self,
         _send_queue: &SendQueue<ReplyState>,
-        progress: ConnectionActivity,
+        activity: ConnectionActivity,
     ) -> Result<Duration, CloseReason> {
-        let ConnectionActivity { now, received, blocked_since } = progress;
+        let ConnectionActivity { now, received, blocked_since } = activity;
         if blocked_since.is_some_and(|since| now - since >= STALL_TIMEOUT) {
             return Err(CloseReason::Stalled);
         }
-        let silent = now - received;
+        let silent_for = now - received;
         // While reading is paused, silence does not mean that the peer is gone.
         let paused = self.send_queue.with(|queue| self.paused(queue));
         // All connections check at the same moments, so that more peers do not mean more wake-ups.
-        let next = self.shared.clock_reference.until_multiple_of(TIMEOUT_CHECK_INTERVAL, now);
-        if silent >= IDLE_TIMEOUT && !paused { Err(CloseReason::Silent(silent)) } else { Ok(next) }
+        let until_next_check = self.shared.clock_reference.until_multiple_of(TIMEOUT_CHECK_INTERVAL, now);
+        if silent_for >= IDLE_TIMEOUT && !paused { Err(CloseReason::Silent(silent_for)) } else { Ok(until_next_check) }
     }
 
-    fn busy_tick(&self) -> Option<Duration> {
+    fn max_tick_delay_while_sending(&self) -> Option<Duration> {
         None
     }
 }

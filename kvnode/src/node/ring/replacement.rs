@@ -57,22 +57,23 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
     }
 }
 
-/// Drops the hints for ids that left the ring. Their successors have copied the data from the other replicas.
+/// Drops the hints for ids that left the ring. It does nothing while partitions are moved or rebuilt, because only
+/// afterwards have the successors of those ids copied the data from the other replicas.
 async fn drop_orphaned_hints(state: &Arc<RingState>) {
     // Count before loading the ring, so that hints for a node of a newer ring are not mistaken for orphans.
-    let counts = state.storage.hint_counts();
+    let backlogs = state.storage.hint_counts();
     let Some(ring) = state.replica.ring().filter(|ring| ring.is_stable()) else { return };
-    for (target, count) in counts.into_iter().filter(|(target, _)| ring.node(*target).is_none()) {
+    for (target, backlog) in backlogs.into_iter().filter(|(target, _)| ring.node(*target).is_none()) {
         let storage = state.storage.clone();
-        // Each call drops only the first page. Later calls drop the rest, and retry after a failed read.
+        // Only the first page is dropped now. Later polls drop the rest, and retry after a failed read.
         let read = move || storage.hints(target, None, HINT_DROP_BATCH);
         let Some(Ok(page)) = state.tasks.run_blocking("hints of a replaced node", read).await else { continue };
         let hints = page.hints.into_iter().map(|(partition, key, record)| (partition, key, record.stamp));
         state.storage.remove_hints(target, hints.collect());
 
         // The partitions that were marked for a repair of the target no longer need one.
-        for partition in &count.dirty {
-            state.storage.clear_dirty(target, *partition, count.marks);
+        for partition in &backlog.dirty {
+            state.storage.clear_dirty(target, *partition, backlog.marks);
         }
     }
 }
@@ -81,14 +82,14 @@ async fn drop_orphaned_hints(state: &Arc<RingState>) {
 pub(super) fn find_replacements<'a>(ring: &RingEpoch, members: &'a [MemberRecord]) -> Vec<(NodeId, &'a MemberRecord)> {
     let alive = members.iter().filter(|record| record.member_state() == MemberState::Alive);
     let mut replacements = Vec::new();
-    for record in alive.filter(|record| ring.node(record.member.id).is_none()) {
-        let Some(ring_node) = ring.node_named(&record.member.name) else { continue };
+    for newcomer in alive.filter(|record| ring.node(record.member.id).is_none()) {
+        let Some(ring_node) = ring.node_named(&newcomer.member.name) else { continue };
         let old = members.iter().find(|other| other.member.id == ring_node.id);
         // Only one process can listen on an address, so a new id there means that the old one is gone.
-        let is_old_gone =
-            old.is_none_or(|old| !old.state.is_present() || old.member.addresses.peer == record.member.addresses.peer);
+        let is_old_gone = old
+            .is_none_or(|old| !old.state.is_present() || old.member.addresses.peer == newcomer.member.addresses.peer);
         if is_old_gone {
-            replacements.push((ring_node.id, record));
+            replacements.push((ring_node.id, newcomer));
         }
     }
     replacements
@@ -103,19 +104,19 @@ fn proposal_time(state: &RingState, ring: &RingEpoch, members: &[MemberRecord], 
     since + PROPOSER_STAGGER * u32::try_from(before).unwrap_or(u32::MAX)
 }
 
-/// Proposes the epoch in which the member `with` replaces the id `lost`.
+/// Proposes the epoch in which the member `successor` replaces the id `lost`.
 async fn propose_replacement(
     state: &Arc<RingState>,
     ring: &Arc<RingEpoch>,
     lost: NodeId,
-    with: &MemberRecord,
+    successor: &MemberRecord,
 ) -> Result<(), String> {
-    let newcomer = bootstrap::ring_node(&with.member).map_err(|error| error.to_string())?;
-    let next =
-        replacement::replace(ring, lost, newcomer, local_epoch_author(state)).map_err(|error| error.to_string())?;
-    check_change_support(state, ring, Some(lost), &[with.member.id]).await?;
-    tracing::info!(node = %with.member.name, %lost, new = %with.member.id, "a node came back without its data: replacing it");
+    let ring_entry = bootstrap::ring_node(&successor.member).map_err(|error| error.to_string())?;
+    let next_ring =
+        replacement::replace(ring, lost, ring_entry, local_epoch_author(state)).map_err(|error| error.to_string())?;
+    check_change_support(state, ring, Some(lost), &[successor.member.id]).await?;
+    tracing::info!(node = %successor.member.name, %lost, new = %successor.member.id, "a node came back without its data: replacing it");
     // If another node's proposal wins, the next poll shows whether the replacement is still needed.
-    propose(state, ring, next).await?;
+    propose(state, ring, next_ring).await?;
     Ok(())
 }

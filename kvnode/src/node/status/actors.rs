@@ -46,7 +46,8 @@ impl RingChangeActors {
         self.known.lock().iter().rev().take(MAX_REPORTED_ACTORS).map(|(epoch, actor)| (*epoch, actor.clone())).collect()
     }
 
-    /// Adds the entries that are new. The receiver resolves once they are durable, or at once if there are none.
+    /// Adds the requesters' names, by epoch number, that are not yet known. The receiver resolves once the write has
+    /// ended, or at once if nothing is new. A failed write is only logged.
     pub(in crate::node) fn add(&self, entries: BTreeMap<u64, String>) -> tokio::sync::oneshot::Receiver<()> {
         // Nothing is ever sent: dropping `done` resolves the receiver, also at the early return.
         let (done, stored) = tokio::sync::oneshot::channel::<()>();

@@ -130,6 +130,7 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     let own = report::local_report(status);
 
     let exchange = status.exchange.lock();
+    // Both lists have the same order. The last report of a disconnected peer is not used, as it may be outdated.
     for (node, member) in view.nodes.iter().zip(&mut facts.members) {
         if node.id == status.id {
             member.contact = Contact::Reported(Box::new(own.clone()));
@@ -166,13 +167,14 @@ fn plain_requests(peers: impl IntoIterator<Item = NodeId>) -> Vec<(NodeId, PeerR
     peers.into_iter().map(|peer| (peer, PeerRequest::Report)).collect()
 }
 
-/// Sends the requests and stores the reports. Returns how long each took.
+/// Sends the requests and stores the reports. Returns each peer's latency and its start time, which reveals a restart.
 async fn collect_reports(status: &StatusState, requests: Vec<(NodeId, PeerRequest)>) -> BTreeMap<NodeId, PeerSample> {
     let began = clock::monotonic_now();
     let asked = requests.into_iter().map(|(peer, request)| async move {
         let was_connected = status.peers.is_connected(peer);
         let contact = request_report(status, peer, &request, began + REPORT_TIMEOUT).await;
 
+        // Coordinators and hint delivery need to know which peers have no space for writes.
         let is_disk_full = matches!(&contact, Contact::Reported(report) if report.disk_full);
         status.replica.set_disk_full(peer, is_disk_full);
         let process_start = if let Contact::Reported(report) = &contact { Some(report.started.clone()) } else { None };

@@ -121,6 +121,7 @@ pub(super) fn local_failures(status: &StatusState) -> WorkFailures {
     }
 }
 
+/// Builds this node's report. Its `starting` is set whenever the node cannot serve, not only during startup.
 pub(super) fn local_report(status: &StatusState) -> NodeReport {
     let storage = &status.storage;
     let ring = status.replica.ring();
@@ -128,9 +129,9 @@ pub(super) fn local_report(status: &StatusState) -> NodeReport {
     let epoch = status.replica.epoch_number();
 
     let members = status.members.gossip.members();
-    let is_behind =
+    let has_older_ring =
         ring.is_some() && members.iter().any(|record| record.state.is_present() && record.member.facts.epoch > epoch);
-    let epoch_lag_seconds = status.timers.lock().epoch_lag(epoch, is_behind, clock::monotonic_now());
+    let epoch_lag_seconds = status.timers.lock().epoch_lag(epoch, has_older_ring, clock::monotonic_now());
 
     let peers = ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id).filter(|node| *node != status.id);
     let is_id_verified = status.members.local.claim().is_none_or(NodeIdClaim::is_serving);
@@ -173,6 +174,8 @@ fn transfer_report(status: &StatusState) -> Option<TransferReport> {
     Some(TransferReport { rebuild: progress.lost, total: progress.all, pending, idle_seconds, remaining_seconds })
 }
 
+/// Returns, by peer, how many hints await delivery and for how long that backlog has not shrunk. A peer that has only
+/// dirty partitions, which need a repair because hints were dropped, is listed once that repair stalls.
 fn hint_backlogs(status: &StatusState) -> BTreeMap<String, HintBacklog> {
     let counts = status.storage.hint_counts();
 
@@ -184,7 +187,7 @@ fn hint_backlogs(status: &StatusState) -> BTreeMap<String, HintBacklog> {
             deliverable_sizes.push((*target, size));
         }
     }
-    let idle_by_target = status.timers.lock().backlogs(&deliverable_sizes, clock::monotonic_now());
+    let idle_by_target = status.timers.lock().backlog_idle_seconds(&deliverable_sizes, clock::monotonic_now());
 
     let mut backlogs = BTreeMap::new();
     for (target, hints) in &counts {

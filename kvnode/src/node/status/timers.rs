@@ -69,7 +69,7 @@ impl StallTimers {
     }
 
     /// Returns the seconds since each backlog last shrank. The timers of omitted peers are reset.
-    pub(super) fn backlogs(&mut self, sizes: &[(NodeId, u64)], now: Instant) -> BTreeMap<NodeId, u64> {
+    pub(super) fn backlog_idle_seconds(&mut self, sizes: &[(NodeId, u64)], now: Instant) -> BTreeMap<NodeId, u64> {
         let previous = std::mem::take(&mut self.backlogs);
         let mut idle_seconds = BTreeMap::new();
         for &(target, size) in sizes {
@@ -113,6 +113,6 @@ mod tests {
 
         let peer = NodeId::from_bits(1);
         let sizes = [(0, 5), (4, 9), (6, 8), (9, 8)];
-        assert_eq!(sizes.map(|(now, size)| timers.backlogs(&[(peer, size)], at(now))[&peer]), [0, 4, 0, 3]);
+        assert_eq!(sizes.map(|(now, size)| timers.backlog_idle_seconds(&[(peer, size)], at(now))[&peer]), [0, 4, 0, 3]);
     }
 }

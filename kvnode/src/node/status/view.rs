@@ -50,9 +50,11 @@ pub(in crate::node) fn build_cluster_view(status: &Arc<StatusState>) -> ClusterV
         };
         nodes.insert(node.id, view);
     }
-    for record in
-        status.members.gossip.members().iter().filter(|record| !adoption::is_replaced(ring.as_deref(), record))
-    {
+    for record in status.members.gossip.members().iter() {
+        // Gossip may still list the old id of a node that came back without its data.
+        if adoption::is_replaced(ring.as_deref(), record) {
+            continue;
+        }
         let in_ring = nodes.contains_key(&record.member.id);
         nodes.insert(record.member.id, build_node_view(status, record, in_ring));
     }
@@ -103,6 +105,7 @@ fn replicas_by_partition(ring: &RingEpoch) -> Vec<Vec<NodeId>> {
     partitions.map(|number| ring.replicas(PartitionId(number)).map(|node| node.id).collect()).collect()
 }
 
+/// Describes the ring change in progress, if any. `held` means that an operator has aborted its rebalance.
 fn change_under_way(ring: &RingEpoch) -> Option<RingChangeView> {
     let change = ring.change()?;
     let partition_move = |number| {
@@ -123,6 +126,8 @@ fn change_under_way(ring: &RingEpoch) -> Option<RingChangeView> {
     })
 }
 
+/// Collects this node's own statistics. `dirty` lists, by peer, the partitions that need a repair because hints were
+/// dropped. `forgotten_up_to_micros` is the progress of tombstone collection.
 fn build_local_view(status: &StatusState) -> LocalView {
     let statistics = status.storage.statistics();
     let hints = status.storage.hint_counts();
@@ -183,6 +188,7 @@ pub(super) fn quarantine_notice(status: &StatusState) -> Option<String> {
     }
     let quarantined = status.storage.quarantined()?;
 
+    // The `former` ring lists this node under its old id, and so shows which replicas were lost with the store.
     let redundancy = status.ring_state.former.load().as_ref().and_then(|ring| describe_redundancy(status, ring));
     let redundancy = redundancy.map(|text| format!("; {text}")).unwrap_or_default();
     let at = &quarantined.at;
@@ -195,13 +201,13 @@ pub(super) fn quarantine_notice(status: &StatusState) -> Option<String> {
 
 /// Describes the redundancy that `ring` has left without this node's former id.
 fn describe_redundancy(status: &StatusState, ring: &RingEpoch) -> Option<String> {
-    let lost = ring.nodes().iter().find(|node| node.name == status.members.name)?.id;
+    let former_id = ring.nodes().iter().find(|node| node.name == status.members.name)?.id;
     let members = status.members.gossip.members();
-    let present = |id: NodeId| members.iter().any(|record| record.member.id == id && record.state.is_present());
+    let is_present = |id: NodeId| members.iter().any(|record| record.member.id == id && record.state.is_present());
     let partitions = (0..ring.partitioner().count()).map(|number| {
         let replicas: Vec<NodeId> = ring.replicas(PartitionId(number)).map(|node| node.id).collect();
-        let survivors = replicas.iter().filter(|id| **id != lost && present(**id)).count();
-        (replicas.contains(&lost), survivors)
+        let survivors = replicas.iter().filter(|id| **id != former_id && is_present(**id)).count();
+        (replicas.contains(&former_id), survivors)
     });
     format_redundancy(ring.replica_count(), partitions)
 }
@@ -212,8 +218,8 @@ fn format_redundancy(replicas: usize, partitions: impl Iterator<Item = (bool, us
     let survivors: Vec<usize> = partitions.filter(|(is_affected, _)| *is_affected).map(|(_, count)| count).collect();
     let count = survivors.len();
     let fewest = *survivors.iter().min()?;
-    let spare = fewest.checked_sub(Consistency::Quorum.required(replicas));
-    let consequence = match spare {
+    let above_quorum = fewest.checked_sub(Consistency::Quorum.required(replicas));
+    let consequence = match above_quorum {
         None => "their reads and writes fail".to_owned(),
         Some(0) => "one more failure makes them unavailable".to_owned(),
         Some(spare) => format!("{} more failures make them unavailable", spare + 1),
@@ -247,7 +253,7 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
         .is_draining()
         .then(|| "draining: the node finishes its current requests and asks for no new ones".to_owned());
 
-    // A stopped engine also fails `store`, because a probe may exclude `disk`.
+    // An engine without space fails both the `disk` and the `store` check, because a caller may exclude `disk`.
     let engine_failure =
         status.storage.is_out_of_space().then(|| "the engine ran out of space and serves no reads".to_owned());
     let is_full = status.storage.disk_full() || engine_failure.is_some();
@@ -256,18 +262,18 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
     let rebuild = rebuild_progress(status).map(|CopyProgress { done, all, .. }| {
         format!("its data was lost; {done} of {all} partitions are rebuilt from the other nodes")
     });
-    let failing = out_of_service(&status.outcomes);
+    let work_failures = out_of_service(&status.outcomes);
 
     let mut checks = liveness(status);
     checks.extend([
-        ProbeCheck { name: "store", failure: quarantine_notice(status).or(engine_failure).or(failing.store) },
+        ProbeCheck { name: "store", failure: quarantine_notice(status).or(engine_failure).or(work_failures.store) },
         ProbeCheck { name: "ring", failure: ring_failure },
         ProbeCheck { name: "disk", failure: disk_failure },
         ProbeCheck { name: "draining", failure: draining },
         ProbeCheck { name: "rebuild", failure: rebuild },
     ]);
     // The `quorum` check is added only if it fails. Otherwise the API derives it from which members are alive.
-    checks.extend(failing.quorum.map(|reason| ProbeCheck { name: "quorum", failure: Some(reason) }));
+    checks.extend(work_failures.quorum.map(|reason| ProbeCheck { name: "quorum", failure: Some(reason) }));
     checks
 }
 

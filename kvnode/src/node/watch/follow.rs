@@ -1,7 +1,8 @@
 //! Polls the change feeds that this node's watchers need, and reads the keys that the feeds list.
 //!
 //! One long poll per node serves all watchers. `protocol::watch::follower` decides which keys to read and when, and
-//! which results are new.
+//! which results are new. The hub is *open* while the received feeds report every write, as watchers of prefixes need.
+//! A replica *confirms* a feed entry by stating that the entry is still its current version of the key.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -119,11 +120,11 @@ impl AllFeedsPeriod {
         let awaits_first_polls = now < self.awaits_all_until && follower.sources.awaits_first_poll();
         let is_covered = !awaits_first_polls && follower.sources.is_covered();
         if is_covered && !was_open {
-            // Feeds that have not replied yet start from the cursor of a waiting watcher. That must be set before
-            // `rely`, which declares that watchers depend on the feeds and forgets the gaps up to now.
+            // Feeds that have not replied yet start from the cursor of a waiting watcher. This must precede `rely`.
             if let Some(cursor) = hub.waiting_cursor.lock().take() {
                 follower.sources.assume_positions(&cursor, follower_time);
             }
+            // Watchers rely on the feeds only from now on, so this discards all earlier gaps.
             follower.sources.rely();
             hub.publish_cursor(follower);
         }
@@ -139,12 +140,12 @@ impl AllFeedsPeriod {
         if is_covered {
             self.covered_at = now;
         }
-        let lost_coverage = now.saturating_duration_since(self.covered_at) >= COVERAGE_TIMEOUT;
-        if lost_coverage {
+        let has_gap_timed_out = now.saturating_duration_since(self.covered_at) >= COVERAGE_TIMEOUT;
+        if has_gap_timed_out {
             hub.subscriptions.close(Subscription::follows_all_feeds);
         }
 
-        let is_open = !lost_coverage && (is_covered || was_open);
+        let is_open = !has_gap_timed_out && (is_covered || was_open);
         if is_open != was_open {
             hub.is_open.send_replace(is_open);
         }
@@ -196,7 +197,8 @@ impl FollowSession {
         }
     }
 
-    /// Closes the hub and clears the follower. Returns false instead if a watcher has just subscribed.
+    /// Closes the hub and resets the follower and its read numbers. Returns false instead if a watcher has just
+    /// subscribed.
     fn try_close(&self) -> bool {
         let hub = &self.hub;
         let mut follower = hub.follower.lock();
@@ -210,7 +212,8 @@ impl FollowSession {
         is_idle
     }
 
-    /// Handles new scopes, ring and membership changes, expiries and draining.
+    /// Updates the set of followed feeds from the watches, the ring and the members, and queues reads of expired
+    /// values. It resets the watchers that may have missed changes, and closes those that must use another node.
     fn refresh(&mut self, now: Instant) {
         let hub = &self.hub;
         if hub.watchers() > 0 {
@@ -219,23 +222,11 @@ impl FollowSession {
 
         let Some(ring) = hub.replica.ring() else { return };
         let mut follower = hub.follower.lock();
-        // All feeds are followed while any prefix is watched, and for `IDLE_TIMEOUT` afterwards.
-        if follower.has_prefixes() {
-            let new_period =
-                AllFeedsPeriod { awaits_all_until: now + FIRST_POLL_WAIT, needed_at: now, covered_at: now };
-            let period = self.all_feeds.get_or_insert(new_period);
-            period.needed_at = now;
-        } else if let Some(period) = &self.all_feeds
-            && period.needed_at + IDLE_TIMEOUT <= now
-        {
-            self.all_feeds = None;
-            // A new watcher cannot see an outdated `is_open`, because it first takes the follower's lock.
-            hub.is_open.send_replace(false);
-        }
-
+        update_all_feeds_period(&mut self.all_feeds, hub, &follower, now);
         let all_members = self.all_feeds.is_some().then(|| present_members(hub));
         let is_new_epoch = follower.follow(all_members, &ring, hub.now());
         if is_new_epoch {
+            // The new ring may give watched keys other replicas, so the watchers must check their feeds again.
             hub.subscriptions.wake_all();
             hub.feeds_changed.notify_waiters();
             self.paces.clear();
@@ -244,8 +235,8 @@ impl FollowSession {
             self.next_poll.entry(node).or_insert(now);
         }
 
-        let has_dropped_expiries = follower.queue_expired(clocks::now_micros(&hub.members), hub.now());
-        if has_dropped_expiries {
+        let may_have_missed_expiries = follower.queue_expired(clocks::now_micros(&hub.members), hub.now());
+        if may_have_missed_expiries {
             tracing::info!("expiries may have been missed: watchers receive all current values again");
             hub.subscriptions.reset_after_listing();
         }
@@ -273,10 +264,10 @@ impl FollowSession {
         for node in due {
             self.next_poll.remove(&node);
             let hub = Arc::clone(&self.hub);
-            let can_filter = true;
+            let filter_by_watched_keys = true;
             // The follower declines if it has dropped the node, or while too many keys wait to be read. The next
             // refresh schedules the node again if it is still followed.
-            let Some(poll) = hub.follower.lock().begin_poll(node, can_filter) else { continue };
+            let Some(poll) = hub.follower.lock().begin_poll(node, filter_by_watched_keys) else { continue };
             self.polls.push(Box::pin(async move {
                 let page = send_poll(&hub, &poll).await;
                 (poll, page)
@@ -294,7 +285,7 @@ impl FollowSession {
             return;
         }
 
-        let last_transition = follower.sources.last_transition_of(node);
+        let transition_before = follower.sources.last_transition_of(node);
         let pause = match page {
             Some(page) => self.on_page(&mut follower, poll, page),
             None => {
@@ -304,7 +295,7 @@ impl FollowSession {
         };
 
         // The watchers of single keys check their own feeds, so they are woken when one starts, fails or has a gap.
-        if follower.sources.last_transition_of(node) != last_transition {
+        if follower.sources.last_transition_of(node) != transition_before {
             hub.subscriptions.wake(follower.keys_on(node));
         }
         drop(follower);
@@ -321,15 +312,16 @@ impl FollowSession {
         }
     }
 
-    /// Passes a page to the follower, and returns the pause before the next poll.
+    /// Passes a page to the follower, keeps its attached records, and returns the pause before the next poll. The pause
+    /// depends on how many of the page's entries have a watcher.
     fn on_page(&mut self, follower: &mut FeedFollower, poll: &Poll, reply: ConfirmedPage) -> Duration {
         let ConfirmedPage { page, confirmed, records } = reply;
         let now = self.hub.now();
-        let unwatched = Cell::new(0);
+        let unwatched_entries = Cell::new(0);
         let is_watched = |key: &Key| {
             let is_watched = self.hub.subscriptions.is_watched(key);
             if !is_watched {
-                unwatched.set(unwatched.get() + 1);
+                unwatched_entries.set(unwatched_entries.get() + 1);
             }
             is_watched
         };
@@ -337,9 +329,10 @@ impl FollowSession {
         self.publish(follower);
 
         // The node may attach the records of some entries. Keeping them can save reading those keys from the replicas.
+        let entries = &page.hints;
         let free_slots = MAX_SUPPLIED_RECORDS - self.feed_records.len();
         for (entry_index, record) in records.into_iter().take(free_slots) {
-            if let Some(entry) = page.hints.get(usize::from(entry_index))
+            if let Some(entry) = entries.get(usize::from(entry_index))
                 && follower.is_pending(&entry.key)
             {
                 self.feed_records.insert(entry.key.clone(), (poll.node, record));
@@ -350,20 +343,21 @@ impl FollowSession {
             // A poll that may not wait catches up on old entries, so its page says nothing about the node's load.
             return Duration::ZERO;
         }
-        self.paces.entry(poll.node).or_default().pause_after(page.hints.len(), unwatched.get(), now.since_start())
+        let pacer = self.paces.entry(poll.node).or_default();
+        pacer.pause_after(entries.len(), unwatched_entries.get(), now.since_start())
     }
 
-    /// Starts the reads that are due, and returns the time of the next wake-up.
+    /// Starts the reads that are due. Returns the time of the next poll, refresh or read, whichever is first.
     fn start_reads(&mut self) -> Instant {
         let mut follower = self.hub.follower.lock();
         while self.reads.len() < MAX_READS
             && let Some(read) = follower.next_read(self.hub.now())
         {
             let hub = Arc::clone(&self.hub);
-            let (supplier, feed_record) = self.feed_records.remove(&read.key).unzip();
+            let (record_sender, feed_record) = self.feed_records.remove(&read.key).unzip();
             // A version that enough feeds have confirmed needs no quorum read. This is decided under the follower's
             // lock, so that no watcher joins or finishes a read of its own in between.
-            let required = required_confirmations(&hub, &read.key, supplier);
+            let required = required_confirmations(&hub, &read.key, record_sender);
             let confirmed_stamp = follower.confirmed_stamp(&read, required);
             self.reads.push(Box::pin(async move {
                 let found = fetch_record(&hub, &read, confirmed_stamp, feed_record).await;
@@ -380,7 +374,8 @@ impl FollowSession {
         wake_at
     }
 
-    /// Passes the result of a read to the follower, and to the key's watchers if it is a new version.
+    /// Passes the result of a read to the follower, which retries a failed read and tracks when a value expires. A new
+    /// version also goes to the key's watchers.
     fn on_read(&mut self, read: &KeyRead, found: Result<Option<Record>, ReadFailed>) {
         let hub = &self.hub;
         let mut change = found.ok().map(|record| to_watched_change(&self.hub, &read.key, record));
@@ -402,6 +397,7 @@ impl FollowSession {
             hub.subscriptions.offer(&change, read.number);
         }
 
+        // A record that came with a feed page is kept only while another read of its key could use it.
         if !follower.is_pending(&read.key) {
             self.feed_records.remove(&read.key);
         }
@@ -413,6 +409,24 @@ impl FollowSession {
         if self.all_feeds.is_some() {
             self.hub.publish_cursor(follower);
         }
+    }
+}
+
+/// Starts or extends the period of following all feeds while any prefix is watched, and ends it [`IDLE_TIMEOUT`] later.
+fn update_all_feeds_period(
+    all_feeds: &mut Option<AllFeedsPeriod>,
+    hub: &WatchHub,
+    follower: &FeedFollower,
+    now: Instant,
+) {
+    if follower.has_prefixes() {
+        let new_period = AllFeedsPeriod { awaits_all_until: now + FIRST_POLL_WAIT, needed_at: now, covered_at: now };
+        let period = all_feeds.get_or_insert(new_period);
+        period.needed_at = now;
+    } else if all_feeds.as_ref().is_some_and(|period| period.needed_at + IDLE_TIMEOUT <= now) {
+        *all_feeds = None;
+        // A new watcher cannot see an outdated `is_open`: it first takes the follower's lock, which the caller holds.
+        hub.is_open.send_replace(false);
     }
 }
 
@@ -461,7 +475,8 @@ async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Result<Option
     }
 }
 
-/// Polls a peer's feed or this node's own; `None` on failure. Only a poll with a key filter gets confirmations.
+/// Polls a peer's feed or this node's own; `None` on failure. A poll without a key filter uses the plain request, so
+/// its page confirms no entries.
 async fn send_poll(hub: &WatchHub, poll: &Poll) -> Option<ConfirmedPage> {
     let node = poll.node;
     let since = poll.since;
@@ -500,6 +515,7 @@ async fn poll_peer(
     }
     let request = build_request(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
     let deadline = clock::monotonic_now() + wait + POLL_REPLY_TIMEOUT;
+    // The class `Repair` ranks below client requests, but does not wait behind bulk transfers.
     hub.peers.request(node, &request, TrafficClass::Repair, deadline).await.ok()
 }
 
@@ -514,11 +530,13 @@ pub(super) async fn look_up(
     Ok(record)
 }
 
-/// Converts a record to the change that watchers receive.
+/// Converts a record to the change that watchers receive. It has no value if the key is absent, deleted or expired, and
+/// is not yet charged to a token's memory.
 pub(super) fn to_watched_change(hub: &WatchHub, key: &Key, record: Option<Record>) -> WatchedChange {
     let version = version_of(record.as_ref());
     let is_live = clocks::is_live(&hub.members, version);
-    let seen = ObservedVersion { stamp: version.stamp, ended: version.is_value && !is_live };
+    let has_expired = version.is_value && !is_live;
+    let seen = ObservedVersion { stamp: version.stamp, ended: has_expired };
     let value = match record.map(|record| record.content) {
         // A copy, because a slice would keep a peer's whole message in memory.
         Some(Content::Value(value)) if is_live => Some(Value { bytes: Bytes::copy_from_slice(&value.bytes), ..value }),

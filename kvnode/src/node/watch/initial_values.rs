@@ -66,7 +66,7 @@ pub(super) async fn read_page(hub: &Arc<WatchHub>, range: &ListingRange<'_>) -> 
 /// Scans one page on a quorum. If the replies disagree on many keys, as when one replica lags, all replicas are scanned
 /// instead, to save a separate quorum read of each such key.
 async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -> Option<(ScanPlan, MergedPage)> {
-    // The scan avoids the nodes whose change feeds this node is not receiving.
+    // A node whose feed is not being received is avoided, because its writes after the scan would not be reported.
     let excluded_nodes = || hub.follower.lock().unheard().into_iter().collect();
     let request = |partitions, nodes| range.scan_of(ring.number(), partitions, nodes);
     let read = |consistency, deadline| {
@@ -81,15 +81,15 @@ async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -
     };
 
     let began = clock::monotonic_now();
-    let (plan, round) = read(Consistency::Quorum, began + PAGE_TIMEOUT).await.ok()?;
-    let keys_to_read = round.records.iter().filter(|(key, merged)| needs_read(key, merged, &plan, ring)).count();
+    let (plan, quorum_page) = read(Consistency::Quorum, began + PAGE_TIMEOUT).await.ok()?;
+    let keys_to_read = quorum_page.records.iter().filter(|(key, merged)| needs_read(key, merged, &plan, ring)).count();
     if keys_to_read <= MAX_SINGLE_READS {
-        return Some((plan, round));
+        return Some((plan, quorum_page));
     }
 
     // The second scan is optional. It gets little more time than the first took, whose result is used if it fails.
     let deadline = clock::monotonic_now() + began.elapsed() + 2 * follow::STRAGGLER_WAIT;
-    Some(read(Consistency::All, deadline).await.unwrap_or((plan, round)))
+    Some(read(Consistency::All, deadline).await.unwrap_or((plan, quorum_page)))
 }
 
 /// Whether the scans fail to prove that the newest record of a key is on a quorum.

@@ -36,8 +36,8 @@ pub(super) async fn wait_for_feeds(hub: &WatchHub, scope: &WatchScope, deadline:
         let is_covered = wait_until(hub, deadline, |follower| single_key::is_covered(&follower.sources, key)).await;
         // The key must be read again whenever another of its feeds starts, so the remaining feeds get a moment to start
         // first. A timeout here only costs that extra read.
-        let soon = clock::monotonic_now() + STRAGGLER_WAIT;
-        wait_until(hub, soon, |follower| !single_key::awaits_first_poll(&follower.sources, key)).await;
+        let straggler_deadline = clock::monotonic_now() + STRAGGLER_WAIT;
+        wait_until(hub, straggler_deadline, |follower| !single_key::awaits_first_poll(&follower.sources, key)).await;
         return is_covered;
     }
 

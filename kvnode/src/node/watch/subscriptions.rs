@@ -52,7 +52,8 @@ impl Subscription {
         key.as_bytes().starts_with(&self.prefix) && (self.end.is_empty() || key.as_bytes() < &self.end[..])
     }
 
-    /// Modifies the viewer and resizes its memory reservation. If that fails, the viewer's queue overflows.
+    /// Modifies the viewer, which holds the watcher's queue, and reserves memory for the queued keys. If the token has
+    /// too little left, the queue is dropped and the client gets a reset.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Viewer<Arc<WatchedChange>>) -> T) -> T {
         let mut viewer = self.viewer.lock();
         let result = change(&mut viewer);
@@ -97,7 +98,9 @@ impl Subscriptions {
         }
     }
 
-    /// Adds a watcher; `None` if its token has used its share. A full node evicts a watcher of the token with the most.
+    /// Adds a watcher of the keys below `end` that have the viewer's prefix, and gives it one of the node's limited
+    /// seats. Returns `None` if its token has used its share. A full node evicts a watcher of the token with the most
+    /// seats.
     pub(super) fn subscribe(
         &self,
         viewer: Viewer<Arc<WatchedChange>>,
@@ -109,8 +112,6 @@ impl Subscriptions {
         let prefix = viewer.prefix().clone();
         let viewer = Mutex::new(viewer);
         let key_reservation = Mutex::new(AdmissionTicket::for_watch(Arc::clone(&account)));
-        let woken = Notify::new();
-        let is_closed = AtomicBool::new(false);
         let subscription = Arc::new(Subscription {
             account,
             viewer,
@@ -120,8 +121,8 @@ impl Subscriptions {
             has_joined: AtomicBool::new(false),
             key_reservation,
             caught_up_at_poll: AtomicU64::new(0),
-            woken,
-            is_closed,
+            woken: Notify::new(),
+            is_closed: AtomicBool::new(false),
             joined_during_drain,
         });
 
@@ -138,7 +139,7 @@ impl Subscriptions {
             evicted.is_closed.store(true, Ordering::Relaxed);
             evicted.woken.notify_one();
             // The task of an evicted client that is not reading can take a minute to end, so stop queueing for it now.
-            self.unlist(&evicted);
+            self.remove_from_index(&evicted);
         }
 
         self.by_prefix.write().entry(prefix).or_default().push(Arc::clone(&subscription));
@@ -147,13 +148,13 @@ impl Subscriptions {
     }
 
     pub(super) fn unsubscribe(&self, subscription: &Arc<Subscription>, seat: SlotHandle) {
-        self.unlist(subscription);
+        self.remove_from_index(subscription);
         let mut seats = self.seats.lock();
         seats.leave(seat);
         subscription.account.set_watchers(seats.held_by(subscription.account.id()));
     }
 
-    fn unlist(&self, subscription: &Arc<Subscription>) {
+    fn remove_from_index(&self, subscription: &Arc<Subscription>) {
         let prefix = &subscription.prefix;
         let mut by_prefix = self.by_prefix.write();
         if let Some(subscriptions) = by_prefix.get_mut(prefix) {

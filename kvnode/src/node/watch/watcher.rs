@@ -84,7 +84,9 @@ pub(in crate::node) async fn watch(
     query: WatchQuery,
     account: Arc<TokenAccount>,
 ) -> Result<NoticeStream, WatchError> {
-    hub.replica.ring().ok_or(WatchError::NoRing)?;
+    if hub.replica.ring().is_none() {
+        return Err(WatchError::NoRing);
+    }
 
     let lists_current_values = matches!(query.start, WatchStart::Present);
     let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, lists_current_values));
@@ -129,11 +131,13 @@ pub(in crate::node) async fn watch(
         return Err(WatchError::Unreachable);
     }
 
+    // Only a resume needs memory here, to collect the keys that changed since its cursor.
     let reserved_bytes = if resumes_from_feeds { RESUME_BYTES } else { 0 };
     let ticket = watcher.admit(reserved_bytes, deadline).await.ok_or(WatchError::TooMany)?;
     watcher.begin(&start).await;
     drop(ticket);
 
+    // A watch of one key recognizes changes by their version, so it must know the current one before it starts.
     let follows_single_key = watcher.key_feeds.is_some();
     if follows_single_key && matches!(start, WatchStart::Now) {
         clock::until(deadline, watcher.read_baseline()).await.ok_or(WatchError::Unreachable)?;
@@ -153,7 +157,7 @@ fn expiry_reporting_start(hub: &WatchHub, start: &WatchStart) -> u64 {
 impl Watcher {
     /// Positions the watcher at `start`. If a cursor cannot be resumed, the client gets a reset and all current values.
     async fn begin(&mut self, start: &WatchStart) {
-        let keys_in_flight = self.join_follower().await;
+        let keys_being_read = self.join_follower().await;
 
         let is_cursor_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&self.hub.members));
         if let (WatchScope::Key(key), Some(view)) = (&self.subscription.scope, &mut self.key_view) {
@@ -168,10 +172,11 @@ impl Watcher {
         }
 
         match start {
+            // The viewer starts by listing all current values, so there is nothing to catch up on.
             WatchStart::Present => {}
-            WatchStart::Now => self.schedule_catch_up(BTreeSet::new(), keys_in_flight),
+            WatchStart::Now => self.schedule_catch_up(BTreeSet::new(), keys_being_read),
             WatchStart::Cursor(cursor) if is_cursor_recent && cursor.has_feed_positions() => {
-                self.resume_from_feeds(cursor, keys_in_flight).await;
+                self.resume_from_feeds(cursor, keys_being_read).await;
             }
             WatchStart::Cursor(_) => self.schedule_reset(),
         }
@@ -180,22 +185,22 @@ impl Watcher {
     /// Joins the follower and returns the keys that it was reading. It waits for those reads, because they may be older
     /// than what the client has seen, possibly on another node.
     async fn join_follower(&self) -> Vec<Key> {
-        let (last_read, keys_in_flight) = self.rejoin();
+        let (last_read, keys_being_read) = self.start_receiving();
         while !self.hub.follower.lock().has_ended(last_read) {
             clock::sleep(JOIN_POLL_INTERVAL).await;
         }
-        keys_in_flight
+        keys_being_read
     }
 
-    async fn resume_from_feeds(&self, cursor: &WatchCursor, keys_in_flight: Vec<Key>) {
+    async fn resume_from_feeds(&self, cursor: &WatchCursor, keys_being_read: Vec<Key>) {
         match resume::keys_changed_since(&self.hub, cursor, &self.subscription).await {
-            Some(missed_keys) => self.schedule_catch_up(missed_keys, keys_in_flight),
+            Some(missed_keys) => self.schedule_catch_up(missed_keys, keys_being_read),
             None => self.schedule_reset(),
         }
     }
 
-    fn schedule_catch_up(&self, missed_keys: BTreeSet<Key>, keys_in_flight: Vec<Key>) {
-        let watched_in_flight = keys_in_flight.into_iter().filter(|key| self.subscription.watches(key));
+    fn schedule_catch_up(&self, missed_keys: BTreeSet<Key>, keys_being_read: Vec<Key>) {
+        let watched_in_flight = keys_being_read.into_iter().filter(|key| self.subscription.watches(key));
         self.subscription.update(|viewer| viewer.catch_up(missed_keys.into_iter().chain(watched_in_flight)));
     }
 
@@ -225,26 +230,28 @@ impl Watcher {
         Some(ticket)
     }
 
-    /// Lets the watcher receive the follower's results from now on, when the feeds cover all watched writes. Returns
-    /// the number of the last read that the follower has started, and the keys that it is still reading.
-    fn rejoin(&self) -> (u64, Vec<Key>) {
+    /// Lets the watcher receive the follower's results from now on. The feeds must already cover its keys. Returns the
+    /// number of the last read that the follower has started, and the keys that it is still reading.
+    fn start_receiving(&self) -> (u64, Vec<Key>) {
         let follower = self.hub.follower.lock();
-        let (last_read, keys_in_flight) = follower.join();
+        let (last_read, keys_being_read) = follower.join();
         self.subscription.viewer.lock().join(last_read);
         self.subscription.has_joined.store(true, Ordering::Relaxed);
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
         // The watcher waits for the reads up to this one, so the follower abandons those that a slow replica holds up.
         self.hub.awaited_read.store(last_read, Ordering::Relaxed);
-        (last_read, keys_in_flight)
+        (last_read, keys_being_read)
     }
 
-    /// Returns the next notice; `None` if the client must switch to another node.
+    /// Returns the next notice; `None` if the client must switch to another node. A `Quiet` notice is a heartbeat,
+    /// which carries no change but may carry a cursor.
     async fn next(&mut self) -> Option<WatchNotice> {
         let heartbeat_at = clock::monotonic_now() + HEARTBEAT;
         loop {
             // Load the cursor first, so that the step accounts for every change that the cursor covers.
             let feed_cursor = self.hub.cursor.load_full();
             if self.subscription.is_closed.load(Ordering::Relaxed) {
+                // A cursor that the rate limit has withheld is still sent. The next call then ends the stream.
                 return self.cursors.flush().map(|cursor| WatchNotice::Quiet(Some(cursor)));
             }
 
@@ -325,7 +332,9 @@ impl Watcher {
         view.advance(state) || self.key_feeds.is_none()
     }
 
-    /// Returns the cursor to send now, if any. `feed_cursor` is set if the client has all changes before it.
+    /// Returns the cursor to send now: the version of a single watched key, or else `feed_cursor`, which is set only if
+    /// the client has all changes before it. With no cursor, or one that the rate limit withholds, the client is owed
+    /// one.
     fn next_cursor(&mut self, feed_cursor: Option<Arc<WatchCursor>>) -> Option<Arc<WatchCursor>> {
         let key_cursor = self.key_view.as_ref().and_then(|view| view.cursor(clocks::now_micros(&self.hub.members)));
         // The feed cursor is not valid for a watcher that follows only the replicas of its key.
@@ -340,8 +349,8 @@ impl Watcher {
         cursor
     }
 
-    /// Checks the feeds of a single-key watch, and schedules a read of the key if they had a gap (the verdict `Read`).
-    /// Other watches always get `Complete`.
+    /// Checks whether the change feeds of a single watched key still report all its writes. After a gap it schedules a
+    /// read of the key and returns `Read`. A watch that follows all feeds needs no such check, and gets `Complete`.
     fn check_key_feeds(&mut self) -> KeyFeedsVerdict {
         let (WatchScope::Key(key), Some(feeds)) = (&self.subscription.scope, &mut self.key_feeds) else {
             return KeyFeedsVerdict::Complete;
@@ -359,7 +368,7 @@ impl Watcher {
         let Some(ticket) = self.admit(READ_BYTES, clock::monotonic_now() + HEARTBEAT).await else { return false };
         let found = match (step, &self.subscription.scope) {
             (ViewerStep::List { start, is_quiet }, WatchScope::Prefix(_)) => {
-                // A quiet listing reports only what the feeds may lack: expired values and writes in flight.
+                // A quiet listing supplements the feeds: it reports only expired values and writes in flight.
                 let expired_since = is_quiet.then_some(self.expired_since);
                 let range = ListingRange { start: start.clone(), end: &self.subscription.end, expired_since };
                 initial_values::read_page(&self.hub, &range).await
@@ -371,7 +380,7 @@ impl Watcher {
             // The other steps have nothing to read.
             _ => return true,
         };
-        let Some((changes, next)) = found else { return false };
+        let Some((changes, next_page_start)) = found else { return false };
 
         // A slow client can take so long that the replicas no longer hold the expired values. It then needs a reset.
         if matches!(step, ViewerStep::List { is_quiet: true, .. })
@@ -380,16 +389,17 @@ impl Watcher {
             self.schedule_reset();
         }
 
-        self.pass_to_viewer(step, &changes, next, ticket);
+        self.pass_to_viewer(step, &changes, next_page_start, ticket);
         true
     }
 
-    /// Gives the viewer the changes that `step` has read. `next` is the start of a listing's next page.
+    /// Gives the viewer the changes that `step` has read, and charges their memory to `ticket`, which admitted the
+    /// read.
     fn pass_to_viewer(
         &self,
         step: &ViewerStep<Arc<WatchedChange>>,
         changes: &[WatchedChange],
-        next: Option<Bytes>,
+        next_page_start: Option<Bytes>,
         mut ticket: AdmissionTicket,
     ) {
         // The token's next request may now start, but the memory of the changes stays reserved until they are sent.
@@ -400,12 +410,13 @@ impl Watcher {
         let ticket = Arc::new(ticket);
         let page = changes.iter().map(|change| to_viewer_change(&change.charged_to(&ticket)));
 
-        // The viewer must know which keys the follower is still reading, because those reads may return older versions.
+        // The polls sent so far may report older versions than this read, so they can no longer replace a quorum read.
         let follower = self.hub.follower.lock();
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
+        // The viewer must know which keys the follower is still reading, because those reads may return older versions.
         let is_being_read = |key: &Key| follower.is_reading(key);
         self.subscription.update(|viewer| match step {
-            ViewerStep::List { .. } => viewer.listed(page.collect(), next, is_being_read),
+            ViewerStep::List { .. } => viewer.listed(page.collect(), next_page_start, is_being_read),
             _ => page.for_each(|change| viewer.read(change, is_being_read)),
         });
     }

@@ -41,7 +41,8 @@ pub enum DialError {
     Replaced { found: PeerIdentity },
 }
 
-/// Connects and performs the handshake. TLS verifies `name` if `config` checks names.
+/// Connects and performs the handshake. TLS verifies `name` if `config` checks names. `listening` is this node's own
+/// address, which is used as the source address where possible.
 pub(super) async fn dial(
     address: &str,
     listening: Option<IpAddr>,
@@ -64,15 +65,15 @@ pub(super) async fn dial(
 }
 
 /// Connects to the first resolved address that accepts. If none does, it returns the last error.
-async fn connect(address: &str, listening: Option<IpAddr>) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+async fn connect(address: &str, own_ip: Option<IpAddr>) -> io::Result<TcpStream> {
+    let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
     for target in lookup_host(address).await? {
-        match connect_from(source_address(listening, target.ip()), target).await {
+        match connect_from(source_address(own_ip, target.ip()), target).await {
             Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(failure)
+    Err(last_error)
 }
 
 /// Firewalls know a node by its listening address, while the kernel would choose the first address of the route.

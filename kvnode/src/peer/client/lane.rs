@@ -164,7 +164,8 @@ impl Lane {
         }
     }
 
-    /// Takes and queues `call`, or leaves it in place on error. Returns whether the lane must be woken to connect.
+    /// Queues the request and takes `call`, which must be `Some`. On error `call` stays, so that the caller can fail it
+    /// outside the lock. Returns whether the lane was dormant and must be woken to connect.
     fn enqueue(
         &self,
         queue: &mut SendQueueState<LaneState>,
@@ -178,19 +179,19 @@ impl Lane {
         }
 
         let limits = &self.shared.limits;
-        let queued = queue.outgoing.len();
-        let is_full = queued >= class_limit(limits.queued_bytes, class);
+        let queued_bytes = queue.outgoing.len();
+        let is_full = queued_bytes >= class_limit(limits.queued_bytes, class);
         // One client's large values must not fail the small requests of all others.
         // A full queue therefore still takes small client calls, until it holds twice its limit.
-        let takes_small_calls = class == TrafficClass::Client && queued < limits.queued_bytes.saturating_mul(2);
+        let takes_small_calls = class == TrafficClass::Client && queued_bytes < limits.queued_bytes.saturating_mul(2);
         let may_fit = !is_full || takes_small_calls;
         let has_too_many_calls = queue.state.pending.len() >= class_limit(limits.in_flight, class);
         if has_too_many_calls || !may_fit {
             return Err(CallError::QueueFull);
         }
 
-        let remaining = call.as_ref().map(|call| call.deadline.saturating_duration_since(now)).unwrap_or_default();
-        if remaining.is_zero() {
+        let timeout = call.as_ref().map(|call| call.deadline.saturating_duration_since(now)).unwrap_or_default();
+        if timeout.is_zero() {
             return Err(CallError::TimedOut);
         }
 
@@ -199,7 +200,7 @@ impl Lane {
         queue.state.last_call = now;
         let id = queue.state.pending.next_id();
         let frame_start = queue.outgoing.len();
-        codec::put_request(&mut queue.outgoing, id, remaining, class, request).map_err(|_| CallError::TooLarge)?;
+        codec::put_request(&mut queue.outgoing, id, timeout, class, request).map_err(|_| CallError::TooLarge)?;
         // The size of a call is known only once it is encoded, so a large one is taken out again.
         if is_full && queue.outgoing.len() - frame_start > SMALL_CALL_BYTES {
             queue.outgoing.truncate(frame_start);
@@ -291,6 +292,7 @@ impl Lane {
             pause = (pause * 2).min(MAX_BACKOFF);
             tokio::select! {
                 () = clock::sleep(jittered) => {}
+                // `reconnect_now` and `close` end the backoff early.
                 () = self.wake.notified() => pause = INITIAL_BACKOFF,
             }
 
@@ -346,6 +348,7 @@ impl Lane {
             return CloseReason::Stopped;
         }
 
+        // While this guard of a client lane lives, the peer counts as connected.
         let up = UpGuard::new(self);
         increment_counter(&self.peer.counters.connects);
         tracing::info!(peer = %self.peer.address.name, purpose = ?self.purpose, "connected");

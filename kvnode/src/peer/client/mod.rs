@@ -310,6 +310,7 @@ impl PeerPool {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let sink: ReplySink = Box::new(move |reply| drop(sender.send(reply)));
         self.call(target, request, class, deadline, sink);
+        // A sink that is dropped without a result counts as a broken connection.
         receiver.await.unwrap_or(Err(CallError::Broken))
     }
 

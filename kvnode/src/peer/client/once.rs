@@ -67,7 +67,7 @@ pub(super) async fn request(
     tls: &PeerTls,
     local: &LocalIdentity,
     address: &str,
-    listening: Option<IpAddr>,
+    own_ip: Option<IpAddr>,
     request: &PeerRequest,
     deadline: Instant,
 ) -> Result<(PeerIdentity, PeerReply), RequestAddressError> {
@@ -75,7 +75,7 @@ pub(super) async fn request(
         // This placeholder is neither verified nor sent. The node's name comes from the handshake.
         let name = ServerName::try_from(NODE_DOMAIN).expect("invariant: the domain is a DNS name");
         let (identity, _, mut stream) =
-            dial::dial(address, listening, tls.dial_unnamed(), name, local, ConnectionPurpose::Once).await?;
+            dial::dial(address, own_ip, tls.dial_unnamed(), name, local, ConnectionPurpose::Once).await?;
 
         let mut out = BytesMut::new();
         let remaining = deadline.saturating_duration_since(clock::monotonic_now());

@@ -53,6 +53,7 @@ fn decode_position(reader: &mut Reader) -> Result<FeedPosition, Malformed> {
     Ok(FeedPosition { process: reader.u64(what)?, number: reader.u64(what)? })
 }
 
+/// Appends a page. It starts with the id of the node's previous process if this feed continues that one's, or else 0.
 pub(super) fn put_page(out: &mut BytesMut, page: &FeedPage) -> Result<(), TooLarge> {
     let FeedPage { after: previous_process, hints: entries, .. } = page;
     out.put_u64(*previous_process);
@@ -90,6 +91,8 @@ pub(super) fn decode_filter(reader: &mut Reader) -> Result<KeyFilter, Malformed>
     KeyFilter::from_parts(reader.u64(what)?, &reader.u16_bytes(what)?).ok_or(Malformed { what })
 }
 
+/// Appends a page, a bitmap of the entries that the replica confirms as its current versions, and the attached records,
+/// each after the index of its entry.
 pub(super) fn put_confirmed_page(out: &mut BytesMut, reply: &ConfirmedPage) -> Result<(), TooLarge> {
     put_page(out, &reply.page)?;
     out.put_u16(reply.page.skipped);
@@ -102,6 +105,8 @@ pub(super) fn put_confirmed_page(out: &mut BytesMut, reply: &ConfirmedPage) -> R
     })
 }
 
+/// Decodes a page and what follows it: the number of entries that the filter skipped, a bitmap of those that the
+/// replica confirms as its current versions, and the attached records.
 pub(super) fn decode_confirmed_page(reader: &mut Reader) -> Result<ConfirmedPage, Malformed> {
     let what = "feed confirmations";
     let mut page = decode_page(reader)?;

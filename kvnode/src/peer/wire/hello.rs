@@ -219,6 +219,8 @@ fn put_process(out: &mut BytesMut, process: &ProcessIdentity) {
     out.put_u16(process.address.port());
 }
 
+/// Decodes a process: its random id (`writer`), the number of starts on its data directory, its store's last durable
+/// batch, its start time and its address.
 fn decode_process(reader: &mut Reader) -> Result<ProcessIdentity, Malformed> {
     let what = "process";
     let writer = reader.u64(what)?;
@@ -276,11 +278,12 @@ fn decode_body(reader: &mut Reader) -> Result<Hello, Malformed> {
         _ => return Err(Malformed { what: "purpose" }),
     };
     let identity = PeerIdentity { name: decode_name(reader)?, id };
-    // The hello of release 0.1.0 ends here, so a missing process is not an error.
+    // The process is an optional field that old releases omit, so a failure to read it is no error.
     let process = decode_process(reader).ok();
     Ok(Hello { versions, cluster: has_cluster.then_some(cluster), identity, purpose, process })
 }
 
+/// Appends a refusal's wire code, which must match [`decode_refusal`], and its fields.
 fn put_refusal(out: &mut BytesMut, refusal: &HelloRefusal) {
     match refusal {
         HelloRefusal::Version { versions } => {
@@ -315,7 +318,7 @@ fn decode_refusal(reader: &mut Reader) -> Result<HelloRefusal, Malformed> {
         1 => HelloRefusal::Version { versions: reader.u16(what)?..=reader.u16(what)? },
         2 => HelloRefusal::Cluster { theirs: ClusterId::from_bits(reader.u128(what)?) },
         3 => HelloRefusal::Name,
-        // Release 0.1.0 does not say which process holds the id.
+        // The process that holds the id is an optional field, so a failure to read it is no error.
         4 => HelloRefusal::SameNode { holder: decode_other_process(reader).ok() },
         5 => HelloRefusal::NameTaken { theirs: NodeId::from_bits(reader.u128(what)?) },
         6 => HelloRefusal::Keyring,

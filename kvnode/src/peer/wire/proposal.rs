@@ -32,15 +32,16 @@ pub(super) fn decode_ballot(reader: &mut Reader) -> Result<Ballot, Malformed> {
     Ok(Ballot { epoch, round: reader.u64(what)?, proposer: reader.u64(what)? })
 }
 
+/// Appends a Paxos value: its stamp, the key's count of conditional writes, their recent outcomes and the record.
 pub(super) fn put_proposal(out: &mut BytesMut, proposal: &Proposal) -> Result<(), TooLarge> {
     put_stamp(out, proposal.stamp);
     out.put_u64(proposal.count);
     out.put_u8(u8::try_from(proposal.decided.len()).map_err(|_| TooLarge { what: "list of outcomes" })?);
-    for decided in &proposal.decided {
-        out.put_u128(decided.id.0);
-        out.put_u8(u8::from(decided.took_place));
-        put_stamp(out, decided.stamp);
-        out.put_u8(u8::from(decided.found_value));
+    for outcome in &proposal.decided {
+        out.put_u128(outcome.id.0);
+        out.put_u8(u8::from(outcome.took_place));
+        put_stamp(out, outcome.stamp);
+        out.put_u8(u8::from(outcome.found_value));
     }
     put_optional_record(out, proposal.record.as_ref())
 }

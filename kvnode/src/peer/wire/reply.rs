@@ -156,6 +156,7 @@ fn decode_replica_reply(reader: &mut Reader, tag: u8) -> Result<ReplicaReply, Ma
     }
 }
 
+/// Appends the replies to a batch of requests. `None` stands for a value that did not fit in the message.
 fn put_reply_batch(out: &mut BytesMut, replies: &[Option<ReplicaReply>]) -> Result<(), TooLarge> {
     out.put_u8(MANY);
     put_bounded_count(out, replies.len(), MAX_SHARED_REQUESTS, "list of replies")?;
@@ -215,6 +216,7 @@ fn put_replica_reply(out: &mut BytesMut, reply: &ReplicaReply) -> Result<(), Too
     Ok(())
 }
 
+/// Appends a refusal's wire code, which must match [`decode_refusal`].
 fn put_refusal(out: &mut BytesMut, refusal: ReplicaRefusal) {
     match refusal {
         ReplicaRefusal::WrongEpoch { current } => {

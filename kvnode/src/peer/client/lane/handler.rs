@@ -110,9 +110,10 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         self.shared.local.traffic.record(self.peer.address.id, frames, bytes);
     }
 
+    /// Handles the pongs and replies that one read has collected. The calls complete after all locks are released.
     fn on_frames_done(&mut self, send_queue: &SendQueue<LaneState>, now: Instant) {
         if !self.pongs.is_empty() {
-            self.note_clock(send_queue);
+            self.record_peer_clock(send_queue);
         }
         if self.replies.is_empty() {
             return;
@@ -157,7 +158,7 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
         let until_next_sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
         let has_pending_calls = self.end_expired(send_queue, now);
-        let is_busy = has_pending_calls || blocked_since.is_some();
+        let has_unfinished_work = has_pending_calls || blocked_since.is_some();
 
         if self.closes_when_unused && send_queue.with(|queue| make_dormant_if_unused(queue, now)) {
             return Err(CloseReason::Unused);
@@ -171,7 +172,7 @@ impl ConnectionHandler<LaneState> for ClientHandler {
             (ping_at, !queue.state.pings.is_empty())
         });
 
-        let is_waiting_for_peer = is_busy || awaits_pong;
+        let is_waiting_for_peer = has_unfinished_work || awaits_pong;
         if !is_waiting_for_peer {
             self.waiting_since = None;
             return Ok(ping_at - now);
@@ -190,12 +191,14 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         Ok(until_next_sweep)
     }
 
-    fn busy_tick(&self) -> Option<Duration> {
+    fn max_tick_delay_while_sending(&self) -> Option<Duration> {
         Some(TIMEOUT_SWEEP_INTERVAL)
     }
 }
 
 impl ClientHandler {
+    /// Returns when the next ping is due. A connection that measures the peer's clock pings periodically, most often if
+    /// this node monitors that peer. Any other sends only a keepalive after a period of silence.
     fn next_ping_at(&self, last_ping: Option<Instant>, activity: ConnectionActivity) -> Instant {
         if !self.pings_periodically {
             let last_activity = last_ping.unwrap_or(activity.received).max(activity.received);
@@ -214,7 +217,7 @@ impl ClientHandler {
     }
 
     /// Records the peer's wall clock from its pongs.
-    fn note_clock(&mut self, send_queue: &SendQueue<LaneState>) {
+    fn record_peer_clock(&mut self, send_queue: &SendQueue<LaneState>) {
         let now = clock::monotonic_now();
         for pong_payload in self.pongs.drain(..) {
             // Pongs arrive in the order of their pings.
