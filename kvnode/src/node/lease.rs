@@ -57,6 +57,7 @@ fn load(store: &LeaseStore) -> Result<Option<Lease>, LeaseError> {
     Ok(bytes.and_then(|bytes| from_bytes(&bytes)))
 }
 
+/// Stores `lease` durably, or removes the stored lease if it is `None`.
 async fn persist(store: &LeaseStore, lease: Option<&Lease>) -> Result<(), LeaseError> {
     let (done, stored) = tokio::sync::oneshot::channel();
     let done = move |result| drop(done.send(result));

@@ -143,6 +143,7 @@ impl Node {
         });
     }
 
+    /// Serves one page of records or votes: at once if that is cheap, or else in a task.
     fn scan(&self, from: NodeId, kind: ScanKind, request: ScanRequest, deadline: Instant, respond: Responder) {
         let replica = &self.groups.replica;
         if let Some(reply) = pages::try_read_inline(replica, kind, &request) {

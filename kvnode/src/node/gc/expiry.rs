@@ -27,6 +27,7 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
         let is_short_of_space = gc.schedule.lock().garbage().is_short_of_space;
         let ttl_writes = gc.storage.statistics().ending;
         let Some(pass) = schedule.due_pass(clock::monotonic_now(), is_short_of_space, ttl_writes) else { continue };
+        // An aborted pass stays due, so the next iteration repeats it.
         let Some(totals) = erase(&gc, pass.which, pass.pause_factor).await else { continue };
         if let Some(rest) = schedule.finish_pass(pass, totals, clock::monotonic_now()) {
             clock::sleep(rest).await;
@@ -34,7 +35,8 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
     }
 }
 
-/// Makes one pass over this node's partitions. Returns `None` if it was aborted, or if the time is unknown.
+/// Erases expired values in all of this node's partitions: `Erase::All` includes those that expired within the last
+/// hour. Returns `None` if the pass was aborted, or if this node has not read the clocks of a majority yet.
 pub(super) async fn erase(gc: &Gc, which: Erase, pause_factor: u32) -> Option<SweepTotals> {
     let ring = gc.replica.ring()?;
     let retention = if which == Erase::All { MIN_RETENTION } else { ROUTINE_RETENTION };

@@ -115,6 +115,7 @@ impl GcSchedule {
     /// Returns how far in the past the next GC horizon should lie, if a run has been due for `delay`. A run is due when
     /// the disk is short of space, when there is much garbage, or else daily.
     pub(super) fn due_horizon_age(&self, times: RunTimes, delay: Duration) -> Option<Duration> {
+        // `waiting_since` is set only while there is enough garbage for a run ahead of the daily one.
         let waited = self.waiting_since.map_or(Duration::ZERO, |since| times.now.saturating_duration_since(since));
         if self.garbage.is_pressing() && waited >= PRESSURE_WAIT + delay {
             return Some(MIN_HORIZON_AGE);
@@ -166,26 +167,26 @@ pub(super) struct ExpiryPass {
 /// values with a TTL.
 #[derive(Debug)]
 pub(super) struct ExpirySchedule {
-    routine_at: Instant,
+    next_routine_pass: Instant,
     /// The count of writes with a TTL before the last pass, if that pass left no such value.
-    empty_at_ttl_writes: Option<u64>,
+    ttl_writes_when_none_left: Option<u64>,
 }
 
 impl ExpirySchedule {
     pub(super) fn new(now: Instant) -> Self {
-        Self { routine_at: now + ROUTINE_RETENTION, empty_at_ttl_writes: None }
+        Self { next_routine_pass: now + ROUTINE_RETENTION, ttl_writes_when_none_left: None }
     }
 
     /// Returns the pass over expired values that is due, if any. It stays due until it is finished. `ttl_writes` counts
     /// the values that were written with a TTL.
     pub(super) fn due_pass(&mut self, now: Instant, is_short_of_space: bool, ttl_writes: u64) -> Option<ExpiryPass> {
-        let is_due = is_short_of_space || now >= self.routine_at;
+        let is_due = is_short_of_space || now >= self.next_routine_pass;
         if !is_due {
             return None;
         }
         // Nothing can have expired if the last pass left no value with a TTL, and none was written since.
-        if self.empty_at_ttl_writes == Some(ttl_writes) {
-            self.routine_at = now + ROUTINE_RETENTION;
+        if self.ttl_writes_when_none_left == Some(ttl_writes) {
+            self.next_routine_pass = now + ROUTINE_RETENTION;
             return None;
         }
         let which = if is_short_of_space { Erase::All } else { Erase::Old };
@@ -198,12 +199,13 @@ impl ExpirySchedule {
     pub(super) fn finish_pass(&mut self, pass: ExpiryPass, totals: SweepTotals, now: Instant) -> Option<Duration> {
         let SweepTotals { selected: erased, postponed: expiring_later, .. } = totals;
         // If no value with a TTL is left, passes are skipped until the count of TTL writes changes.
-        self.empty_at_ttl_writes = if expiring_later == 0 { Some(pass.ttl_writes) } else { None };
-        self.routine_at = pass.began + ROUTINE_RETENTION;
+        self.ttl_writes_when_none_left = if expiring_later == 0 { Some(pass.ttl_writes) } else { None };
+        self.next_routine_pass = pass.began + ROUTINE_RETENTION;
 
         let is_mostly_live = erased * LIVE_VALUES_PER_ERASED < expiring_later;
+        let was_urgent = pass.which == Erase::All;
         let rest = now.saturating_duration_since(pass.began) * ROUTINE_PAUSE_FACTOR;
-        (pass.which == Erase::All && is_mostly_live).then(|| rest.min(ROUTINE_RETENTION))
+        if was_urgent && is_mostly_live { Some(rest.min(ROUTINE_RETENTION)) } else { None }
     }
 }
 
@@ -211,7 +213,7 @@ impl ExpirySchedule {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RewriteSchedule {
     /// The bytes that sweeps had freed when the last rewrite began.
-    freed_at_start: u64,
+    freed_before_last_rewrite: u64,
     /// Whether an earlier process may have erased many values and stopped before it had rewritten the store.
     is_overdue: bool,
 }
@@ -219,19 +221,21 @@ pub(super) struct RewriteSchedule {
 impl RewriteSchedule {
     /// The count of freed bytes does not survive a restart, but each erased value has left a tombstone.
     pub(super) fn after_start(records: u64, tombstones: u64) -> Self {
-        Self { freed_at_start: 0, is_overdue: tombstones > records / RECORDS_PER_OVERDUE_TOMBSTONE }
+        Self { freed_before_last_rewrite: 0, is_overdue: tombstones > records / RECORDS_PER_OVERDUE_TOMBSTONE }
     }
 
-    /// Returns whether sweeps have freed enough to justify a rewrite of the store, and if so notes that one starts.
-    pub(super) fn start_if_due(&mut self, last: &ReclaimProgress, freed_bytes: u64, store_bytes: u64) -> bool {
+    /// Returns whether a rewrite of the store is due, and if so notes that one starts. It is due if sweeps have freed
+    /// enough since the last one, or if the previous process left one overdue. `freed_bytes` is a running total.
+    pub(super) fn start_if_due(&mut self, last_rewrite: &ReclaimProgress, freed_bytes: u64, store_bytes: u64) -> bool {
         // A rewrite fails if the live data does not fit beside the store. A retry then risks only as much copying as
         // the failed attempt did, so it is due sooner.
-        let has_failed = matches!(last.outcome, Some(Err(_)));
-        let bytes_to_copy = if has_failed { last.bytes_copied } else { store_bytes };
-        let has_freed_enough = || freed_bytes - self.freed_at_start > bytes_to_copy / STORE_BYTES_PER_FREED_BYTE;
-        let is_due = !last.running && (self.is_overdue || has_freed_enough());
+        let has_failed = matches!(last_rewrite.outcome, Some(Err(_)));
+        let bytes_to_copy = if has_failed { last_rewrite.bytes_copied } else { store_bytes };
+        let has_freed_enough =
+            || freed_bytes - self.freed_before_last_rewrite > bytes_to_copy / STORE_BYTES_PER_FREED_BYTE;
+        let is_due = !last_rewrite.running && (self.is_overdue || has_freed_enough());
         if is_due {
-            *self = Self { freed_at_start: freed_bytes, is_overdue: false };
+            *self = Self { freed_before_last_rewrite: freed_bytes, is_overdue: false };
         }
         is_due
     }

@@ -18,6 +18,7 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
     let mut rewrites = RewriteSchedule::after_start(at_start.records, at_start.tombstones);
     loop {
         clock::sleep(MAINTENANCE_INTERVAL).await;
+        // Expiry needs regular clock readings, so that a later jump of the wall clock erases no value early.
         gc.record_time();
         let task_gc = Arc::clone(&gc);
         let maintenance = gc.tasks.run_blocking("disk space", move || maintain(&task_gc, rewrites));

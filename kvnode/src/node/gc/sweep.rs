@@ -34,7 +34,7 @@ pub(super) struct Sweeper<'a> {
     page_rows: usize,
     page_began: Instant,
     /// The store's count of operations after the previous page.
-    operations: u64,
+    operations_before_page: u64,
     totals: SweepTotals,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Sweeper<'a> {
             start: Vec::new(),
             page_rows: MIN_PAGE_ROWS,
             page_began: clock::monotonic_now(),
-            operations: gc.storage.committed_operations(),
+            operations_before_page: gc.storage.committed_operations(),
             totals: SweepTotals::default(),
         }
     }
@@ -124,8 +124,8 @@ impl<'a> Sweeper<'a> {
         }
 
         let operations_now = self.gc.storage.committed_operations();
-        let writes_since_last_page = operations_now - self.operations;
-        self.operations = operations_now;
+        let writes_since_last_page = operations_now - self.operations_before_page;
+        self.operations_before_page = operations_now;
         self.page_rows = next_page_rows(page.scanned, page.selected.len(), writes_since_last_page);
 
         let pause = (self.page_began.elapsed() * self.pause_factor).min(MAX_PAUSE);

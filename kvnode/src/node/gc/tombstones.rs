@@ -35,7 +35,7 @@ const DELAY_PER_NODE: Duration = Duration::from_secs(2);
 
 /// Takes this node's steps of each GC run, and advances the GC horizon when that is its turn. Runs until shutdown.
 pub(in crate::node) async fn run(gc: Arc<Gc>) {
-    // The first sweep also runs without a horizon, because it counts the votes that the last process left.
+    // `None` forces one sweep after the start, even without a horizon, to count the Paxos votes that have no record.
     let mut swept_up_to: Option<u64> = None;
     let mut urgent_horizon = 0;
 
@@ -57,9 +57,10 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
         }
 
         if gc_horizon.is_pending() && gc.repair.gc_progress.awaits_preparation(ring.number()) {
-            let which = if urgent_horizon == gc_horizon.announced { Erase::All } else { Erase::Old };
+            let is_urgent = urgent_horizon == gc_horizon.announced;
+            let values_to_erase = if is_urgent { Erase::All } else { Erase::Old };
             // After a failure the preparation is still awaited, so the next iteration repeats it.
-            prepare(&gc, &ring, which).await;
+            prepare(&gc, &ring, values_to_erase).await;
         }
 
         if let Some(next) = next_gc_epoch(&gc, &ring).await
@@ -72,24 +73,25 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
 
 /// Readies this node for the enforcement of the horizon: settles its unfinished writes and erases its expired values.
 /// Returns `None` if a step was aborted.
-async fn prepare(gc: &Gc, ring: &RingEpoch, which: Erase) -> Option<()> {
+async fn prepare(gc: &Gc, ring: &RingEpoch, values_to_erase: Erase) -> Option<()> {
     // An unfinished conditional write could otherwise win after the other replicas have dropped their votes.
     if Safeguard::SettledBeforeGc.is_on() {
         votes::settle_all(gc, ring).await?;
     }
     // All replicas erase the same values, or one that dropped a tombstone would copy the expired value back.
-    expiry::erase(gc, which, AWAITED_PAUSE_FACTOR).await?;
+    expiry::erase(gc, values_to_erase, AWAITED_PAUSE_FACTOR).await?;
     gc.repair.gc_progress.set_prepared(ring.number());
     Some(())
 }
 
-/// Returns the epoch that announces or enforces a horizon, if this node should propose one.
+/// Returns the epoch that enforces the pending horizon, or announces a new one if none is pending. Returns `None` if no
+/// step is due from this node, or if some node is not ready for it.
 async fn next_gc_epoch(gc: &Arc<Gc>, ring: &RingEpoch) -> Option<RingEpoch> {
-    let requested = gc.requested.load(Ordering::Relaxed);
+    let requested_up_to = gc.requested.load(Ordering::Relaxed);
     let gc_horizon = ring.floor();
-    let is_requested = requested > gc_horizon.in_force;
+    let is_operator_waiting = requested_up_to > gc_horizon.in_force;
     if gc_horizon.is_pending() {
-        let is_enforcer = is_requested || is_first_alive(gc, ring);
+        let is_enforcer = is_operator_waiting || is_first_alive(gc, ring);
         if !is_enforcer {
             return None;
         }
@@ -101,7 +103,7 @@ async fn next_gc_epoch(gc: &Arc<Gc>, ring: &RingEpoch) -> Option<RingEpoch> {
     }
 
     let now = clocks::expiry_micros(&gc.members)?;
-    let requested_horizon = if is_requested { policy::requested_horizon(requested, now) } else { None };
+    let requested_horizon = if is_operator_waiting { policy::requested_horizon(requested_up_to, now) } else { None };
     let up_to = requested_horizon.or_else(|| automatic_horizon(gc, ring, now))?;
     let next = tombstone_gc::announce(ring, up_to)?;
     // An announcement drops nothing, so it needs no earlier repair.
@@ -129,8 +131,8 @@ fn automatic_horizon(gc: &Gc, ring: &RingEpoch, wall_micros: u64) -> Option<u64>
     can_finish.then(|| wall_micros.saturating_sub(micros(age)))
 }
 
-/// Whether all nodes have adopted `ring` and synced their earlier writes, and the epoch of each one's last full repair
-/// satisfies the predicate.
+/// Whether every node has adopted `ring`, has synced its earlier writes, and passes `is_ready`. That predicate gets the
+/// last epoch under which the node finished its full repair and its other preparations for GC.
 async fn all_pass_barrier(gc: &Arc<Gc>, ring: &RingEpoch, is_ready: impl Fn(EpochNumber) -> bool) -> bool {
     let nodes = ring.nodes().iter().map(|node| node.id);
     let mut replies: FuturesUnordered<_> = nodes.map(|node| barrier::run_on_node(&gc.repair, node)).collect();
@@ -148,24 +150,24 @@ async fn drop_garbage(gc: &Gc, ring: &RingEpoch) -> Option<()> {
     let gc_horizon = ring.floor();
     let sweep = |sweep| Sweeper::new(gc, ring, sweep, AWAITED_PAUSE_FACTOR).run(|_| {});
     let has_horizon = gc_horizon.in_force > 0;
-    let mut deletes = 0;
+    let mut dropped_tombstones = 0;
     if has_horizon {
-        deletes = sweep(Sweep::Tombstones(gc_horizon)).await?.selected;
+        dropped_tombstones = sweep(Sweep::Tombstones(gc_horizon)).await?.selected;
     }
 
-    // The Paxos votes of keys without a record would otherwise pile up. This sweep also runs without a horizon, because
-    // it counts the votes that have to stay.
-    let mut orphaned_votes = 0;
+    // Orphaned votes are the Paxos votes of keys without a record. Their sweep also runs without a horizon, because it
+    // counts those that stay (`postponed`), which helps to decide when the next run is due.
+    let mut dropped_votes = 0;
     if Safeguard::OrphanedVotesDropped.is_on() {
         let totals = sweep(Sweep::OrphanedVotes(gc_horizon)).await?;
         gc.storage.set_orphaned_votes(totals.postponed);
-        orphaned_votes = totals.selected;
+        dropped_votes = totals.selected;
     }
 
     if has_horizon {
-        tracing::info!(deletes, orphaned_votes, "tombstone GC finished");
+        tracing::info!(deletes = dropped_tombstones, orphaned_votes = dropped_votes, "tombstone GC finished");
     }
-    gc.schedule.lock().finish_run(deletes + orphaned_votes);
+    gc.schedule.lock().finish_run(dropped_tombstones + dropped_votes);
     gc.storage.end_gc_run(gc_horizon.in_force);
     gc.repair.gc_progress.set_dropped(gc_horizon.in_force);
     Some(())

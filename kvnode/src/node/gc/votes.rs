@@ -28,13 +28,13 @@ pub(super) async fn settle_all(gc: &Gc, ring: &RingEpoch) -> Option<()> {
     Some(())
 }
 
-/// Settles the keys of the current page until a new read of it shows none left; `None` if that fails. One round may not
-/// suffice, because it can succeed without this replica's own vote.
+/// Runs a Paxos round on each key of the current page that has an unfinished write, until a new read shows none left.
+/// One round may not suffice, because it can succeed without this replica. Returns the last read, or `None` on failure.
 async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
-    let mut without_space = BTreeSet::new();
+    let mut skipped_for_full_disk = BTreeSet::new();
     for _ in 0..MAX_READS_OF_PAGE {
         let mut page = sweeper.sweep_page().await?;
-        page.selected.retain(|found| !without_space.contains(&found.key));
+        page.selected.retain(|found| !skipped_for_full_disk.contains(&found.key));
         if page.selected.is_empty() {
             return Some(page);
         }
@@ -45,7 +45,7 @@ async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
                 // The key is skipped, because GC must continue to free space. That is safe: GC keeps a pending value's
                 // votes.
                 Err(failed) if failed.failure.kind == FailureKind::DiskFull => {
-                    without_space.insert(found.key);
+                    skipped_for_full_disk.insert(found.key);
                 }
                 Err(failed) => {
                     tracing::debug!(?failed, "tombstone GC could not settle a conditional write; retrying");

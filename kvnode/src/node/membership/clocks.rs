@@ -38,9 +38,9 @@ fn collect_vote(members: &Members, own: ClockReading) -> Option<ClockVote> {
     let reading = |node: &NodeId| reading_of(members, *node, own);
     let mut vote = ClockVote::default();
     for zone_nodes in voters.iter() {
-        // The clock of an absent node may have been set since, so it counts only if its zone has no other.
-        let has_current = zone_nodes.iter().any(|node| is_present(members, *node) && reading(node).is_some());
-        let counted = zone_nodes.iter().filter(|node| !has_current || is_present(members, **node));
+        // An absent node's reading may be outdated, so it counts only in a zone without a live one.
+        let has_live_reading = zone_nodes.iter().any(|node| is_present(members, *node) && reading(node).is_some());
+        let counted = zone_nodes.iter().filter(|node| !has_live_reading || is_present(members, **node));
         vote.add_voter(counted.filter_map(reading));
     }
     Some(vote)
@@ -123,7 +123,8 @@ fn compare(own: ClockReading, all: &[(NodeId, ClockReading)], vote: Option<&Cloc
     views.collect()
 }
 
-/// Logs when a node's clock becomes wrong, and when it is correct again. Meanwhile it keeps all readings current.
+/// Logs when a node's clock becomes wrong, and when it is correct again. While any clock seems wrong, it pings all
+/// peers to measure their clocks again.
 pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
     let mut reported = BTreeSet::new();
     loop {

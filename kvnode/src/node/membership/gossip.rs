@@ -204,15 +204,15 @@ impl Gossip {
         let leave_delay = config.gossip_interval * 2;
 
         let started_micros = clock::wall_micros();
-        let saved = setup.remembered.as_ref().map(|remembered| remembered.incarnation);
+        let saved_incarnation = setup.remembered.as_ref().map(|remembered| remembered.incarnation);
         let started_millis = started_micros / 1000;
-        let incarnation = Incarnation::at_start(saved, started_millis);
+        let incarnation = Incarnation::at_start(saved_incarnation, started_millis);
         let peers = setup.remembered.map(|remembered| remembered.peers).unwrap_or_default();
         let init = MembershipInit { local: Member { incarnation, ..setup.local }, peers, seeds: setup.seeds };
 
         let mut rng: StdRng = rand::make_rng();
         let machine = Membership::new(config, init, MonotonicTime::default(), &mut rng);
-        let armed = machine.next_deadline();
+        let first_deadline = machine.next_deadline();
 
         let shared = Arc::new(GossipShared {
             started: clock::monotonic_now(),
@@ -220,7 +220,7 @@ impl Gossip {
             leave_delay,
             socket: setup.socket,
             keyring: ArcSwap::from_pointee(setup.keyring),
-            core: Mutex::new(GossipCore { machine, rng, outbox: VecDeque::new(), armed }),
+            core: Mutex::new(GossipCore { machine, rng, outbox: VecDeque::new(), armed: first_deadline }),
             members: ArcSwap::default(),
             events: broadcast::Sender::new(MAX_EVENTS),
             evidence: LivenessEvidence::default(),
@@ -399,6 +399,7 @@ impl GossipShared {
         result
     }
 
+    /// Executes one output of the state machine. Gossip stays `silent` once another process owns this node's id.
     fn execute(self: &Arc<Self>, core: &mut GossipCore, output: MembershipOutput) {
         if self.silent.load(Ordering::Acquire) {
             return;
@@ -451,7 +452,8 @@ impl GossipShared {
         });
     }
 
-    /// Replaces the snapshot of all members, including this node, that other threads read.
+    /// Replaces the snapshot of all members, including this node, that other threads read. Also updates the set of
+    /// peers whose replies are recorded as evidence that they are alive.
     fn publish(&self, machine: &Membership) {
         let micros = |since: MonotonicTime| u64::try_from(since.since_start().as_micros()).unwrap_or(u64::MAX);
         let local = Arc::clone(machine.local());

@@ -47,7 +47,8 @@ pub struct StoredIdentity {
     pub writer: u64,
 }
 
-/// Loads or creates the node id, and creates a writer number. Both are durable on return.
+/// Loads or creates the node id, and creates a writer number. Both are durable on return. The first start also stores
+/// `name`, and a later start under another name fails.
 pub fn load(name: &NodeName, storage: &Storage) -> Result<StoredIdentity, Error> {
     match storage.document(NAME_DOCUMENT)? {
         Some(kept) if kept != name.as_str().as_bytes() => {

@@ -73,7 +73,8 @@ pub(in crate::node) fn persist_peer_processes(storage: &Storage, served: Vec<(No
 }
 
 impl StartHistory {
-    /// Appends a start to the recent ones in `self.last`, and returns the new process with its predecessors.
+    /// Appends a start to the recent ones in `self.last`, and returns the new process with its predecessors. `writer`
+    /// identifies the process, and `batch_at_start` is the number of the store's last commit before it started.
     fn add(&mut self, writer: u64, batch_at_start: u64, address: SocketAddr, began_micros: u64) -> StoreLineage {
         // A process's last batch is the one that its successor found at startup.
         let mut past = Vec::new();

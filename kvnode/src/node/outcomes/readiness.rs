@@ -32,7 +32,8 @@ pub(in crate::node) struct OutOfService {
     pub(in crate::node) quorum: Option<String>,
 }
 
-/// Advertises to the peers whether this node is failing.
+/// Advertises to the peers whether this node is failing, as a status code in the `load` field of its gossip record.
+/// Also notes when the failure was first advertised.
 pub(super) fn advertise(outcomes: &Outcomes) {
     let mut failing_since = outcomes.advertised_since.lock();
     let reasons = reasons(outcomes);

@@ -51,9 +51,10 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         clock::sleep(ROUND_INTERVAL).await;
         let previous_horizon = std::mem::replace(&mut gc_horizon, enforced_horizon());
         if previous_horizon.is_some() && previous_horizon != gc_horizon {
-            // GC may have dropped a tombstone that only this node had, and left the peer's new copy. The difference is
-            // then the same as before, but this node is the one that is behind.
+            // A round skips the differences in `pulled`, assuming that the peer is behind. GC can reverse that without
+            // changing a difference: this node drops a tombstone that the peer has just copied.
             pulled.clear();
+            // Nodes drop tombstones at different speeds, and must not copy them back from each other.
             clock::sleep(PAUSE_AFTER_GC).await;
             continue;
         }
@@ -81,6 +82,7 @@ async fn run_round(repair: &Arc<Repair>, ring: &RingEpoch, pulled_before: &Pulle
     for (source, partitions) in shared_partitions_by_peer(ring, repair.id) {
         for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
             let differences = lasting_differences(repair, ring, source, partitions).await;
+            // If the digests are unavailable, these partitions wait for the next round.
             for (partition, difference) in differences.unwrap_or_default() {
                 // If a difference has survived a pull, the peer is the one that is behind, and will pull for itself.
                 let is_unchanged = pulled_before.get(&(source, partition)) == Some(&difference.root());
@@ -182,7 +184,13 @@ async fn compare_digests(
     let reply =
         repair.peers.request(source, &request, TrafficClass::Sync, clock::monotonic_now() + DIGEST_TIMEOUT).await;
     let Ok(PeerReply::Digests(remote)) = reply else { return None };
-    remote.iter().map(|(partition, digest)| Some((*partition, local.get(partition)?.difference(digest)))).collect()
+
+    let mut differences = BTreeMap::new();
+    for (partition, remote_digest) in &remote {
+        let local_digest = local.get(partition)?;
+        differences.insert(*partition, local_digest.difference(remote_digest));
+    }
+    Some(differences)
 }
 
 /// Replies to a peer with the segment hashes of the partitions whose roots differ from its own.

@@ -17,9 +17,11 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Replies for this node, once all that it accepted under earlier epochs is durable.
 pub(in crate::node) async fn reply_when_durable(repair: &Repair) -> Result<NextEpochReply, String> {
+    // A peer that has finished the last GC run would scan this node next, and copy the remaining tombstones back.
     if repair.is_dropping_tombstones() {
         return Err("the last tombstone GC has not finished".to_owned());
     }
+    // The epochs are read before the sync, so that it covers every write that preceded them.
     let adopted = repair.replica.epoch_number();
     let ready_for_gc = repair.gc_progress.ready_epoch();
 

@@ -61,10 +61,11 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         let gc_horizon = ring.floor();
         due = due.for_epoch(ring.number(), gc_horizon.is_pending(), clock::monotonic_now());
 
+        // Operators' requests are numbered, and one repair serves all those made before it began.
         let latest_request = *requests.borrow();
         let is_requested = latest_request != completed_request;
         if !is_requested && clock::monotonic_now() < due.at {
-            // A ring change may have aborted a scheduled repair, which is not resumed.
+            // A scheduled repair that a ring change aborted is not resumed, so it must no longer show as running.
             repair.full_repair.lock().running = false;
             continue;
         }
@@ -80,13 +81,14 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         // so that a reconnect at the wrong moment does not cost a day.
         let is_first_scheduled_attempt = !is_requested && !is_retry;
         let may_retry = gc_horizon.is_pending() || is_first_scheduled_attempt;
-        let has_unread_partitions = || repair.full_repair_view().unread > 0;
-        is_retry = may_retry && has_unread_partitions();
+        let is_incomplete = || repair.full_repair_view().unread > 0;
+        is_retry = may_retry && is_incomplete();
         due.at = clock::monotonic_now() + if is_retry { RETRY_DELAY } else { REPAIR_INTERVAL };
     }
 }
 
-/// Repairs all partitions once. Returns false if aborted by a ring change or a new request.
+/// Repairs all partitions once. `is_urgent` shortens the pauses, because an operator or an early GC run is waiting.
+/// Returns false if aborted by a ring change, or by an operator's request that is newer than `request_number`.
 async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, request_number: u64, is_urgent: bool) -> bool {
     let me = repair.id;
     let held: Vec<PartitionId> = ring.partitions_of(me).collect();
@@ -124,41 +126,47 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, request_number: u64,
     true
 }
 
-/// Adds the results of some groups to the progress that operators see.
+/// Adds the results of some groups of partitions to the progress that operators see. A partition is incomplete if the
+/// pull from one of its other replicas failed or was skipped.
 fn record_progress(repair: &Repair, results: Vec<GroupResult>) {
     let mut view = repair.full_repair.lock();
-    for GroupResult { partitions, taken, is_complete } in results {
-        view.taken += taken;
-        if is_complete {
-            view.compared += partitions;
+    let RepairView { taken: copied_records, compared: compared_partitions, unread: incomplete_partitions, .. } =
+        &mut *view;
+    for group in results {
+        *copied_records += group.copied_records;
+        if group.is_complete {
+            *compared_partitions += group.partition_count;
         } else {
-            view.unread += partitions;
+            *incomplete_partitions += group.partition_count;
         }
     }
 }
 
-/// Marks the repair as finished. It counts for tombstone GC only if no partition was left unread.
+/// Marks the repair as finished. It counts for tombstone GC only if every partition was compared with all its replicas.
 fn record_end(repair: &Repair, ring: &RingEpoch) {
     let mut view = repair.full_repair.lock();
     view.running = false;
     view.finished_micros = clock::wall_micros();
-    if view.unread == 0 {
+
+    let RepairView { taken: copied_records, unread: incomplete_partitions, .. } = *view;
+    if incomplete_partitions == 0 {
         repair.gc_progress.set_compared(ring.number());
     }
-    if view.taken > 0 {
-        tracing::warn!(records = view.taken, "anti-entropy repair copied missing records from other replicas");
+    if copied_records > 0 {
+        tracing::warn!(records = copied_records, "anti-entropy repair copied missing records from other replicas");
     }
 }
 
 /// The result of repairing partitions that have the same replicas.
 struct GroupResult {
-    partitions: usize,
-    taken: usize,
+    partition_count: usize,
+    copied_records: usize,
     /// Whether every other replica was read.
     is_complete: bool,
 }
 
-/// Pulls the newer records of a group of partitions from each of their other replicas.
+/// Pulls the newer records of a group of partitions from each of their other replicas. The result is incomplete if a
+/// pull fails, or if `may_read` rules a replica out.
 async fn repair_group(
     repair: &Arc<Repair>,
     ring: &RingEpoch,
@@ -166,7 +174,7 @@ async fn repair_group(
     min_pause_factor: u8,
     may_read: &impl Fn(NodeId) -> bool,
 ) -> GroupResult {
-    let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_complete: true };
+    let mut result = GroupResult { partition_count: partitions.len(), copied_records: 0, is_complete: true };
     let Some(first) = partitions.first() else { return result };
 
     // All partitions of a group have the same sources.
@@ -182,7 +190,7 @@ async fn repair_group(
         };
         let copied = if may_read(source) { pull.records().await } else { None };
         match copied {
-            Some(records) => result.taken += records,
+            Some(records) => result.copied_records += records,
             None => result.is_complete = false,
         }
     }

@@ -50,24 +50,24 @@ type HintedRecord = (PartitionId, Key, Record);
 struct SkippedHints {
     hints: HashSet<(PartitionId, Key)>,
     partitions: HashSet<PartitionId>,
-    since: Option<Instant>,
+    first_refused_at: Option<Instant>,
     /// The end of the backoff for a target that refused everything.
     backoff_until: Option<Instant>,
 }
 
 impl SkippedHints {
-    /// Whether the target has hints or dirty partitions to be sent now. Those that it refused are skipped, until this
-    /// call forgets the refusals after [`REFUSED_RETRY_INTERVAL`].
-    fn has_work(&mut self, count: &HintCount, now: Instant) -> bool {
-        if self.since.is_some_and(|since| now.duration_since(since) >= REFUSED_RETRY_INTERVAL) {
+    /// Whether the target should now be sent hints, or dirty partitions (those whose hints overflowed). What it refused
+    /// does not count, until this call forgets the refusals after [`REFUSED_RETRY_INTERVAL`].
+    fn has_work(&mut self, stored: &HintCount, now: Instant) -> bool {
+        if self.first_refused_at.is_some_and(|at| now.duration_since(at) >= REFUSED_RETRY_INTERVAL) {
             *self = Self::default();
         }
         if self.backoff_until.is_some_and(|until| now < until) {
             return false;
         }
 
-        let has_unskipped_hint = count.count > self.hints.len() as u64;
-        let has_dirty_partition = count.dirty.iter().any(|partition| !self.partitions.contains(partition));
+        let has_unskipped_hint = stored.count > self.hints.len() as u64;
+        let has_dirty_partition = stored.dirty.iter().any(|partition| !self.partitions.contains(partition));
         // Once the list of skipped hints is full, delivery stops until they are retried.
         let can_skip_more = self.hints.len() < MAX_SKIPPED_HINTS;
         can_skip_more && (has_unskipped_hint || has_dirty_partition)
@@ -90,13 +90,14 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
             }
             // The first refusal starts the timer after which the skipped hints and partitions are retried.
             if !skipped.hints.is_empty() || !skipped.partitions.is_empty() {
-                skipped.since.get_or_insert_with(clock::monotonic_now);
+                skipped.first_refused_at.get_or_insert_with(clock::monotonic_now);
             }
         }
     }
 }
 
-/// Delivers a target's hints and dirty partitions, until done or until it stops accepting them.
+/// Delivers a target's hints page by page, and then the partitions whose hints overflowed. Obsolete hints are removed
+/// unsent, and refused ones are added to `skipped`. If a read or a send fails, the rest is left for a later call.
 async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHints) {
     let _memory = repair.capacity.reserve(TransferKind::Hints, PAGE_BYTES).await;
     let mut cursor = None;
@@ -108,14 +109,18 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
         let epoch = ring.number();
         let replica = Arc::clone(&repair.replica);
         // The read also finds the hints that could resurrect a deleted key, because both steps may wait for the disk.
-        let read = move || {
+        let read_page = move || {
             let page = storage.hints(target, start_after.as_ref(), MAX_WRITE_MANY)?;
-            let may_resurrect = |hint: &&HintedRecord| may_resurrect_key(&storage, &replica, &ring, hint);
-            let resurrecting: Vec<_> =
-                page.hints.iter().filter(may_resurrect).map(|(partition, key, _)| (*partition, key.clone())).collect();
+            let mut resurrecting = Vec::new();
+            for hint in &page.hints {
+                if may_resurrect_key(&storage, &replica, &ring, hint) {
+                    let (partition, key, _) = hint;
+                    resurrecting.push((*partition, key.clone()));
+                }
+            }
             Ok::<_, ReadError>((page, resurrecting))
         };
-        let Some(Ok((page, resurrecting))) = repair.tasks.run_blocking("hints", read).await else { return };
+        let Some(Ok((page, resurrecting))) = repair.tasks.run_blocking("hints", read_page).await else { return };
 
         if page.damaged > 0 {
             tracing::warn!(%target, hints = page.damaged, "some hints are corrupt, so their whole partitions are sent instead");
@@ -145,7 +150,8 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
 /// Pushes all records of the target's dirty partitions, which are those with writes that no hint covers.
 async fn push_dirty_partitions(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHints) {
     let Some(count) = repair.storage.hint_counts().remove(&target) else { return };
-    // `clear_dirty` does nothing if the target gets a later mark, because the push may have missed that write.
+    // Each write that gets no hint raises this number. `clear_dirty` does nothing if it has risen since, because the
+    // push may have missed that write.
     let latest_mark = count.marks;
 
     for partition in count.dirty {
@@ -182,7 +188,6 @@ fn may_resurrect_key(
     (partition, key, record): &HintedRecord,
 ) -> bool {
     let is_below_gc_horizon = ring.floor().has_passed(record.stamp);
-    // The safeguard is always on outside of tests.
     let needs_check = is_below_gc_horizon && Safeguard::FloorAtMerge.is_on();
     if !needs_check {
         return false;
@@ -205,8 +210,9 @@ fn may_send_from(replica: &Replica, ring: &RingEpoch, partition: PartitionId) ->
     }
 }
 
-/// Returns the hints to deliver, and the obsolete ones: those in `resurrecting` and those whose partition has moved
-/// away from `target`. Call it after reading the hints, so that `has_moved_away` uses no ring older than they are.
+/// Returns the hints to deliver, and the obsolete ones. A hint is obsolete if it could bring a deleted key back
+/// (`resurrecting`), or if its partition has moved away from `target`. Call this after reading the hints, because an
+/// older ring may not show yet that `target` holds their partitions.
 fn split_obsolete(
     repair: &Repair,
     target: NodeId,
@@ -232,7 +238,8 @@ enum PushResult {
     TargetUnavailable,
 }
 
-/// Pushes every record of a partition that can be read here. Writes that come in meanwhile reach the target themselves.
+/// Sends `target` every intact local record of a partition; concurrent writes reach it directly. `Complete` means that
+/// nothing is left to send, and `Partial` that the push must be repeated later.
 async fn push_partition(
     repair: &Arc<Repair>,
     target: NodeId,
@@ -282,7 +289,8 @@ async fn push_partition(
     }
 }
 
-/// Sends records in bounded messages, and logs refusals. `epoch` must have been loaded before the records were read.
+/// Sends records in bounded messages, and logs refusals. A target that refuses everything gets a backoff in `skipped`.
+/// `epoch` must have been loaded before the records were read, so that the target rejects them after a ring change.
 async fn send_in_parts(
     repair: &Arc<Repair>,
     target: NodeId,
@@ -492,7 +500,7 @@ mod tests {
         assert!(skipped.has_work(&count(1, &[]), now) && !skipped.has_work(&count(0, &[]), now));
         skipped.hints.insert((PartitionId(1), Key::parse(vec![1]).expect("a key")));
         skipped.partitions.insert(PartitionId(5));
-        skipped.since = Some(now);
+        skipped.first_refused_at = Some(now);
         assert!(!skipped.has_work(&count(1, &[5]), now), "only what was refused is left");
         assert!(skipped.has_work(&count(2, &[5]), now), "a new hint");
         assert!(skipped.has_work(&count(1, &[5, 6]), now), "another partition");

@@ -113,8 +113,8 @@ impl PartitionPull<'_> {
                 self.fetch_page(PullDataKind::Votes, &start, None, PageValues::Included).await?;
             if let Some((first, _)) = items.first() {
                 self.pause(began).await;
-                // A vote drops its value once the record is written, perhaps after this node copied the records. So the
-                // records in this page's range are pulled again first. Both safeguards are on except in tests.
+                // The source drops a vote's value once it has written the record, perhaps after this node copied the
+                // records. So the records in this page's range are pulled again before the votes are stored.
                 if Safeguard::RecordBeforeVotes.is_on() {
                     self.copy_newer(&mut first.to_bytes(), Some(&next)).await?;
                 }
@@ -177,12 +177,12 @@ impl PartitionPull<'_> {
                 // if tombstone GC waits for this repair.
                 let value_keys = self.store_newer_tombstones(items, &newer).await?;
                 let is_gc_waiting = self.ring.floor().is_pending();
-                let may_copy = value_keys.is_empty() || is_gc_waiting;
-                // Once a value is left out, no further values are copied while the disk stays full.
-                if is_complete && may_copy {
-                    is_complete = self.copy_keys(&value_keys).await.is_some();
-                } else {
+                if !value_keys.is_empty() && !is_gc_waiting {
                     is_complete = false;
+                }
+                // Once a value is left out, the pull continues only for the tombstones while the disk stays full.
+                if is_complete {
+                    is_complete = self.copy_keys(&value_keys).await.is_some();
                 }
             } else {
                 self.copy_keys(&newer).await?;
@@ -295,8 +295,9 @@ impl PartitionPull<'_> {
         None
     }
 
-    /// Builds the page from the source's reply, and logs and removes its corruption markers. Returns `None` if the reply
-    /// is empty but announces `more`.
+    /// Builds the page from the source's reply, and logs and removes the markers that stand for corrupt data. `began`
+    /// is the time of the request, which determines the pause. Returns `None` if the reply is empty but announces
+    /// `more`.
     async fn finish_page(
         &self,
         start: &Bytes,
@@ -321,10 +322,12 @@ impl PartitionPull<'_> {
         Some(PulledPage { items, more, next, began: is_throttled.then_some(began) })
     }
 
-    /// Logs the corrupt records and unreadable blocks that the source has marked in the page from `start` on.
+    /// Logs the corruption markers among `items`, the page that begins at `start`. A marker is a placeholder record
+    /// that the source sends for data that it cannot read.
     async fn log_markers(&self, start: &Bytes, items: &[(Key, Record)]) {
         for (index, (key, marker)) in items.iter().enumerate().filter(|(_, (_, record))| is_corruption_marker(record)) {
-            // A value marks an unreadable block, and a tombstone a corrupt record.
+            // A marker in the form of a value stands for an unreadable block, from the previous item up to `key`. One
+            // in the form of a tombstone stands for a single corrupt record.
             if marker.version().is_value {
                 let block_start = match items[..index].last() {
                     Some((previous_key, _)) => successor_key(previous_key.as_bytes()),
@@ -337,8 +340,8 @@ impl PartitionPull<'_> {
         }
     }
 
-    /// The source cannot list the keys of an unreadable block, so this logs the key before it, and the keys in its
-    /// range that this node has from elsewhere.
+    /// Logs that the source could not read the keys from `first` to `last`. It cannot list them either, so this logs
+    /// the key before the range, and the keys within it that this node already has, which may be outdated.
     async fn log_unreadable(&self, first: Vec<u8>, last: &Key) {
         // `first` is the successor of the last readable key, which is that key with a zero byte appended.
         let previous_key = first.strip_suffix(&[0]);

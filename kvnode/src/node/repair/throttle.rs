@@ -53,7 +53,7 @@ pub(in crate::node) async fn run(throttle: Arc<NodeThrottle>) {
     loop {
         clock::sleep(SAMPLE_INTERVAL).await;
         let (requests, duration) = throttle.metrics.foreground();
-        // A running transfer asks for the pause factor after each page, so the limit allows for a pause and a page.
+        // A transfer sets `asked_at` after each page. Twice the longest pause leaves it time for a pause and a page.
         let is_transfer_running = throttle.asked_at.lock().is_some_and(|at| at.elapsed() <= MAX_PAUSE * 2);
         let window = LatencyWindow {
             requests: u32::try_from(requests - requests_before).unwrap_or(u32::MAX),
@@ -68,7 +68,8 @@ pub(in crate::node) async fn run(throttle: Arc<NodeThrottle>) {
     }
 }
 
-/// Pauses after a page from `source`, by the largest of `min_factor` and the two nodes' pause factors.
+/// Sleeps for a multiple of the time that a page from `source` took. The multiple is the largest of `min_factor` and
+/// the two nodes' pause factors.
 pub(super) async fn pause_after_page(throttle: &NodeThrottle, source: NodeId, took: Duration, min_factor: u8) {
     let deadline = clock::monotonic_now() + SAMPLE_INTERVAL;
     let source_factor = match throttle.peers.request(source, &PeerRequest::Pace, TrafficClass::Sync, deadline).await {

@@ -34,6 +34,7 @@ const PERSIST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Verifies the claim to the node id, then watches for a conflict until the node stops.
 pub(in crate::node) async fn run(replica: Arc<Replica>, tasks: Tasks) {
+    // Without a claim, the handshakes do not identify this process, so there is nothing to verify.
     let Some(claim) = replica.members.local.claim() else { return };
     let conflict = tokio::select! {
         conflict = claim.contested() => conflict,
@@ -80,17 +81,18 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     let began = clock::monotonic_now();
     let mut last_query = began;
-    let mut quorums_since = None;
+    let mut quorums_connected_at = None;
 
     loop {
         let now = clock::monotonic_now();
         let inconclusive_peers = claim.doubts();
         if replica.has_connected_quorums() {
-            let since = *quorums_since.get_or_insert(now);
-            // Without a ring there are no quorums to wait for, so a restarted node gives its peers a moment to report.
+            let connected_at = *quorums_connected_at.get_or_insert(now);
+            // Without a ring, the quorums count as connected at once. A restarted node then still waits briefly,
+            // because its peers may know a newer process.
             let is_first_start = || claim.process().start == 1;
             let awaits_ring = replica.ring().is_none() && !is_first_start() && now - began < NO_RING_WAIT;
-            let has_waited_for_peers = has_tried_all_peers(replica) || now - since >= REMAINING_PEERS_TIMEOUT;
+            let has_waited_for_peers = has_tried_all_peers(replica) || now - connected_at >= REMAINING_PEERS_TIMEOUT;
             if has_waited_for_peers && inconclusive_peers.is_empty() && !awaits_ring {
                 return;
             }
@@ -103,7 +105,7 @@ async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 
         if !inconclusive_peers.is_empty() && now - last_query >= REQUERY_INTERVAL {
             last_query = now;
-            // The report comes with the repeated handshake. The request is only a placeholder.
+            // A new handshake brings a new report. `greet` needs some request to send, and ignores its reply.
             let handshakes = inconclusive_peers
                 .into_iter()
                 .map(|peer| replica.peers.greet(peer, &PeerRequest::FetchEpoch, now + REQUERY_INTERVAL));

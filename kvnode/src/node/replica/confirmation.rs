@@ -41,8 +41,9 @@ pub(in crate::node) async fn next_confirmed_page(
 
     let mut bytes = 0;
     let mut records = Vec::new();
+    let entries = &page.hints;
     // The reply refers to a feed entry by an index of one byte.
-    for (index, entry) in (0..=u8::MAX).zip(&page.hints) {
+    for (index, entry) in (0..=u8::MAX).zip(entries) {
         if !confirmed.contains(usize::from(index)) || !is_supplier(&entry.key) {
             continue;
         }

@@ -113,7 +113,8 @@ impl FeedRecorder {
         state
     }
 
-    /// Waits for a page with changes, or returns an empty one at the deadline.
+    /// Waits for a page with changes, or returns an empty one at the deadline. The wait is cut short if `is_stopping`
+    /// reports that this node is shutting down.
     pub(in crate::node) async fn next(
         &self,
         since: FeedStart,
@@ -137,7 +138,7 @@ impl FeedRecorder {
         }
     }
 
-    /// Like [`FeedRecorder::next`], for the changes that pass a follower's filter. Other writes do not wake it.
+    /// Like [`FeedRecorder::next`], but waits only for changes that pass `filter`. `follower` is the node that polls.
     pub(in crate::node) async fn next_filtered(
         &self,
         (follower, filter): (NodeId, &KeyFilter),

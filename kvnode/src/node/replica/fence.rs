@@ -71,6 +71,7 @@ pub(in crate::node) fn execute(
     origin: WriteOrigin,
     done: impl FnOnce(ReplicaReply) + Send + 'static,
 ) {
+    // No epoch may be adopted between the check and the moment at which the request is in the store's queue.
     let _same_ring = replica.pin_epoch();
     match AdmittedRequest::check(replica, epoch, &request) {
         Ok(admitted) => admitted.execute(replica, request, origin, done),

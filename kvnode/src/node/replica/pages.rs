@@ -19,6 +19,7 @@ pub(in crate::node) fn try_read_inline(replica: &Replica, kind: ScanKind, reques
         return Some(PeerReply::Refused(refusal));
     }
 
+    // Short pages come from the key index, which lists no votes.
     let ScanKind::Records = kind else { return None };
     let page = replica.scans.short_page(request)?;
     // An unchanged ring stands in for the second check of the fence.

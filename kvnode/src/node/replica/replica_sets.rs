@@ -40,18 +40,19 @@ impl ReplicaSets {
 
 /// Groups the partitions that have the same replicas and the same move, and therefore the same quorums.
 fn group_partitions(ring: &Arc<RingEpoch>) -> PartitionGroups {
-    let indexes: BTreeMap<_, usize> = ring.nodes().iter().map(|node| node.id).zip(0..).collect();
+    let node_indexes: BTreeMap<_, usize> = ring.nodes().iter().map(|node| node.id).zip(0..).collect();
     let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
     for partition in (0..ring.partitioner().count()).map(PartitionId) {
-        let replicas = replica_pairs(ring, partition, &indexes);
+        let replicas = replica_pairs(ring, partition, &node_indexes);
         groups.entry(replicas).or_default().push(partition);
     }
 
     // `by_node` lists, for each node, the indexes of the groups that it holds.
-    let mut by_node = vec![Vec::new(); indexes.len()];
+    let mut by_node = vec![Vec::new(); node_indexes.len()];
     for (group, replicas) in groups.keys().enumerate() {
         replicas.iter().flatten().for_each(|node| by_node[*node].push(group));
     }
+    // Each replica is a `[source, destination]` pair, which names the same node twice unless the replica is moving.
     by_node.iter_mut().for_each(Vec::dedup);
     let groups = groups.into_iter().map(|(replicas, partitions)| PartitionGroup { replicas, partitions }).collect();
     PartitionGroups { ring: Arc::clone(ring), groups, by_node }

@@ -61,7 +61,7 @@ fn decode(mut bytes: Bytes) -> Option<FeedTail> {
     }
 
     let first = FeedPosition { process: bytes.try_get_u64().ok()?, number: bytes.try_get_u64().ok()? };
-    let mut hints = Vec::new();
+    let mut entries = Vec::new();
     while bytes.has_remaining() {
         let time = bytes.try_get_u64().ok()?;
         let writer = bytes.try_get_u64().ok()?;
@@ -70,9 +70,9 @@ fn decode(mut bytes: Bytes) -> Option<FeedTail> {
         if bytes.len() < length {
             return None;
         }
-        hints.push(FeedEntry { key: Key::parse(bytes.split_to(length)).ok()?, stamp });
+        entries.push(FeedEntry { key: Key::parse(bytes.split_to(length)).ok()?, stamp });
     }
-    Some(FeedTail { first, hints })
+    Some(FeedTail { first, hints: entries })
 }
 
 #[cfg(test)]

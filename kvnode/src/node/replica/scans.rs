@@ -126,7 +126,8 @@ impl ScanRunner {
     }
 }
 
-/// Returns the page options for a listing or a watch, or `None` for other scans. Only those two set a byte limit.
+/// Returns the page options for a listing or a watch, which are the only scans that set a byte limit. Returns `None`
+/// for a scan that must read the engine: one without that limit, or one that asks for corrupt records to be marked.
 fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<PageOptions> {
     // `limit` packs both limits and the flags. With all bits set, it means "as many as possible".
     let is_unlimited = request.limit == u32::MAX;
@@ -144,16 +145,17 @@ fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<P
 /// Builds the key index in steps on the blocking pool, and pauses between them.
 async fn build_index(mut build: IndexBuild, storage: Storage, tasks: Tasks) {
     loop {
-        let run_step = move || {
-            let is_finished = build.step();
-            (is_finished, build)
-        };
-        let Some((is_finished, returned_build)) = tasks.run_blocking("index", run_step).await else { return };
+        let run_step = move || (build.step(), build);
+        let Some((step_result, returned_build)) = tasks.run_blocking("index", run_step).await else { return };
         build = returned_build;
 
-        match is_finished {
-            Ok(true) => return storage.finish_index(build),
-            Ok(false) => clock::sleep(BUILD_PAUSE).await,
+        match step_result {
+            Ok(is_finished) => {
+                if is_finished {
+                    return storage.finish_index(build);
+                }
+                clock::sleep(BUILD_PAUSE).await;
+            }
             Err(error) => {
                 tracing::warn!(%error, "the key index could not be built for all keys; it keeps the ranges that are listed");
                 // No other build can start until `build` is dropped, so this sleep delays the retry.

@@ -23,12 +23,13 @@ const MAX_READ_BYTES: usize = 1 << 20;
 
 struct ReplyCollector<F> {
     replies: Vec<Option<ReplicaReply>>,
-    missing: usize,
+    awaited_replies: usize,
     read_bytes: usize,
     done: Option<F>,
 }
 
-/// Calls `done` exactly once, on any thread, with the replies in the order of the requests.
+/// Executes requests that a coordinator sent in one message. Calls `done` exactly once, on any thread, with the replies
+/// in the order of the requests. A reply is `None` if it was left out for its size.
 pub(in crate::node) fn execute<F>(replica: &Arc<Replica>, requests: Vec<(EpochNumber, ReplicaRequest)>, done: F)
 where
     F: FnOnce(Vec<Option<ReplicaReply>>) + Send + 'static,
@@ -38,8 +39,12 @@ where
         return done(Vec::new());
     }
 
-    let collected =
-        ReplyCollector { replies: vec![None; request_count], missing: request_count, read_bytes: 0, done: Some(done) };
+    let collected = ReplyCollector {
+        replies: vec![None; request_count],
+        awaited_replies: request_count,
+        read_bytes: 0,
+        done: Some(done),
+    };
     let collected = Arc::new(Mutex::new(collected));
 
     // The epoch must stay pinned from the first fence check until the changes are in the store's queue.
@@ -104,7 +109,7 @@ fn collect_replies<F: FnOnce(Vec<Option<ReplicaReply>>)>(
 ) {
     let mut collector = collected.lock();
     replies.into_iter().for_each(|(index, reply)| add_reply(&mut collector, index, reply));
-    if collector.missing == 0 {
+    if collector.awaited_replies == 0 {
         let replies = std::mem::take(&mut collector.replies);
         let done = collector.done.take();
         drop(collector);
@@ -127,6 +132,7 @@ fn add_reply<F>(collector: &mut ReplyCollector<F>, index: usize, reply: Option<R
     };
 
     let bytes = record.map_or(0, Record::value_bytes);
+    // `read_bytes` limits the reading for one message, so it also counts the values that are left out.
     let has_room = collector.read_bytes < MAX_READ_BYTES;
     let fits = bytes == 0 || (has_room && bytes <= max_bytes);
     collector.read_bytes += bytes;
@@ -134,5 +140,5 @@ fn add_reply<F>(collector: &mut ReplyCollector<F>, index: usize, reply: Option<R
     if fits {
         collector.replies[index] = reply;
     }
-    collector.missing -= 1;
+    collector.awaited_replies -= 1;
 }

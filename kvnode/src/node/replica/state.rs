@@ -104,6 +104,7 @@ impl Replica {
     pub(in crate::node) fn install(&self, ring: RingEpoch) {
         self.members.clock_voters.store(Arc::new(clock_vote::voters(ring.nodes())));
         {
+            // No request is admitted under this lock, so each sees the change feed and the ring at the same epoch.
             let _nothing_admitted = self.fence.write();
             self.feed.adopt(ring.number());
             self.epoch.store(Some(Arc::new(ring)));

@@ -128,7 +128,8 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
     }
 }
 
-/// Updates the peer pool's addresses, and the sets of absent and draining peers.
+/// Updates what this node derives from gossip and the ring: the peers' addresses, and which peers are absent, draining,
+/// in the same zone, or pinged regularly.
 fn refresh_peers(state: &Arc<RingState>) {
     let members = state.members.gossip.members();
     let own_id = state.id;
@@ -190,8 +191,9 @@ pub(in crate::node) fn is_replaced(ring: Option<&RingEpoch>, record: &MemberReco
     !record.state.is_present() && ring_node().is_some_and(|ring_node| ring_node.id != record.member.id)
 }
 
-/// Fetches the epoch of a member that has a higher one than this node.
+/// Fetches and adopts the epoch of a member that has a higher one than this node. The next refresh retries a failure.
 async fn fetch_newer(state: &Arc<RingState>) {
+    // Another process has taken this node's id, so this one must stay without an epoch.
     if state.replica.is_displaced() {
         return;
     }
@@ -226,7 +228,8 @@ async fn verify_and_adopt(state: &Arc<RingState>, bytes: &Bytes, expected_hash: 
     }
     // A node's first ring must include it, so that half-started clusters cannot absorb each other.
     if state.replica.ring().is_none() && ring.node(state.id).is_none() {
-        // If the ring has this node's name under another id, the node has lost its store. The ring shows what it held.
+        // If the ring has this node's name under another id, the node has lost its store. That ring is kept as
+        // `former`, only to show which partitions were lost.
         if ring.nodes().iter().any(|node| node.name == state.members.name) {
             state.former.store(Some(Arc::new(ring)));
         }

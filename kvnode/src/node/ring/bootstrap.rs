@@ -149,6 +149,7 @@ async fn run_proposer_phase(
     proposer.on_timeout()
 }
 
+/// Returns the reply of `node`'s acceptor, or `None` on any failure. This node's own acceptor is called directly.
 async fn send_request(
     state: &Arc<RingState>,
     node: NodeId,

@@ -87,19 +87,19 @@ pub(super) fn local_epoch_author(state: &RingState) -> EpochAuthor {
     EpochAuthor { name: state.members.name.clone(), at_micros: clock::wall_micros() }
 }
 
-/// Checks that all `new` nodes and all live ring nodes except `lost` answer a probe, so that none stays on the old
-/// epoch.
+/// Checks that the nodes which must adopt the next epoch respond to a probe, so that none stays on the old one. These
+/// are the `joining` nodes and all live ring nodes, except the `lost` one that the change replaces, if any.
 pub(super) async fn check_change_support(
     state: &Arc<RingState>,
     ring: &RingEpoch,
     lost: Option<NodeId>,
-    new: &[NodeId],
+    joining: &[NodeId],
 ) -> Result<(), String> {
     let is_up = |node: NodeId| state.members.is_usable(node);
     let others = ring.nodes().iter().map(|node| node.id).filter(|node| Some(*node) != lost && is_up(*node));
     let deadline = clock::monotonic_now() + ROUND_TIMEOUT;
     let mut replies: FuturesUnordered<_> = others
-        .chain(new.iter().copied())
+        .chain(joining.iter().copied())
         .map(|node| async move { (node, send_request(state, node, &NextEpochRequest::Probe, deadline).await) })
         .collect();
     while let Some((node, reply)) = replies.next().await {
@@ -171,6 +171,7 @@ pub(super) async fn broadcast(state: &Arc<RingState>, current: &RingEpoch, next:
     sends.for_each(|_| std::future::ready(())).await;
 }
 
+/// Runs a request on the acceptor of `node`, which may be this node. Any failure counts as no reply.
 pub(super) async fn send_request(
     state: &Arc<RingState>,
     node: NodeId,

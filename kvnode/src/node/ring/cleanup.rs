@@ -64,8 +64,8 @@ pub(super) fn load_stale_partitions(state: &RingState) -> Result<(), ReadError> 
     Ok(())
 }
 
-/// Marks the partitions that return with the next epoch and may hold old data. Returns `None` if the store failed.
-/// The caller holds the `adopting` lock.
+/// Marks as stale the partitions that `next` brings to this node and that may still have old data here. Returns `None`
+/// if the store failed. The caller holds the `adopting` lock.
 pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Option<()> {
     let current = state.replica.ring();
     let arriving = partitions_to_clear(current.as_deref(), next, state.id);
@@ -101,13 +101,13 @@ pub(super) async fn remove_stale(state: &Arc<RingState>, ring: &RingEpoch) -> Op
     let stale = state.replica.stale.load_full();
     // A write of an earlier epoch that is still queued would be missed by the deletion, and survive it.
     if !stale.is_empty() {
-        let _no_other_ring = state.replica.adopting.lock().await;
+        let _adoption_blocked = state.replica.adopting.lock().await;
         await_queued_writes(state).await?;
     }
 
     for partition in stale.iter() {
         delete_partition(state, ring, *partition).await?;
-        let _no_other_ring = state.replica.adopting.lock().await;
+        let _adoption_blocked = state.replica.adopting.lock().await;
         let mut still_stale = BTreeSet::clone(&state.replica.stale.load_full());
         still_stale.remove(partition);
         persist_stale(state, still_stale).await?;
@@ -153,14 +153,14 @@ async fn delete_page(state: &Arc<RingState>, partition: PartitionId) -> Option<R
 async fn delete_partition(state: &Arc<RingState>, ring: &RingEpoch, partition: PartitionId) -> Option<()> {
     loop {
         let began = clock::monotonic_now();
-        let no_other_ring = state.replica.adopting.lock().await;
+        let adoption_blocked = state.replica.adopting.lock().await;
         if state.replica.epoch_number() != ring.number() {
             return None;
         }
         if delete_page(state, partition).await? == RowsLeft::None {
             return Some(());
         }
-        drop(no_other_ring);
+        drop(adoption_blocked);
         clock::sleep(began.elapsed()).await;
     }
 }

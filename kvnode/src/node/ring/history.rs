@@ -31,7 +31,7 @@ pub(in crate::node) fn list(state: &RingState) -> Vec<EpochView> {
 /// Appends a newly adopted epoch. A crash may lose the entry, which is harmless.
 pub(super) fn add(state: &Arc<RingState>, before: Option<&RingEpoch>, ring: &RingEpoch) {
     let mut epochs = list(state);
-    // Prefer the author's timestamp, so that all nodes show the same time.
+    // A new `change` record has its proposer's time, which is the same on all nodes. Other epochs get the local time.
     let new_change = ring.change().filter(|change| before.and_then(RingEpoch::change) != Some(change));
     let at_micros = new_change.map_or_else(clock::wall_micros, |change| change.at_micros);
     epochs.push(EpochView { number: ring.number(), at_micros, text: describe(before, ring) });
@@ -75,6 +75,7 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
     if parts.is_empty() { NO_CHANGE.to_owned() } else { parts.join("; ") }
 }
 
+/// Returns one phrase for each kind of change to the nodes between `before` and `ring`, such as "added n4".
 fn describe_node_changes(before: &RingEpoch, ring: &RingEpoch) -> Vec<String> {
     let mut parts = Vec::new();
     let mut add_part = |prefix: &str, suffix: &str, nodes: Vec<&RingNode>| {
@@ -83,20 +84,20 @@ fn describe_node_changes(before: &RingEpoch, ring: &RingEpoch) -> Vec<String> {
         }
     };
 
-    let is_named = |ring: &RingEpoch, name: &NodeName| ring.node_named(name).is_some();
-    add_part("added ", "", ring.nodes().iter().filter(|node| !is_named(before, &node.name)).collect());
-    add_part("removed ", "", before.nodes().iter().filter(|node| !is_named(ring, &node.name)).collect());
-    let came_back = |node: &&RingNode| is_named(before, &node.name) && before.node(node.id).is_none();
-    add_part("rebuilding ", " after data loss", ring.nodes().iter().filter(came_back).collect());
+    let has_name = |ring: &RingEpoch, name: &NodeName| ring.node_named(name).is_some();
+    add_part("added ", "", ring.nodes().iter().filter(|node| !has_name(before, &node.name)).collect());
+    add_part("removed ", "", before.nodes().iter().filter(|node| !has_name(ring, &node.name)).collect());
+    let has_new_id = |node: &&RingNode| has_name(before, &node.name) && before.node(node.id).is_none();
+    add_part("rebuilding ", " after data loss", ring.nodes().iter().filter(has_new_id).collect());
     let is_rebuilt = |node: &&RingNode| before.rebuild_of(node.id).is_some() && ring.rebuild_of(node.id).is_none();
     add_part("rebuilt ", "", ring.nodes().iter().filter(is_rebuilt).collect());
 
-    let arrived = |node: &&RingNode| {
+    let has_received = |node: &&RingNode| {
         // A node's moves all complete in the same epoch, so the first one stands for them all.
         let first_incoming = before.moving_to(node.id).next();
         first_incoming.is_some_and(|partition| ring.replicas(partition).any(|holder| holder.id == node.id))
     };
-    let receivers: Vec<&RingNode> = ring.nodes().iter().filter(arrived).collect();
+    let receivers: Vec<&RingNode> = ring.nodes().iter().filter(has_received).collect();
     let suffix = if receivers.len() == 1 { " received its partitions" } else { " received their partitions" };
     add_part("", suffix, receivers);
 
@@ -110,12 +111,13 @@ fn describe_node_changes(before: &RingEpoch, ring: &RingEpoch) -> Vec<String> {
     parts
 }
 
+/// Describes the start, abort or completion of a ring change, if `ring` is the epoch in which that happens.
 fn describe_change_progress(before: &RingEpoch, ring: &RingEpoch) -> Option<String> {
     match ring.rebalance() {
         Some(rebalance) if rebalance.since == ring.number() => {
             Some(format!("{} partitions begin to move", rebalance.moves.len()))
         }
-        // An aborted rebalance stays in the ring as held. Only the epoch that aborts it also records a new change.
+        // `is_held` stays set in the epochs after an abort, but only the aborting epoch has a new `change` record.
         Some(rebalance) if rebalance.is_held && before.change() != ring.change() => {
             Some("rebalance aborted".to_owned())
         }

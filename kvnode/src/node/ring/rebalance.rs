@@ -34,16 +34,16 @@ pub(in crate::node) async fn execute_ring_change(
         return Ok(unchanged_outcome(state, &ring));
     }
 
-    let options = resolve_options(state, &ring, &change)?;
+    let node_changes = resolve_node_changes(state, &ring, &change)?;
     // An aborted rebalance stays in the ring as held, and a request that changes no node resumes it.
     let is_held = ring.rebalance().is_some_and(|rebalance| rebalance.is_held);
-    if options == RebalanceNodeChanges::default() && !is_held {
+    if node_changes == RebalanceNodeChanges::default() && !is_held {
         return Ok(unchanged_outcome(state, &ring));
     }
 
-    let plan = rebalance::plan(&ring, &options).map_err(|error| refused(error.to_string()))?;
+    let plan = rebalance::plan(&ring, &node_changes).map_err(|error| refused(error.to_string()))?;
     if change.dry_run {
-        return Ok(outcome_from_plan(state, &ring, &options, plan));
+        return Ok(outcome_from_plan(state, &ring, &node_changes, plan));
     }
     // `loses` is a zone whose outage the ring survives now, but would not survive after the change.
     if let Some(zone) = &plan.loses
@@ -52,13 +52,13 @@ pub(in crate::node) async fn execute_ring_change(
         return Err(RingChangeError::Risky { zone: zone.clone() });
     }
 
-    let joining: Vec<NodeId> = options.join.iter().map(|node| node.id).collect();
+    let joining: Vec<NodeId> = node_changes.join.iter().map(|node| node.id).collect();
     let lost_node = None;
     agreement::check_change_support(state, &ring, lost_node, &joining).await.map_err(refused)?;
-    let next = rebalance::begin(&ring, &options, author).map_err(|error| refused(error.to_string()))?;
+    let next = rebalance::begin(&ring, &node_changes, author).map_err(|error| refused(error.to_string()))?;
     propose_epoch(state, &ring, next).await?;
 
-    Ok(outcome_from_plan(state, &ring, &options, plan))
+    Ok(outcome_from_plan(state, &ring, &node_changes, plan))
 }
 
 /// Proposes an epoch. If a concurrent change wins, this one fails with `MovedOn`.
@@ -71,7 +71,7 @@ async fn propose_epoch(state: &Arc<RingState>, ring: &Arc<RingEpoch>, next: Ring
 }
 
 /// Resolves the names of the nodes whose state must change. All unknown names are reported in one error.
-fn resolve_options(
+fn resolve_node_changes(
     state: &RingState,
     ring: &RingEpoch,
     change: &RingChange,
@@ -83,7 +83,7 @@ fn resolve_options(
         named.max_by_key(|record| record.member_state() == MemberState::Alive)
     };
 
-    let mut options = RebalanceNodeChanges::default();
+    let mut node_changes = RebalanceNodeChanges::default();
     let mut missing = Vec::new();
     for (names, wanted) in
         [(&change.add, NodeState::Active), (&change.drain, NodeState::Draining), (&change.remove, NodeState::Leaving)]
@@ -91,11 +91,11 @@ fn resolve_options(
         for name in names {
             match (ring.node_named(name), wanted) {
                 (Some(node), _) if node.state == wanted => {}
-                (Some(node), _) => options.states.push((node.id, wanted)),
+                (Some(node), _) => node_changes.states.push((node.id, wanted)),
                 // Gossip knows the node but the ring does not, so there is nothing left to remove.
                 (None, NodeState::Leaving) if gossip_record(name).is_some() => {}
                 (None, NodeState::Active) => match ring_node_if_alive(gossip_record(name)) {
-                    Some(node) => options.join.push(node),
+                    Some(node) => node_changes.join.push(node),
                     None => missing.push(name.clone()),
                 },
                 (None, _) => missing.push(name.clone()),
@@ -103,7 +103,7 @@ fn resolve_options(
         }
     }
 
-    if missing.is_empty() { Ok(options) } else { Err(RingChangeError::Missing { missing }) }
+    if missing.is_empty() { Ok(node_changes) } else { Err(RingChangeError::Missing { missing }) }
 }
 
 fn ring_node_if_alive(record: Option<&MemberRecord>) -> Option<RingNode> {
@@ -117,13 +117,14 @@ fn unchanged_outcome(state: &RingState, ring: &RingEpoch) -> RingChangeOutcome {
     RingChangeOutcome { epoch: state.replica.epoch_number(), moves: 0, partitions: partitions.collect(), loses: None }
 }
 
+/// Converts a plan to the operator's response, which lists the partition counts by node name instead of id.
 fn outcome_from_plan(
     state: &RingState,
     ring: &RingEpoch,
-    options: &RebalanceNodeChanges,
+    node_changes: &RebalanceNodeChanges,
     plan: RebalancePlan,
 ) -> RingChangeOutcome {
-    let nodes = ring.nodes().iter().chain(&options.join);
+    let nodes = ring.nodes().iter().chain(&node_changes.join);
     let names: BTreeMap<NodeId, &NodeName> = nodes.map(|node| (node.id, &node.name)).collect();
     let with_name = |(id, counts_before_and_after): (NodeId, (usize, usize))| {
         let name = *names.get(&id)?;

@@ -48,20 +48,24 @@ struct CopyTask {
     start_epoch: EpochNumber,
     partitions: Vec<PartitionId>,
     /// True for a rebuild after data loss, in which a partition is served only once it is merged.
-    lost: bool,
+    is_after_data_loss: bool,
 }
 
 impl CopyTask {
     /// Returns the copy that `ring` requires of this node, if any.
     fn required_by(ring: &RingEpoch, me: NodeId) -> Option<Self> {
         if let Some(rebuild) = ring.rebuild_of(me) {
-            return Some(Self { start_epoch: rebuild.since, partitions: ring.partitions_of(me).collect(), lost: true });
+            return Some(Self {
+                start_epoch: rebuild.since,
+                partitions: ring.partitions_of(me).collect(),
+                is_after_data_loss: true,
+            });
         }
         let partitions: Vec<PartitionId> = ring.moving_to(me).collect();
         if partitions.is_empty() {
             return None;
         }
-        Some(Self { start_epoch: ring.rebalance()?.since, partitions, lost: false })
+        Some(Self { start_epoch: ring.rebalance()?.since, partitions, is_after_data_loss: false })
     }
 
     fn missing(&self, state: &RingState) -> Vec<PartitionId> {
@@ -95,7 +99,7 @@ pub(in crate::node) fn pending_copy(state: &RingState) -> Option<(EpochNumber, C
     let task = CopyTask::required_by(state.replica.ring().as_deref()?, state.id)?;
     let all = task.partitions.len();
     let missing = task.missing(state);
-    Some((task.start_epoch, CopyProgress { done: all - missing.len(), all, lost: task.lost }, missing))
+    Some((task.start_epoch, CopyProgress { done: all - missing.len(), all, lost: task.is_after_data_loss }, missing))
 }
 
 /// Copies partitions whenever the ring requires it, until shutdown.
@@ -133,9 +137,13 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
 
 /// Proposes the epoch which records that this node has finished its copy.
 async fn propose_completion(state: &Arc<RingState>, ring: &Arc<RingEpoch>, task: &CopyTask) {
-    tracing::info!(partitions = task.partitions.len(), lost = task.lost, "this node has copied all its partitions");
+    tracing::info!(
+        partitions = task.partitions.len(),
+        lost = task.is_after_data_loss,
+        "this node has copied all its partitions"
+    );
     let author = change::local_epoch_author(state);
-    let next = if task.lost {
+    let next = if task.is_after_data_loss {
         replacement::finish(ring, state.id, author)
     } else {
         rebalance::complete_moves_to(ring, state.id, author)
@@ -150,17 +158,18 @@ async fn propose_completion(state: &Arc<RingState>, ring: &Arc<RingEpoch>, task:
     }
 }
 
-/// Copies all missing partitions. Returns whether they are now complete.
+/// Copies the missing partitions in concurrent groups, and records each finished group durably. A failed group does not
+/// stop the others. Returns whether all are now complete.
 async fn merge_all(state: &Arc<RingState>, ring: &Arc<RingEpoch>, task: &CopyTask, cursors: &PullCursors) -> bool {
     let groups = group_by_sources(ring, state.id, &task.missing(state));
     let mut is_complete = true;
     let merging = groups.into_iter().map(|partitions| async move {
-        let merged = merge_partition_group(state, ring, task.start_epoch, &partitions, cursors).await;
-        (partitions, merged)
+        let is_copied = merge_partition_group(state, ring, task.start_epoch, &partitions, cursors).await;
+        (partitions, is_copied)
     });
     let mut merging = stream::iter(merging).buffer_unordered(CONCURRENT_PULLS);
-    while let Some((partitions, merged)) = merging.next().await {
-        let is_recorded = merged && mark_merged(state, ring, task.start_epoch, &partitions).await;
+    while let Some((partitions, is_copied)) = merging.next().await {
+        let is_recorded = is_copied && mark_merged(state, ring, task.start_epoch, &partitions).await;
         if !is_recorded {
             is_complete = false;
         }
@@ -188,7 +197,9 @@ async fn mark_merged(
     is_durable
 }
 
-/// Copies a group of partitions from their other replicas. Returns whether they are complete.
+/// Copies a group of partitions from their other replicas, one source after another, until enough sources are merged.
+/// If too few can be read intact, those that failed are read again without their corrupt records. Returns whether the
+/// partitions are complete.
 async fn merge_partition_group(
     state: &Arc<RingState>,
     ring: &RingEpoch,
@@ -217,7 +228,7 @@ async fn merge_partition_group(
                 return true;
             }
         } else if ring.rebuild_of(source).is_none() && Safeguard::CopyPastCorrupt.is_on() {
-            // The cause may be a corrupt record, so this source is tried again below, skipping such records.
+            // This source is not being rebuilt, so it has the data, and the cause may be a corrupt record.
             failed.push(source);
         }
     }

@@ -91,15 +91,16 @@ async fn check_all_reachable(
     if missing.is_empty() { Ok(()) } else { Err(RingChangeError::Missing { missing }) }
 }
 
-/// Installs a forced epoch on the first survivor before broadcasting it, so that only one concurrent recovery wins.
+/// Installs a forced epoch on `arbiter`, a node that still has its data, and then broadcasts it. Concurrent recoveries
+/// use the same arbiter, and lose if it replies with another epoch than theirs.
 async fn install_forced_epoch(
     state: &Arc<RingState>,
     ring: &RingEpoch,
-    first: NodeId,
+    arbiter: NodeId,
     forced: Arc<RingEpoch>,
 ) -> Result<(), RingChangeError> {
     let request = NextEpochRequest::Adopt { epoch: Arc::clone(&forced) };
-    match change::send_request(state, first, &request, clock::monotonic_now() + change::ROUND_TIMEOUT).await {
+    match change::send_request(state, arbiter, &request, clock::monotonic_now() + change::ROUND_TIMEOUT).await {
         Some(NextEpochReply::Adopted { epoch }) if epoch.hash() == forced.hash() => {
             change::broadcast(state, ring, &forced).await;
             Ok(())
