@@ -169,12 +169,12 @@ pub(crate) async fn run_when_configured(
 /// Opens the store, which may take minutes after a crash. Returns `None` if a stop signal arrives first.
 async fn open_store(
     config: &Config,
-    failed: watch::Sender<Option<String>>,
+    failure_sender: watch::Sender<Option<String>>,
     signals: &mut Signals,
 ) -> Result<Option<Storage>, Error> {
     let (done, mut opened) = oneshot::channel();
     let done = move |outcome| drop(done.send(outcome));
-    Storage::open_in_background(start::storage_config(config, failed), done).map_err(Error::Threads)?;
+    Storage::open_in_background(start::storage_config(config, failure_sender), done).map_err(Error::Threads)?;
     loop {
         tokio::select! {
             action = signals.next() => match action {
@@ -190,6 +190,8 @@ async fn open_store(
     }
 }
 
+/// Starts the node on an open store, and shuts it down after a stop signal, a failure, or another process's takeover of
+/// its node id (`displaced`).
 async fn run_with_store(
     config: &Config,
     announce: Announce,
@@ -206,10 +208,10 @@ async fn run_with_store(
     let listeners = start::Listeners::bind(config)?;
     let running = TaskGroups::default();
 
-    let local = PeerIdentity { name: config.name.clone(), id: stored_identity.node };
+    let peer_identity = PeerIdentity { name: config.name.clone(), id: stored_identity.node };
     let claim = lineage::claim_node_id(&stored_identity, config.addresses.advertise_peer, &storage, batch_at_open)?;
     let trust = start::peer_trust(&loaded)?;
-    let local = Arc::new(LocalIdentity::new(local, None).authenticating(claim, Arc::clone(&trust)));
+    let local = Arc::new(LocalIdentity::new(peer_identity, None).authenticating(claim, Arc::clone(&trust)));
     let peer_tls = Arc::new(PeerTls::new(&config.name, &loaded.pem)?);
     let (node, gossip) = start::node(NodeStart {
         config,
@@ -366,8 +368,9 @@ async fn form_ring(node: Node, config: Config) {
     let replicas = config.replicas.unwrap_or(DEFAULT_REPLICAS.min(node_count));
 
     // Concurrent attempts abort each other, so nodes further down the list retry less often.
-    let rank = nodes.iter().position(|name| *name == config.name).unwrap_or(0);
-    let pause_factor = if rank < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(rank).unwrap_or(u32::MAX) };
+    let own_position = nodes.iter().position(|name| *name == config.name).unwrap_or(0);
+    let pause_factor =
+        if own_position < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(own_position).unwrap_or(u32::MAX) };
     let pause = BOOTSTRAP_PAUSE * pause_factor;
     let request = BootstrapParams { nodes, replicas, partitions: config.partitions };
 

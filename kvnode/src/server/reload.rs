@@ -2,8 +2,9 @@
 //!
 //! The node's certificate with its key and CA, the API certificate, the keyring and the tokens are loaded independently,
 //! so that a bad certificate never keeps a revoked token valid. A refused group is reported, and tried at every poll.
-//! A list that loses its end in place waits longer, because a stalled writer looks just like a deliberate removal.
-//! An unrelated CA needs SIGHUP, and so do the keyring and the tokens that come with it: each would lock everybody out.
+//! A file that was overwritten and now lacks its last entry is loaded only after `REWRITE_GRACE`, because its writer
+//! may not have finished. A CA bundle that shares no key with the one in force needs SIGHUP, and so do the keyring and
+//! the tokens that come with it: each would lock everybody out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -32,7 +33,7 @@ use crate::runtime::{clock, expiry};
 use config::{Authentication, Config};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a list that has lost its end in place must stay the same before it counts as complete.
+/// How long an overwritten file that lacks its last entry must stay the same before it counts as complete.
 const REWRITE_GRACE: Duration = Duration::from_secs(30);
 /// The interval at which a standalone node checks whether its generated certificate is due.
 const RENEWAL_INTERVAL_MICROS: u64 = 3_600_000_000;
@@ -68,7 +69,8 @@ pub(super) struct CredentialReloader {
 }
 
 impl CredentialReloader {
-    /// Takes over the credentials with which the node started, and adds the API certificate.
+    /// Takes over the credentials with which the node started. It then loads all files once, which adds the API
+    /// certificate and gives the node its first report on its credentials.
     pub(super) fn new(config: &Config, loaded: &LoadedCredentials, users: CredentialUsers) -> Self {
         let pem = &loaded.pem;
         let mut reloader = Self {
@@ -90,15 +92,15 @@ impl CredentialReloader {
         reloader
     }
 
-    /// Follows the files until it is dropped. `requested` is notified for SIGHUP.
-    pub(super) async fn run(mut self, requested: Arc<Notify>) {
-        let mut previous = None;
-        let mut is_applied = false;
+    /// Polls the files and loads their changes, until the future is dropped.
+    pub(super) async fn run(mut self, sighup: Arc<Notify>) {
+        let mut previous_snapshot = None;
+        let mut is_fully_loaded = false;
         let mut renewal_checked_at = clock::wall_micros();
         let mut changed_at = clock::monotonic_now();
 
         loop {
-            let is_sighup = clock::until(clock::monotonic_now() + POLL_INTERVAL, requested.notified()).await.is_some();
+            let is_sighup = clock::until(clock::monotonic_now() + POLL_INTERVAL, sighup.notified()).await.is_some();
             // A certificate that the node generated itself is regularly checked for renewal. The interval uses the wall
             // clock, which also advances while the machine is suspended.
             let is_renewal_check_due =
@@ -109,20 +111,20 @@ impl CredentialReloader {
 
             let Some(snapshot) = self.read_files(is_renewal_check_due).await else { continue };
 
-            let is_stable = previous.as_ref() == Some(&snapshot);
+            let is_stable = previous_snapshot.as_ref() == Some(&snapshot);
             if !is_stable {
-                is_applied = false;
+                is_fully_loaded = false;
                 changed_at = clock::monotonic_now();
             }
 
-            if is_sighup || (is_stable && !is_applied) {
+            if is_sighup || (is_stable && !is_fully_loaded) {
                 self.apply(snapshot.clone(), is_sighup, clock::monotonic_now() - changed_at);
-                is_applied = self.refused.is_empty();
+                is_fully_loaded = self.refused.is_empty();
             }
-            if is_sighup && is_applied {
+            if is_sighup && is_fully_loaded {
                 tracing::info!("reloaded certificates and tokens");
             }
-            previous = Some(snapshot);
+            previous_snapshot = Some(snapshot);
         }
     }
 
@@ -149,29 +151,23 @@ impl CredentialReloader {
     fn apply(&mut self, mut snapshot: CredentialSnapshot, is_sighup: bool, stable_for: Duration) {
         // A file that was edited in place, and not replaced by a rename, may still be incomplete for `REWRITE_GRACE`.
         let is_in_grace_period = !is_sighup && stable_for < REWRITE_GRACE;
-        let is_same_file = |group: &str| snapshot.lists.get(group) == self.loaded_files.get(group);
-        let ca_may_be_partial = is_in_grace_period && is_same_file(CERTIFICATE);
-        let keyring_may_be_partial = is_in_grace_period && is_same_file(KEYRING);
-        let tokens_may_be_partial = is_in_grace_period && is_same_file(TOKENS);
+        let file_identities = &snapshot.lists;
+        let is_same_file = |group: &str| file_identities.get(group) == self.loaded_files.get(group);
+        let ca_just_overwritten = is_in_grace_period && is_same_file(CERTIFICATE);
+        let keyring_just_overwritten = is_in_grace_period && is_same_file(KEYRING);
+        let tokens_just_overwritten = is_in_grace_period && is_same_file(TOKENS);
         if !is_sighup {
             self.refuse_unrelated(&mut snapshot);
         }
 
         let outcomes = [
-            (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_may_be_partial)),
+            (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_just_overwritten)),
             (API_CERTIFICATE, snapshot.api.map_or(Ok(()), |files| self.load_api_certificate(files))),
-            (KEYRING, self.load_keyring(snapshot.keyring, keyring_may_be_partial)),
-            (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_sighup, tokens_may_be_partial))),
+            (KEYRING, self.load_keyring(snapshot.keyring, keyring_just_overwritten)),
+            (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_sighup, tokens_just_overwritten))),
         ];
 
-        let refused_before = std::mem::take(&mut self.refused);
-        for (name, outcome) in outcomes {
-            let Err(reason) = outcome else { continue };
-            if is_sighup || !refused_before.contains_key(name) {
-                reload_audit::log_refusal(&reason);
-            }
-            self.refused.insert(name.to_owned(), reason);
-        }
+        self.record_refusals(outcomes, is_sighup);
 
         // The identities of the accepted files let the next call distinguish an edit in place from a rename.
         for (group, file_identity) in snapshot.lists {
@@ -185,14 +181,28 @@ impl CredentialReloader {
         self.users.node.set_credentials(report);
     }
 
-    /// Replaces files in `snapshot` with errors if its CA is unrelated to the one in force. The keyring and the tokens
-    /// are spared if they share an entry with those in force, so that a revocation still takes effect.
+    /// Remembers which groups were refused. A refusal is logged when it begins and on SIGHUP, not at every poll.
+    fn record_refusals(&mut self, outcomes: [(&str, Result<(), String>); 4], is_sighup: bool) {
+        let refused_before = std::mem::take(&mut self.refused);
+        for (name, outcome) in outcomes {
+            let Err(reason) = outcome else { continue };
+            if is_sighup || !refused_before.contains_key(name) {
+                reload_audit::log_refusal(&reason);
+            }
+            self.refused.insert(name.to_owned(), reason);
+        }
+    }
+
+    /// Replaces files in `snapshot` with errors if both its CA and its certificate are unrelated to the CA in force.
+    /// The keyring and the tokens are spared if they share an entry with those in force, so that a revocation still
+    /// takes effect.
     fn refuse_unrelated(&self, snapshot: &mut CredentialSnapshot) {
         let Ok([ca, certificate, _]) = &snapshot.node else { return };
         let [ca_in_force, ..] = &self.node;
-        let now = (clock::wall_micros() / 1_000_000).cast_signed();
+        let now_seconds = (clock::wall_micros() / 1_000_000).cast_signed();
         // A file without any certificate is refused later, with a more precise error.
-        let has_unrelated_ca = CertificateFacts::first(ca).is_some() && ca_change::is_unrelated(ca_in_force, ca, now);
+        let has_unrelated_ca =
+            CertificateFacts::first(ca).is_some() && ca_change::is_unrelated(ca_in_force, ca, now_seconds);
         if !has_unrelated_ca {
             return;
         }
@@ -230,9 +240,9 @@ impl CredentialReloader {
         keyring.ids().any(|id| in_force.ids().any(|old| old == id))
     }
 
-    /// Checks a changed CA bundle, certificate and key, and puts them in force. With `may_be_partial`, the bundle may
-    /// still be being written, so it is refused if it has lost its end.
-    fn load_node_certificate(&mut self, files: FileGroup<3>, may_be_partial: bool) -> Result<(), String> {
+    /// Checks a changed CA bundle, certificate and key, and puts them in force. A bundle that `was_just_overwritten`
+    /// (within `REWRITE_GRACE`, and without SIGHUP) is refused if it is only the beginning of the old one.
+    fn load_node_certificate(&mut self, files: FileGroup<3>, was_just_overwritten: bool) -> Result<(), String> {
         let files = files?;
         if files == self.node {
             return Ok(());
@@ -252,7 +262,7 @@ impl CredentialReloader {
 
         let [ca, certificate, _] = &files;
         let [old_ca, old_certificate, _] = &self.node;
-        if may_be_partial && lacks_end(ca, old_ca) {
+        if was_just_overwritten && lacks_end(ca, old_ca) {
             return Err(unfinished_file_message(&self.paths.credentials.ca_file));
         }
 
@@ -275,6 +285,8 @@ impl CredentialReloader {
         Ok(())
     }
 
+    /// Checks a changed certificate and key for the API port, and puts them in force. Does nothing if no separate API
+    /// certificate is configured.
     fn load_api_certificate(&mut self, files: FileGroup<2>) -> Result<(), String> {
         let files = files?;
         if self.api.as_ref().is_some_and(|(in_force, _)| *in_force == files) {
@@ -298,7 +310,9 @@ impl CredentialReloader {
         Ok(())
     }
 
-    fn load_keyring(&mut self, file: FileGroup<1>, may_be_partial: bool) -> Result<(), String> {
+    /// Checks a changed keyring, puts it in force and renews the peer connections. A file that `was_just_overwritten`
+    /// (within `REWRITE_GRACE`, and without SIGHUP) must still have the last key in force.
+    fn load_keyring(&mut self, file: FileGroup<1>, was_just_overwritten: bool) -> Result<(), String> {
         let [text] = file?;
         let path = &self.paths.credentials.gossip_key_file;
         if text == self.keyring {
@@ -316,8 +330,8 @@ impl CredentialReloader {
             ));
         }
 
-        let lacks_last_key = in_force.ids().last().is_some_and(|last| keyring.ids().all(|id| id != last));
-        if may_be_partial && lacks_last_key {
+        let keeps_last_key = in_force.ids().last().is_none_or(|last| keyring.ids().any(|id| id == last));
+        if was_just_overwritten && !keeps_last_key {
             return Err(unfinished_file_message(path));
         }
 
@@ -330,22 +344,25 @@ impl CredentialReloader {
         Ok(())
     }
 
-    fn load_tokens(&mut self, file: FileGroup<1>, is_sighup: bool, may_be_partial: bool) -> Result<(), String> {
+    /// Puts changed tokens in force, unless the file looks unfinished. A file that `was_just_overwritten` (within
+    /// `REWRITE_GRACE`, and without SIGHUP) must still have the last token in force.
+    fn load_tokens(&mut self, file: FileGroup<1>, is_sighup: bool, was_just_overwritten: bool) -> Result<(), String> {
         let [text] = file?;
         let path = &self.paths.tokens;
         let new = Tokens::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
 
         if new != self.tokens {
-            let looks_truncated = new.entries().is_empty() || is_cut_mid_line(&text, &self.token_text);
-            if looks_truncated && !is_sighup {
+            let is_empty_or_cut = new.entries().is_empty() || is_cut_mid_line(&text, &self.token_text);
+            if is_empty_or_cut && !is_sighup {
                 return Err(unusable(
                     path,
                     "it has no token or ends in the middle of a line; if that is intended, send SIGHUP",
                 ));
             }
-            let is_missing = |last: &tokens::Entry| new.entries().iter().all(|entry| entry.owner() != last.owner());
-            let lacks_last_token = self.tokens.entries().last().is_some_and(is_missing);
-            if may_be_partial && lacks_last_token {
+
+            let is_still_listed = |old: &tokens::Entry| new.entries().iter().any(|entry| entry.owner() == old.owner());
+            let keeps_last_token = self.tokens.entries().last().is_none_or(is_still_listed);
+            if was_just_overwritten && !keeps_last_token {
                 return Err(unfinished_file_message(path));
             }
 
@@ -353,6 +370,7 @@ impl CredentialReloader {
             self.users.access.replace_tokens(new.clone());
         }
 
+        // Commenting out a line does not always revoke its token, so the text is checked even if no token changed.
         self.commented_tokens = self.find_commented_tokens(&text);
         self.tokens = new;
         self.token_text = text;
@@ -385,28 +403,20 @@ impl CredentialReloader {
         commented
     }
 
+    /// Describes the credentials in force and the refused files, for the node's health report and metrics.
     fn report(&self) -> CredentialReport {
         let [ca, certificate, _] = &self.node;
-        let api = self.api.as_ref().map(|([certificate, _], _)| certificate.as_str());
+        let api_certificate = self.api.as_ref().map(|([certificate, _], _)| certificate.as_str());
         let chain: Vec<_> = CertificateFacts::all(certificate).collect();
         // The bundle may hold several CAs. The report describes the longest-lived one that issued this node's chain.
         let issuers = CertificateFacts::all(ca).filter(|ca| chain.iter().any(|link| link.names_issuer(ca)));
         let issuer = issuers.max_by_key(|ca| ca.not_after);
 
-        let has_tokens = self.config.authentication == Authentication::Tokens;
-        let fingerprints = [
-            (CA, Some(fingerprint(ca))),
-            (CERTIFICATE, Some(fingerprint(certificate))),
-            (API_CERTIFICATE, api.map(fingerprint)),
-            (KEYRING, Some(fingerprint(&self.keyring))),
-            (TOKENS, has_tokens.then(|| token_fingerprint(self.tokens.entries()))),
-        ];
-
         let trusts_newer_ca =
             issuer.as_ref().is_some_and(|own| CertificateFacts::all(ca).any(|other| other.not_after > own.not_after));
         // An intermediate certificate may expire before the node's own.
         let first_to_expire = chain.into_iter().min_by_key(|link| link.not_after);
-        let api_leaf = api.and_then(CertificateFacts::first);
+        let api_leaf = api_certificate.and_then(CertificateFacts::first);
         let mut validities = BTreeMap::new();
         for (name, facts) in [(CA, issuer), (CERTIFICATE, first_to_expire), (API_CERTIFICATE, api_leaf)] {
             if let Some(facts) = facts {
@@ -415,14 +425,23 @@ impl CredentialReloader {
             }
         }
 
-        let entries = self.tokens.entries().iter();
+        let has_tokens = self.config.authentication == Authentication::Tokens;
+        let fingerprints = [
+            (CA, Some(fingerprint(ca))),
+            (CERTIFICATE, Some(fingerprint(certificate))),
+            (API_CERTIFICATE, api_certificate.map(fingerprint)),
+            (KEYRING, Some(fingerprint(&self.keyring))),
+            (TOKENS, has_tokens.then(|| token_fingerprint(self.tokens.entries()))),
+        ];
+
+        let token_entries = self.tokens.entries().iter();
         CredentialReport {
             fingerprints: fingerprints.into_iter().filter_map(|(name, hash)| Some((name.to_owned(), hash?))).collect(),
             validities,
             trusts_newer_ca,
             refused: self.refused.clone(),
             commented_tokens: self.commented_tokens.iter().take(MAX_REPORTED_TOKENS).cloned().collect(),
-            token_expiries: entries.map(|entry| (entry.owner().to_owned(), entry.terms().expires_at)).collect(),
+            token_expiries: token_entries.map(|entry| (entry.owner().to_owned(), entry.terms().expires_at)).collect(),
             ..CredentialReport::default()
         }
     }

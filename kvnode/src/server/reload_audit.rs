@@ -30,8 +30,11 @@ pub(super) fn log_certificate(action: &str, pem: &str) {
     log_change(action, &format!("expires at {}", times::moment(seconds.saturating_mul(1_000_000)).unwrap_or_default()));
 }
 
+/// Logs the names of the tokens that were added, changed and removed.
 pub(super) fn log_tokens(old: &[Entry], new: &[Entry]) {
-    let [old, new] = [old, new].map(|list| list.iter().map(|entry| (entry.owner(), entry)).collect::<BTreeMap<_, _>>());
+    let old: BTreeMap<_, _> = old.iter().map(|entry| (entry.owner(), entry)).collect();
+    let new: BTreeMap<_, _> = new.iter().map(|entry| (entry.owner(), entry)).collect();
+
     let mut added = Vec::new();
     let mut changed = Vec::new();
     for (name, entry) in &new {

@@ -66,6 +66,7 @@ pub(super) async fn run(node: Node, storage: Storage, tasks: Tasks) {
                 let reason = "two scrubs found that acknowledged records are missing";
                 return mark_store_distrusted(storage, &tasks, reason).await;
             }
+            // Giving up the store succeeds only if other replicas can supply all of its data.
             ScrubFinding::Corrupt => match node.give_up_store().await {
                 Ok(()) => return mark_store_distrusted(storage, &tasks, "two scrubs found corrupt records").await,
                 Err(reason) => {

@@ -38,7 +38,7 @@ const MAX_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerPool, warnings: Arc<SeedWarnings>) {
     let mut resolved = BTreeSet::new();
     // Each round contacts only a few addresses. This count lets the next round continue with the others.
-    let mut tried = 0;
+    let mut earlier_attempts = 0;
     let mut pause = MIN_PAUSE;
     loop {
         let mut failures = Vec::new();
@@ -50,9 +50,9 @@ pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerP
 
         let members = gossip.members();
         let alive = members.iter().filter(|record| record.state == State::Alive);
-        let known: BTreeSet<SocketAddr> = alive.map(|record| record.member.addresses.peer).collect();
-        let contacts = choose_contacts(&resolved, &known, gossip.local().addresses.peer, tried);
-        tried = tried.wrapping_add(contacts.len());
+        let live_addresses: BTreeSet<SocketAddr> = alive.map(|record| record.member.addresses.peer).collect();
+        let contacts = choose_contacts(&resolved, &live_addresses, gossip.local().addresses.peer, earlier_attempts);
+        earlier_attempts = earlier_attempts.wrapping_add(contacts.len());
 
         let results = join_all(contacts.iter().map(|address| exchange(&gossip, &peers, *address))).await;
         for (address, result) in contacts.iter().zip(results) {
@@ -61,7 +61,7 @@ pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerP
             }
         }
 
-        let is_alone = known.len() <= 1;
+        let is_alone = live_addresses.len() <= 1;
         if is_alone && contacts.is_empty() && failures.is_empty() {
             failures.push("the name resolves only to this node".to_owned());
         }
@@ -85,19 +85,23 @@ async fn resolve(name: &str, warnings: &SeedWarnings) -> std::io::Result<BTreeSe
     }
 }
 
-/// Chooses the next addresses at which no member is `known`, after `tried` earlier attempts.
+/// Chooses up to `MAX_CONTACTS` resolved addresses that belong to no live member. The choice starts `earlier_attempts`
+/// places into the list and wraps around, so that every address gets its turn.
 fn choose_contacts(
     resolved: &BTreeSet<SocketAddr>,
-    known: &BTreeSet<SocketAddr>,
+    live_addresses: &BTreeSet<SocketAddr>,
     own: SocketAddr,
-    tried: usize,
+    earlier_attempts: usize,
 ) -> Vec<SocketAddr> {
     // A dual-stack name lists each node twice, and members are known by one address only.
     let is_own_family = |address: &SocketAddr| address.is_ipv4() == own.is_ipv4();
     let has_own_family = resolved.iter().any(is_own_family);
-    let mut unknown: Vec<_> =
-        resolved.difference(known).copied().filter(|address| is_own_family(address) || !has_own_family).collect();
-    let first = tried.checked_rem(unknown.len()).unwrap_or(0);
+    let mut unknown: Vec<_> = resolved
+        .difference(live_addresses)
+        .copied()
+        .filter(|address| is_own_family(address) || !has_own_family)
+        .collect();
+    let first = earlier_attempts.checked_rem(unknown.len()).unwrap_or(0);
     unknown.rotate_left(first);
     unknown.truncate(MAX_CONTACTS);
     unknown
@@ -111,7 +115,7 @@ async fn exchange(gossip: &GossipHandle, peers: &PeerPool, address: SocketAddr) 
 
     match peers.request_address(&address.to_string(), &request, clock::monotonic_now() + EXCHANGE_DEADLINE).await {
         Ok((_, PeerReply::GossipExchange(state))) => {
-            gossip.handle_exchange(&state).map(drop).map_err(|error| error.to_string())
+            gossip.handle_exchange(&state).map(|_unneeded_reply| ()).map_err(|error| error.to_string())
         }
         Ok((peer, _)) => Err(format!("{} refused the state exchange", peer.name)),
         Err(error) => Err(error.to_string()),

@@ -97,11 +97,11 @@ pub(super) fn api_tls(pem: &PeerPemFiles) -> Result<rustls::ServerConfig, Error>
 
 /// The limits of the API, besides the memory and the operations in flight, which are in the node's [`NodeCapacity`].
 pub(super) fn api_limits(config: &Config) -> limits::Limits {
-    let usable = memory::usable();
-    let affordable_connections = memory::connections(usable);
+    let usable_bytes = memory::usable();
+    let affordable_connections = memory::connections(usable_bytes);
     if affordable_connections < config.limits.max_connections {
         tracing::warn!(
-            memory_mib = usable >> 20,
+            memory_mib = usable_bytes >> 20,
             desired = config.limits.max_connections,
             allowed = affordable_connections,
             "this process has little memory, so fewer clients may connect at once"
@@ -142,9 +142,9 @@ pub(super) struct NodeStart<'a> {
 pub(super) fn node(inputs: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> {
     let tasks = inputs.tasks.clone();
     let limits = client::PoolLimits::default();
-    let listening = Some(inputs.config.addresses.listen_peer.ip());
+    let source_ip = Some(inputs.config.addresses.listen_peer.ip());
     let peers =
-        PeerPool::with_source(Arc::clone(inputs.tls), Arc::clone(inputs.local), tasks.clone(), limits, listening);
+        PeerPool::with_source(Arc::clone(inputs.tls), Arc::clone(inputs.local), tasks.clone(), limits, source_ip);
     let gossip = start_gossip(&inputs, &peers)?;
 
     let event_gossip = gossip.clone();

@@ -45,16 +45,16 @@ impl TaskGroups {
         node: &Node,
         gossip: &GossipHandle,
         peers: &PeerServer<RelayReceiver>,
-        drain: Duration,
+        drain_timeout: Duration,
     ) {
         tracing::info!("shutting down: responses now ask clients to use other nodes");
-        let within = |time| clock::monotonic_now() + time;
+        let deadline_after = |time| clock::monotonic_now() + time;
 
         // Close the ports first, so that a client that is asked to reconnect cannot return to this node.
-        self.ports.shutdown(within(CLOSE_PORTS_TIMEOUT)).await;
+        self.ports.shutdown(deadline_after(CLOSE_PORTS_TIMEOUT)).await;
 
         node.set_draining(true);
-        let unfinished_connections = self.clients.shutdown(within(drain)).await;
+        let unfinished_connections = self.clients.shutdown(deadline_after(drain_timeout)).await;
         if unfinished_connections > 0 {
             tracing::warn!(
                 connections = unfinished_connections,
@@ -63,15 +63,16 @@ impl TaskGroups {
         }
 
         gossip.leave().await;
-        if !peers.quiet(within(FINISH_TIMEOUT)).await {
+        if !peers.quiet(deadline_after(FINISH_TIMEOUT)).await {
             tracing::warn!("peers still have requests in flight; closing their connections");
         }
 
-        let unfinished_tasks = self.core.shutdown(within(FINISH_TIMEOUT)).await;
+        let unfinished_tasks = self.core.shutdown(deadline_after(FINISH_TIMEOUT)).await;
         if unfinished_tasks > 0 {
             tracing::warn!(tasks = unfinished_tasks, "background tasks did not stop in time");
         } else {
-            // The feed is saved only if every task has ended, because a remaining one could still accept a write.
+            // This saves the change feed for the next start. It is skipped while a task remains, because that task
+            // could still accept a write that the saved feed would lack.
             node.leave_feed().await;
         }
 

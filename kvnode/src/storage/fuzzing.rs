@@ -51,12 +51,14 @@ fn fuzz_record_head(stored: &Bytes) -> bool {
     true
 }
 
+/// Runs every parser of row names. A name that yields a key must be exactly that key's record row or votes row; the
+/// other parsers only must not panic.
 fn fuzz_row_names(row: &Bytes) {
     if let Some((partition, _)) = keyspace::parse_record(row)
         && let Some(key) = keyspace::key_of_row(row)
     {
-        let written = keyspace::record_row(partition, &key);
-        assert!(written == row || keyspace::proposal_row(&written) == row, "two rows name one key");
+        let encoded_again = keyspace::record_row(partition, &key);
+        assert!(encoded_again == row || keyspace::proposal_row(&encoded_again) == row, "two rows name one key");
     }
     std::hint::black_box((
         keyspace::parse_hint(row),

@@ -116,8 +116,8 @@ impl Storage {
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) {
         // Only client writes are refused this early. The node's own may use some of the space that it keeps free.
-        let is_full = origin == WriteOrigin::Client && self.disk_full();
-        if let Err(error) = self.admit(Some(record), is_full, NO_OVERHEAD_BYTES) {
+        let refuses_values = origin == WriteOrigin::Client && self.disk_full();
+        if let Err(error) = self.admit(Some(record), refuses_values, NO_OVERHEAD_BYTES) {
             return done(Err(error));
         }
 
@@ -293,8 +293,9 @@ impl Storage {
         self.submit(Mutation::SelfTest, QueueClass::External, Some(Box::new(done)));
     }
 
-    /// Checks that the store's files are in place, resizes the reserve, and revives an engine or a flush that had to
-    /// wait. A node calls it periodically, because such a store gets no writes that would trigger it. Blocks on I/O.
+    /// Recovers from a full disk: reopens a stopped engine, resumes a stalled flush and resizes the file that reserves
+    /// disk space. A node calls it periodically, because a full store gets no writes that would trigger this. It first
+    /// checks for deleted or moved store files, and does nothing more while one is missing. Blocks on I/O.
     pub(crate) fn maintain_space(&self) {
         let shared = self.shared();
         let Some(disk) = &shared.disk else { return };
@@ -487,6 +488,8 @@ fn apply_log(shared: &SharedStore) -> Result<(), engine::Error> {
 fn load_in_memory_state(shared: &SharedStore) -> Result<(), engine::Error> {
     shared.reload_counts()?;
     *shared.ledger.lock() = hint::load(&*shared.store)?;
+
+    // A document is always stored as a value, so anything else in this range means corruption.
     let (start, end) = keyspace::document_range();
     let mut documents = BTreeMap::new();
     for row in shared.store.scan(&start, &end) {

@@ -225,8 +225,9 @@ fn decode_request_batch(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
         let tag = reader.u8("request tag")?;
         decode_replica_request(reader, tag)
     };
-    // Each request has at least a tag, an epoch, a partition and a key.
-    reader.items(count, 1 + 8 + 2 + MIN_KEY_BYTES, what, request).map(PeerRequest::Many)
+    let tag_and_epoch_bytes = size_of::<u8>() + size_of::<u64>();
+    let min_request_bytes = tag_and_epoch_bytes + PARTITION_BYTES + MIN_KEY_BYTES;
+    reader.items(count, min_request_bytes, what, request).map(PeerRequest::Many)
 }
 
 fn put_forward(out: &mut BytesMut, epoch: EpochNumber, operation: &ForwardedOperation) -> Result<(), TooLarge> {

@@ -279,10 +279,10 @@ fn decode_queued_write(reader: &mut Reader) -> Result<QueuedWrite, Malformed> {
         0 => None,
         micros => Some(micros),
     };
-    let name = decode_update_id(reader)?;
+    let idempotency_key = decode_update_id(reader)?;
     let condition = if reader.bool(what)? { Some(decode_condition(reader)?) } else { None };
     // The issue time comes later in the message, and `read_retry_fields` fills it in.
-    Ok(QueuedWrite::Update(AtomicUpdate { name, issued: None, condition, effect, expires_at }))
+    Ok(QueuedWrite::Update(AtomicUpdate { name: idempotency_key, issued: None, condition, effect, expires_at }))
 }
 
 /// Appends the fields by which a retry is recognized: the issue time and, for a conditional write, its session.

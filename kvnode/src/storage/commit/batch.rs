@@ -180,10 +180,10 @@ impl<'a> BatchBuilder<'a> {
         combined
     }
 
-    /// The batch, and what to publish once it is durable.
+    /// Adds the changed hint counters to the batch, and returns it with the effects to publish once it is durable.
     pub(in crate::storage) fn finish(mut self) -> (Batch, BatchEffects) {
         for (target, hints) in &self.effects.targets {
-            // Counters must be written atomically with the hints that they count.
+            // `join` makes the batch atomic, so that a crash cannot separate the counters from their hints.
             self.batch.join();
             let row = keyspace::hint_counter_row(*target);
             if *hints == TargetHints::default() {
@@ -309,11 +309,11 @@ impl<'a> BatchBuilder<'a> {
         MutationOutcome::InBatch
     }
 
-    /// Clears a partition's dirty mark after a repair, unless the target got another mark since the caller read
-    /// `seen_mark`. The repair may have missed the write behind that mark.
-    fn clear_dirty(&mut self, target: NodeId, partition: PartitionId, seen_mark: u64) -> MutationOutcome {
+    /// Clears a partition's dirty mark after a repair, unless the target's latest mark is no longer `seen_mark_number`:
+    /// the repair may have missed the write behind a newer mark. Either way, the operation completes with this batch.
+    fn clear_dirty(&mut self, target: NodeId, partition: PartitionId, seen_mark_number: u64) -> MutationOutcome {
         let hints = self.target(target);
-        if hints.marks != seen_mark {
+        if hints.marks != seen_mark_number {
             return MutationOutcome::InBatch;
         }
 
@@ -328,6 +328,7 @@ impl<'a> BatchBuilder<'a> {
         MutationOutcome::InBatch
     }
 
+    /// Stores a document (a named piece of the node's own metadata), or deletes it if `bytes` is `None`.
     fn set_document(&mut self, name: &str, bytes: Option<&Bytes>) -> Result<MutationOutcome, WriteError> {
         let row = keyspace::document_row(name);
         let before = self.stored(&row)?;
@@ -359,7 +360,9 @@ impl<'a> BatchBuilder<'a> {
     /// Replaces expired values with tombstones of the same stamp, so other replicas see no change.
     fn reclaim_expired(&mut self, rows: &[Bytes], expired_by: u64) -> Result<MutationOutcome, WriteError> {
         for row in rows {
-            let Some(stored) = self.stored(row)?.filter(|stored| stored.version.ended_by(expired_by)) else { continue };
+            let expired = self.stored(row)?.filter(|stored| stored.version.ended_by(expired_by));
+            let Some(stored) = expired else { continue };
+
             // A conditional write on this value may be half finished. A read completes it if it finds the expired
             // value, but not if it finds a tombstone. Both safeguards below are off only in tests.
             if self.has_unsettled_votes(row, stored.version.stamp) && Safeguard::UnsettledValuesStay.is_on() {
@@ -393,6 +396,7 @@ impl<'a> BatchBuilder<'a> {
         summary::lookup(self.store, row).map_err(from_chunk_error)
     }
 
+    /// Writes a record's head (its main row) and chunks. `before` describes the record that it replaces, if any.
     fn replace(&mut self, before: Option<HeadSummary>, record: &EncodedRecord) {
         if let Some(stored) = before {
             debug_assert!(
@@ -402,7 +406,7 @@ impl<'a> BatchBuilder<'a> {
             self.remove_chunks(&record.row, stored);
         }
 
-        // A head and its chunks must be written atomically.
+        // A head and its chunks must be written atomically, which `join` requests for the whole batch.
         if !record.chunks.is_empty() {
             self.batch.join();
         }
@@ -420,7 +424,8 @@ impl<'a> BatchBuilder<'a> {
         self.record_change(&record.row, before, Some(stored));
     }
 
-    /// Records a row's new state, and its state before the batch.
+    /// Notes that a row went from `before` to `after`, where `None` means absent. `effects.restamped` lists every
+    /// change in order, while `effects.changes` lists each row once, with its net change over the batch.
     fn record_change(&mut self, row: &Bytes, before: Option<HeadSummary>, after: Option<HeadSummary>) {
         let stamp = |stored: Option<HeadSummary>| stored.map(|stored| stored.version.stamp);
         let version = after.map(|stored| stored.version);

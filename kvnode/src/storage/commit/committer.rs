@@ -88,6 +88,8 @@ impl Worker for Committer {
         self.unsynced.is_some() || self.shared.queue.is_ready()
     }
 
+    /// Syncs the last batch, or else waits for operations and applies the next one. Once the queue has ended, it closes
+    /// the store and returns false, which ends the thread.
     fn step(&mut self) -> bool {
         if let Some(batch) = self.unsynced.take() {
             self.sync(batch);
@@ -158,7 +160,8 @@ impl Committer {
         }
     }
 
-    /// Hands the operations to the engine as one batch, and leaves it in `unsynced` if it needs a sync.
+    /// Hands the operations to the engine as one batch, and leaves it in `unsynced` if it needs a sync. They are
+    /// refused instead if the store has failed, the engine is down or the log has no room.
     fn apply(&mut self, operations: Vec<QueuedOperation>) {
         debug_assert!(self.unsynced.is_none(), "a batch is written only after the previous one is synced");
         if let Some(reason) = self.shared.failure.get() {
@@ -195,6 +198,7 @@ impl Committer {
             }
         }
 
+        // Sealing adds the new tally row, with the number of this batch.
         let tally = shared.applied.lock().tally.seal(&mut batch, &effects.changes);
         let bytes = batch.bytes();
         #[cfg(test)]
@@ -239,7 +243,8 @@ impl Committer {
         rest
     }
 
-    /// Completes operations that change no row. A self-test among them still writes to the log, and waits for a sync.
+    /// Completes operations that change no row. If one is a self-test of the disk, a test page is written to the log,
+    /// and they all wait for its sync. A store in memory has no disk to test.
     fn finish_without_changes(&mut self, completions: PendingCompletions) {
         let has_self_test = completions.iter().any(|(operation, _)| matches!(operation.mutation, Mutation::SelfTest));
         if !has_self_test {
@@ -255,6 +260,7 @@ impl Committer {
         self.unsynced = Some(UnsyncedBatch { written_at, number: None, bytes: 0, effects, completions });
     }
 
+    /// Makes an applied batch durable, publishes its effects and acknowledges its operations.
     fn sync(&mut self, UnsyncedBatch { written_at, number, bytes, effects, completions }: UnsyncedBatch) {
         if let Err(error) = self.shared.store.sync() {
             return self.abort_batch(&error, completions);
@@ -277,7 +283,8 @@ impl Committer {
         self.complete(completions);
     }
 
-    /// Builds one batch from the operations. No-ops on already durable data are acknowledged immediately.
+    /// Builds one batch from the operations, and returns it with the completions that must wait for its sync. An
+    /// operation whose data is already durable is acknowledged here.
     fn build_batch(
         &mut self,
         shared: &SharedStore,
@@ -296,11 +303,11 @@ impl Committer {
         builder.reserve(operations.iter().map(|operation| operation.mutation.operations()).sum());
 
         let mut completions = PendingCompletions::with_capacity(operations.len());
-        let mut durable = PendingCompletions::new();
+        let mut already_durable = PendingCompletions::new();
         for operation in operations {
             match builder.add(&operation.mutation) {
                 Ok(MutationOutcome::InBatch) => completions.push((operation, Ok(()))),
-                Ok(MutationOutcome::Durable) => durable.push((operation, Ok(()))),
+                Ok(MutationOutcome::Durable) => already_durable.push((operation, Ok(()))),
                 Err(error) => completions.push((operation, Err(error))),
             }
         }
@@ -319,7 +326,7 @@ impl Committer {
         shared.counters.corrupt_reads.fetch_add(effects.corrupt, Ordering::Relaxed);
         shared.counters.refused_disk_full.fetch_add(effects.refused, Ordering::Relaxed);
 
-        self.complete(durable);
+        self.complete(already_durable);
         shared.applied.lock().save_totals(&mut batch, &mut effects);
         (batch, effects, completions)
     }
@@ -328,6 +335,8 @@ impl Committer {
     fn make_visible(&self, batch: Batch, tally: Tally, effects: &BatchEffects) -> Result<(), engine::Error> {
         // Tombstone GC must learn of a write before it can read it, or it would take the record for an old one.
         self.shared.gc_run.note_writes(&effects.restamped);
+
+        // The gate keeps the scrub and other readers from seeing the new rows with the old summaries of them.
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
         self.shared.applied.lock().advance(tally, effects);
@@ -338,7 +347,9 @@ impl Committer {
 
     /// Shows the effects of a durable batch in the index, the counters, the hint counts and the documents.
     fn publish(&mut self, effects: BatchEffects) {
+        // These marks of partitions that need a repair were kept only to be queued again if the batch failed.
         self.uncommitted_dirty_marks.clear();
+
         let shared = &self.shared;
         shared.index.advance(&effects.restamped);
         *shared.counters.totals.lock() = effects.totals;

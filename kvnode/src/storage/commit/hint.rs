@@ -105,7 +105,7 @@ impl TargetHints {
     }
 }
 
-/// Loads the hint counts of all targets from the store.
+/// Loads the hint counts and dirty partitions of all targets from the store. A corrupt row reads as absent.
 pub(in crate::storage) fn load(store: &dyn Store) -> Result<HintLedger, engine::Error> {
     let mut ledger = HintLedger::new();
     let (start, end) = keyspace::hint_counter_range();

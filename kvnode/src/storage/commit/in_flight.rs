@@ -109,6 +109,7 @@ impl InFlightWrites {
         self.remove_submission(row, stamp, SubmissionEnd::Withdrawn, woken);
     }
 
+    /// Removes one submitted write from the table, and moves the readers that waited for its stamp to `woken`.
     fn remove_submission(&self, row: &[u8], stamp: Stamp, end: SubmissionEnd, woken: &mut Vec<Waiter>) {
         let (mut shard, hash) = self.shard(row);
         let Ok(mut found) = shard.find_entry(hash, |entry| entry.row == row) else { return };

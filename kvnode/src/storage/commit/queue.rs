@@ -112,14 +112,14 @@ impl CommitQueue {
         }
         state.committer_idle = false;
 
-        let mut operations = 0;
-        let mut bytes = 0;
+        let mut batch_operations = 0;
+        let mut batch_bytes = 0;
         let mut taken = Vec::with_capacity(state.waiting.len().min(MAX_BATCH_OPERATIONS));
-        while operations < MAX_BATCH_OPERATIONS && bytes < MAX_BATCH_BYTES {
+        while batch_operations < MAX_BATCH_OPERATIONS && batch_bytes < MAX_BATCH_BYTES {
             let Some(operation) = state.waiting.pop_front() else { break };
-            operations += operation.mutation.operations();
+            batch_operations += operation.mutation.operations();
             let (_, operation_bytes) = operation.mutation.weight();
-            bytes += operation_bytes;
+            batch_bytes += operation_bytes;
             taken.push(operation);
         }
         Some(taken)

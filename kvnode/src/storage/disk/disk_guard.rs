@@ -124,7 +124,8 @@ impl DiskGuard {
         self.is_full() && self.space.lock().is_some_and(|space| space.room_bytes() == 0)
     }
 
-    /// Measures the free space and updates the cached result.
+    /// Measures the free space and updates the cached result. Returns `None`, and keeps the cached result, if the store
+    /// has no directory or the file system cannot be queried.
     pub(in crate::storage) fn measure(&self) -> Option<DiskSpace> {
         // What the reserve file lacks is not free. That deficit is read before and after the measurement, because the
         // file may be resized meanwhile.
@@ -153,11 +154,14 @@ impl DiskGuard {
 
     /// Whether free disk space is below the floor.
     pub(in crate::storage) fn is_full(&self) -> bool {
-        let now = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let due = self.next_check.load(Ordering::Relaxed);
-        let next = now.saturating_add(u64::try_from(MAX_MEASUREMENT_AGE.as_millis()).unwrap_or(u64::MAX));
+        let now_millis = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let due_millis = self.next_check.load(Ordering::Relaxed);
+        let max_age_millis = u64::try_from(MAX_MEASUREMENT_AGE.as_millis()).unwrap_or(u64::MAX);
+        let next_millis = now_millis.saturating_add(max_age_millis);
         // Of several concurrent callers, only the one that moves the due time measures.
-        if now >= due && self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
+        if now_millis >= due_millis
+            && self.next_check.compare_exchange(due_millis, next_millis, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        {
             self.measure();
         }
         self.full.load(Ordering::Relaxed)

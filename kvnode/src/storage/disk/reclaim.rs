@@ -137,7 +137,8 @@ struct ReclaimJob {
 }
 
 impl ReclaimJob {
-    /// Empties the log, and then decides from the free space at which point the copy must be aborted.
+    /// Reopens the engine if a full disk has stopped it, empties the log, and sets the free space at which the copy is
+    /// aborted. If the free space cannot be measured, there is no such limit.
     fn prepare(&mut self, shared: &SharedStore) -> Result<(), Error> {
         self.wal.revive_engine()?;
         self.empty_log(shared)?;
@@ -186,7 +187,8 @@ impl ReclaimJob {
 
         // On a nearly full disk, the space just freed repays the loan. It also makes room to empty the log, which the
         // first step may have had to skip.
-        if step == RewriteStep::Done && self.loan.take().is_some() {
+        if step == RewriteStep::Done && self.loan.is_some() {
+            self.loan = None;
             guard.refill_reserve(shared.store.size_on_disk());
             self.empty_log(shared)?;
         }
@@ -205,6 +207,7 @@ impl Worker for ReclaimJob {
         true
     }
 
+    /// Runs one step, and returns whether more remain. After the last one, it cleans up and records the outcome.
     fn step(&mut self) -> bool {
         let FailOnPanic(shared) = &self.fail_on_panic;
         let shared = Arc::clone(shared);

@@ -141,8 +141,9 @@ impl DiskReserve {
         ReserveLoan(Arc::clone(self))
     }
 
-    /// Makes room for one step of a flush and keeps it in `loan`. False if the flush must wait: an engine that runs out
-    /// of space serves no reads until it has reopened. Rows that the engine has buffered always get their room.
+    /// Returns whether one step of a flush has room to run. If space is short, it borrows some and stores that in
+    /// `loan`. A flush without room must wait, because an engine that runs out of space serves no reads until it has
+    /// reopened. An engine that `has_unsynced_rows` in its buffers may borrow even the last of the reserve.
     pub(in crate::storage) fn lend_to_flush(
         self: &Arc<Self>,
         loan: &mut Option<ReserveLoan>,
@@ -211,22 +212,22 @@ impl DiskReserve {
 
     /// Grows the file toward its target by up to `max_bytes`, and leaves `min_free_bytes` of the disk free.
     fn grow(&self, loans: &mut Loans, max_bytes: u64, min_free_bytes: u64) {
-        let held = self.held();
-        let bytes = max_bytes.min(self.deficit()).min(self.free_bytes().saturating_sub(min_free_bytes));
-        if bytes == 0 {
+        let old_length = self.held();
+        let growth_bytes = max_bytes.min(self.deficit()).min(self.free_bytes().saturating_sub(min_free_bytes));
+        if growth_bytes == 0 {
             return;
         }
         self.change_file(|file| {
-            let mut length = held + bytes;
+            let mut new_length = old_length + growth_bytes;
             // Allocating from offset 0 also fills any holes, which a copied file may have.
-            if posix_fallocate(file, 0, length.try_into().map_err(io::Error::other)?).is_err() {
+            if posix_fallocate(file, 0, new_length.try_into().map_err(io::Error::other)?).is_err() {
                 // Less was free than reported, and ext4 has extended the file until the disk was full. The file gives
                 // `min_free_bytes` of that back.
-                length = file.metadata()?.len().saturating_sub(min_free_bytes).max(held);
-                file.set_len(length)?;
+                new_length = file.metadata()?.len().saturating_sub(min_free_bytes).max(old_length);
+                file.set_len(new_length)?;
             }
-            self.held.store(length, Ordering::SeqCst);
-            loans.owed_bytes = loans.owed_bytes.saturating_sub(length - held);
+            self.held.store(new_length, Ordering::SeqCst);
+            loans.owed_bytes = loans.owed_bytes.saturating_sub(new_length - old_length);
             Ok(())
         });
     }

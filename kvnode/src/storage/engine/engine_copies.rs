@@ -48,11 +48,11 @@ pub(in crate::storage) fn unmark(engine: &Path, number: u64) -> io::Result<()> {
     sync_dir(&engine.join(OPEN_MARK))
 }
 
-/// Deletes the files of every copy but this one.
-pub(in crate::storage) fn remove_unused(engine: &Path, number: u64) -> io::Result<()> {
+/// Deletes the files of every copy except number `kept_copy`.
+pub(in crate::storage) fn remove_unused(engine: &Path, kept_copy: u64) -> io::Result<()> {
     let mut unused: Vec<PathBuf> =
-        list_copies(engine)?.into_iter().filter(|(copy, _)| *copy != number).map(|(_, path)| path).collect();
-    if number != OWN_DIRECTORY {
+        list_copies(engine)?.into_iter().filter(|(copy, _)| *copy != kept_copy).map(|(_, path)| path).collect();
+    if kept_copy != OWN_DIRECTORY {
         // The engine's own directory is then unused too, except for the store's bookkeeping files.
         let is_bookkeeping = |path: &PathBuf| {
             [OPEN_MARK, acknowledged::FILE, quarantine::DISTRUSTED].iter().any(|name| path.ends_with(name))
@@ -93,6 +93,7 @@ pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
         sync_dir(&copies_dir)?;
     }
 
+    // The copy's directory is gone if an earlier attempt crashed during the final cleanup.
     if copy.try_exists()? {
         for file in list_dir(&copy)? {
             fs::rename(&file, engine.join(file.file_name().unwrap_or_default()))?;

@@ -50,8 +50,9 @@ pub(in crate::storage) fn mark_closed(dir: &Path) -> io::Result<()> {
 pub(in crate::storage) fn remove_leftovers(dir: &Path) -> io::Result<()> {
     for file in list_files(dir)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let unfinished = name.starts_with("snap.") && name.ends_with(".generating");
-        if unfinished || (name == "conf" && !is_sled_conf_intact(&std::fs::read(&file)?)) {
+        let is_unfinished_snapshot = name.starts_with("snap.") && name.ends_with(".generating");
+        let is_corrupt_conf = name == "conf" && !is_sled_conf_intact(&std::fs::read(&file)?);
+        if is_unfinished_snapshot || is_corrupt_conf {
             std::fs::remove_file(file)?;
         }
     }
@@ -111,8 +112,9 @@ pub(in crate::storage) fn engine_bytes(dir: &Path) -> u64 {
     bytes
 }
 
-/// Removes group and other permissions. A path owned by another user, such as a mounted volume, is left unchanged.
-pub(in crate::storage) fn restrict_to_owner(path: &Path, mode: u32) -> io::Result<()> {
+/// Sets `owner_only_mode` if the group or others have any access. A path owned by another user, such as a mounted
+/// volume, is left unchanged, with a warning only if all users can access it.
+pub(in crate::storage) fn restrict_to_owner(path: &Path, owner_only_mode: u32) -> io::Result<()> {
     const GROUP_BITS: u32 = 0o070;
     const OTHER_BITS: u32 = 0o007;
 
@@ -120,7 +122,7 @@ pub(in crate::storage) fn restrict_to_owner(path: &Path, mode: u32) -> io::Resul
     if current_mode & (GROUP_BITS | OTHER_BITS) == 0 {
         return Ok(());
     }
-    match std::fs::set_permissions(path, Permissions::from_mode(mode)) {
+    match std::fs::set_permissions(path, Permissions::from_mode(owner_only_mode)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             if current_mode & OTHER_BITS != 0 {
                 tracing::warn!(path = %path.display(), "this path is accessible to all users, and cannot be restricted because another user owns it");

@@ -161,8 +161,8 @@ impl Fjall {
     }
 
     /// Recovers from a torn last journal entry. fjall drops an entry whose end is missing but rejects one with a hole,
-    /// so this zeroes the last byte. If that batch was acknowledged, the tally detects the loss. The outer error is
-    /// from editing the journal, and the inner one from fjall.
+    /// so this zeroes the journal's last nonzero byte, if any. If that batch was acknowledged, the store detects the
+    /// loss when it opens. The outer error is from editing the journal, and the inner one from fjall.
     fn load_without_last_entry(
         files: &Path,
         cache_bytes: u64,

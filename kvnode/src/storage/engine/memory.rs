@@ -101,7 +101,8 @@ impl MemoryStore {
         before - state.rows.len()
     }
 
-    /// Flips one bit in the value of each row that matches `choose`, and returns their number.
+    /// Flips bit number `bit`, modulo the length, in each nonempty value whose row matches `choose`. Returns the number
+    /// of damaged rows.
     pub fn damage(&self, bit: usize, choose: impl Fn(&[u8]) -> bool) -> usize {
         let mut state = self.inner.state.lock();
         let mut damaged = 0;

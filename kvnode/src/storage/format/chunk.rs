@@ -27,8 +27,8 @@ pub(crate) enum ChunkReadError {
     Engine(engine::Error),
 }
 
-/// The chunk rows of a record; none unless its value is long.
-pub(crate) fn split(head: &[u8], record: &Record) -> Vec<(Bytes, Bytes)> {
+/// Returns the row name and stored bytes of each chunk of a record; none unless its value is long.
+pub(crate) fn split(head_row: &[u8], record: &Record) -> Vec<(Bytes, Bytes)> {
     let Content::Value(value) = &record.content else { return Vec::new() };
     if !record::is_chunked(value) {
         return Vec::new();
@@ -36,7 +36,7 @@ pub(crate) fn split(head: &[u8], record: &Record) -> Vec<(Bytes, Bytes)> {
 
     let mut chunks = Vec::with_capacity(value.bytes.len().div_ceil(CHUNK_BYTES));
     for (index, data) in (0u32..).zip(value.bytes.chunks(CHUNK_BYTES)) {
-        let row = chunk_row(head, record.stamp, index);
+        let row = chunk_row(head_row, record.stamp, index);
         let stored = encode(&row, data);
         chunks.push((row, stored));
     }
@@ -52,17 +52,17 @@ pub(crate) fn rows(head: &[u8], stamp: Stamp, chunked_bytes: usize) -> impl Iter
 /// Reads a chunked value back; empty if `chunked_bytes` is 0.
 pub(crate) fn join(
     store: &dyn Store,
-    head: &[u8],
+    head_row: &[u8],
     stamp: Stamp,
     chunked_bytes: usize,
 ) -> Result<Bytes, ChunkReadError> {
     // This allocation is bounded: the length comes from a verified head and is at most `MAX_VALUE_BYTES`.
     let mut value = BytesMut::with_capacity(chunked_bytes);
-    for row in rows(head, stamp, chunked_bytes) {
+    for row in rows(head_row, stamp, chunked_bytes) {
         let stored = store.get(&row).map_err(ChunkReadError::Engine)?.ok_or(ChunkReadError::Corrupt)?;
         let data = decode(&row, &stored).ok_or(ChunkReadError::Corrupt)?;
-        let desired = CHUNK_BYTES.min(chunked_bytes - value.len());
-        if data.len() != desired {
+        let expected_length = CHUNK_BYTES.min(chunked_bytes - value.len());
+        if data.len() != expected_length {
             return Err(ChunkReadError::Corrupt);
         }
         value.extend_from_slice(data);

@@ -217,7 +217,8 @@ pub(crate) fn successor(row: &[u8]) -> Vec<u8> {
     [row, &[0]].concat()
 }
 
-/// Returns the smallest row that sorts after all rows with this prefix.
+/// Returns the smallest row that sorts after all rows with this prefix. If every byte is 0xFF, there is no such row and
+/// the result is empty.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut next = prefix.to_vec();
     while let Some(last) = next.pop() {

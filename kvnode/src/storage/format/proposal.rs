@@ -116,12 +116,12 @@ fn decode_stamp(bytes: &mut Bytes) -> Option<Stamp> {
 
 fn decode_proposal(bytes: &mut Bytes) -> Option<Proposal> {
     let stamp = decode_stamp(bytes)?;
-    let count = bytes.try_get_u64().ok()?;
-    let length = usize::from(bytes.try_get_u8().ok()?);
-    if length * OUTCOME_BYTES > bytes.len() {
+    let write_count = bytes.try_get_u64().ok()?;
+    let outcome_count = usize::from(bytes.try_get_u8().ok()?);
+    if outcome_count * OUTCOME_BYTES > bytes.len() {
         return None;
     }
-    let decided = (0..length).map(|_| decode_outcome(bytes)).collect::<Option<Vec<_>>>()?;
+    let outcomes = (0..outcome_count).map(|_| decode_outcome(bytes)).collect::<Option<Vec<_>>>()?;
 
     let record = match bytes.try_get_u8().ok()? {
         NO_RECORD => None,
@@ -129,7 +129,7 @@ fn decode_proposal(bytes: &mut Bytes) -> Option<Proposal> {
         VALUE => Some(Record { stamp, content: Content::Value(decode_value(bytes)?) }),
         _ => return None,
     };
-    Some(Proposal { stamp, record, count, decided })
+    Some(Proposal { stamp, record, count: write_count, decided: outcomes })
 }
 
 fn decode_outcome(bytes: &mut Bytes) -> Option<RecordedOutcome> {

@@ -20,8 +20,9 @@ use crate::storage::format::keyspace;
 use crate::storage::read::scan;
 
 impl Storage {
-    /// Keeps a record for a target that missed it; durable with the next sync. Past a cap, or with the queue full,
-    /// its partition is marked dirty instead. A store that is failed or closed keeps nothing.
+    /// Keeps a record for a target that missed it; durable with the next sync. If the target's hints exceed their size
+    /// or age limit, or the queue is full, the partition is marked dirty instead, so that all of it is pushed to the
+    /// target later. A store that is failed or closed keeps nothing.
     pub fn add_hint(&self, target: NodeId, partition: PartitionId, key: &Key, record: &Record) {
         let hint = encode(keyspace::hint_row(target, partition, key), record);
         let queued = hint.and_then(|record| {

@@ -27,6 +27,7 @@ impl JoinedCompletion {
         Arc::new(Self { remaining: AtomicUsize::new(operations), state })
     }
 
+    /// Records one operation's outcome. The last call runs the callback, with the first error if there was any.
     pub(super) fn complete_one(&self, outcome: Result<(), WriteError>) {
         let mut state = self.state.lock();
         if state.outcome.is_ok() {

@@ -35,7 +35,7 @@ impl Storage {
         self.scan_page(partitions, start, end, PageOptions::new(limit, with_values))
     }
 
-    /// Like [`Storage::scan`], with a limit of bytes, and optionally without dead records.
+    /// Like [`Storage::scan`], but `page` can also limit the bytes, and leave out tombstones and expired values.
     pub fn scan_page(
         &self,
         partitions: &[PartitionId],
@@ -106,7 +106,8 @@ impl Storage {
         digests::advance_digest_scan(self.shared(), partition)
     }
 
-    /// Merges another replica's votes, and calls `done` once they are durable.
+    /// Merges another replica's Paxos votes, and calls `done` once they are durable. The value of each record is the
+    /// encoded acceptor state of its key. If one is malformed, nothing is merged.
     pub fn take_over_votes(
         &self,
         votes: Vec<(PartitionId, Key, Record)>,

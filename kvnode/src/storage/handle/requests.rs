@@ -63,8 +63,9 @@ impl Storage {
         done: impl FnOnce(Vec<Result<ReplicaReply, WriteError>>) + Send + 'static,
     ) {
         let buffer_bytes = |(_, key, change): &(_, Key, KeyChange)| {
-            let head = if let KeyChange::Write(record) = change { EncodedRecord::shared_bytes(record) } else { 0 };
-            keyspace::KEY_OFFSET + key.as_bytes().len() + head
+            let record_bytes =
+                if let KeyChange::Write(record) = change { EncodedRecord::shared_bytes(record) } else { 0 };
+            keyspace::KEY_OFFSET + key.as_bytes().len() + record_bytes
         };
         let mut buffer = BytesMut::with_capacity(changes.iter().map(buffer_bytes).sum());
         let is_full = self.disk_full();
@@ -79,13 +80,14 @@ impl Storage {
             }
         }
 
-        let count = parts.len();
+        let part_count = parts.len();
+        // The committer stores the reply to each part in this shared list before it calls `on_commit`.
         let replies = Replies::default();
         let committed_replies = Arc::clone(&replies);
         let on_commit = move |outcome: Result<(), WriteError>| {
             let mut results = match outcome {
                 Ok(()) => std::mem::take(&mut *committed_replies.lock()),
-                Err(error) => vec![Err(error); count],
+                Err(error) => vec![Err(error); part_count],
             };
             // The indexes ascend, so each refusal lands at the position of its change.
             for (index, error) in refused {

@@ -79,7 +79,8 @@ fn forget_promise_if_safeguard_is_off(acceptor: &mut Acceptor) {
 }
 
 impl BatchBuilder<'_> {
-    /// Stores both the vote and the record, or neither.
+    /// Accepts a proposal that needs only this vote to be chosen, and stores its record in the same batch unless the
+    /// key already has that record or a newer one. If a higher ballot was promised, nothing is stored.
     pub(super) fn decide(
         &mut self,
         DecidingVote { ballot, proposal, record }: &DecidingVote,
@@ -137,8 +138,8 @@ impl BatchBuilder<'_> {
             return Ok((ReplicaReply::Promised { newest, accepted: None }, outcome));
         }
 
-        // Deletes must work on a full disk, so a vote is charged for space only if it carries a value, or if it carries
-        // no record and is the first for its key.
+        // Deletes must work on a full disk, so a proposed tombstone is not charged for space. A vote without a record,
+        // such as a promise, is charged only if nothing is stored for its key yet.
         let is_new_key = stored.is_none() && acceptor == Acceptor::NEW;
         let needs_space = match vote.record() {
             Some(record) => record.version().is_value,
@@ -170,7 +171,7 @@ impl BatchBuilder<'_> {
                 Ok(ReplicaReply::Promised { newest, accepted: acceptor.accepted.clone().map(Box::new) })
             }
             VoteRequest::Accept(ballot, proposal) => {
-                // Only the simulator turns the safeguard off.
+                // This does nothing in production. The simulator uses it to show that promises must be kept.
                 forget_promise_if_safeguard_is_off(acceptor);
                 acceptor.accept(*ballot, proposal.clone())?;
                 Ok(ReplicaReply::Accepted)
@@ -183,11 +184,12 @@ impl BatchBuilder<'_> {
         }
     }
 
-    /// Removes tombstones and their votes, skipping keys that changed since they were scanned.
+    /// Removes tombstones and their votes. It skips keys that changed since they were scanned, and keys whose votes are
+    /// not older than `cutoff`.
     pub(super) fn drop_tombstones(
         &mut self,
         tombstones: &[(Bytes, Stamp)],
-        VoteCutoff { epoch, micros }: VoteCutoff,
+        cutoff: VoteCutoff,
     ) -> Result<MutationOutcome, WriteError> {
         for (row, stamp) in tombstones {
             let stored = self.stored(row)?;
@@ -198,8 +200,8 @@ impl BatchBuilder<'_> {
 
             let votes_row = keyspace::proposal_row(row);
             if let Some(acceptor) = self.acceptor(&votes_row)? {
-                // A tombstone stays for as long as its votes must.
-                if !acceptor.may_be_forgotten_with(*stamp, epoch, micros) {
+                // A client may still retry a write whose outcome is stored in recent votes, so the whole key stays.
+                if !acceptor.may_be_forgotten_with(*stamp, cutoff.epoch, cutoff.micros) {
                     continue;
                 }
                 if let Some(stored_votes) = self.stored(&votes_row)? {
@@ -219,20 +221,21 @@ impl BatchBuilder<'_> {
         Ok(MutationOutcome::InBatch)
     }
 
-    /// Drops a proposed value once its record is in the batch. Corruption is left for the next vote to report.
+    /// Drops the proposed value from a key's votes, now that `written` is in the batch. `is_new_key` means that the key
+    /// had no record before. Unreadable votes are left for the next vote to report.
     pub(super) fn settle(&mut self, written: &EncodedRecord, is_new_key: bool) -> Result<(), WriteError> {
         let row = keyspace::proposal_row(&written.row);
         let Ok(Some(mut acceptor)) = self.acceptor(&row) else { return Ok(()) };
-        // The key gets its first record, so its votes no longer count as orphaned.
+        // `orphaned_votes` counts the keys that have votes but no record.
         if is_new_key && acceptor != Acceptor::NEW {
             self.effects.orphaned_votes -= 1;
         }
 
         let holds_value =
             |acceptor: &Acceptor| acceptor.accepted.as_ref().is_some_and(|accepted| accepted.proposal.record.is_some());
-        let held_value = holds_value(&acceptor);
+        let had_value_before = holds_value(&acceptor);
         acceptor.settle(written.version);
-        let has_dropped_value = held_value && !holds_value(&acceptor);
+        let has_dropped_value = had_value_before && !holds_value(&acceptor);
         if has_dropped_value { self.store_acceptor(row, acceptor) } else { Ok(()) }
     }
 

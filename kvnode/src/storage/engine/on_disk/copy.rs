@@ -155,23 +155,24 @@ impl<D: Database> DiskEngine<D> {
         Ok(CONTINUE_NOTHING_COPIED)
     }
 
-    /// Reads the rows of one step with their latest changes, and moves `last` to the last of them.
-    fn rows_after(&self, last: &mut Bytes, latest: LatestChange<'_>) -> Result<Batch, Error> {
+    /// Reads about `STEP_BYTES` of rows after `last_copied_row`, and advances it. Newer changes from the write-ahead
+    /// log are applied to the rows, so that deletes free space even if the old engine has no room for them.
+    fn rows_after(&self, last_copied_row: &mut Bytes, latest_in_log: LatestChange<'_>) -> Result<Batch, Error> {
         let mut batch = Batch::default();
         let mut read_bytes = 0;
-        let start = keyspace::successor(last);
+        let start = keyspace::successor(last_copied_row);
         let mut rows = self.scan(&start, AFTER_ALL_ROWS).peekable();
         while let Some((row, value)) = rows.next().transpose()? {
             read_bytes += row.len() + value.len();
             if read_bytes >= STEP_BYTES || rows.peek().is_none() {
                 // `switch` compares the last row in both engines, so it is copied unchanged.
-                *last = row.clone();
+                *last_copied_row = row.clone();
                 batch.put(row, value);
                 break;
             }
 
-            // The tally marks where a replay begins, so it keeps its old value.
-            let change = if row == keyspace::tally_row() { LoggedChange::Unchanged } else { latest(&row) };
+            // The tally row names the engine's last batch, where a replay of the log begins, so it keeps its old value.
+            let change = if row == keyspace::tally_row() { LoggedChange::Unchanged } else { latest_in_log(&row) };
             match change {
                 LoggedChange::Unchanged => batch.put(row, value),
                 LoggedChange::Replaced(newer) => batch.put(row, newer),
@@ -207,8 +208,9 @@ impl<D: Database> DiskEngine<D> {
         Err(error)
     }
 
-    /// Makes the copy the store, if it passes a spot check and is smaller. `last` is the last row that was copied.
-    fn switch(&self, copy: D, last: &[u8]) -> Result<RewriteStep, Error> {
+    /// Applies the writes that arrived while the copy reopened, spot-checks it and makes it the store. Returns `Done`
+    /// without switching if the copy saves no space. After a switch, further steps must retire the old engine.
+    fn switch(&self, copy: D, last_copied_row: &[u8]) -> Result<RewriteStep, Error> {
         let (number, path) = self.next_copy();
         // Writes need this lock, so neither engine changes between the comparison and the switch.
         let mut stage = self.rewrite.lock();
@@ -221,8 +223,8 @@ impl<D: Database> DiskEngine<D> {
         }
         copy.sync()?;
 
-        // The spot check compares two rows. `last` is empty if there was nothing to copy.
-        for row in [&keyspace::tally_row()[..], last].into_iter().filter(|row| !row.is_empty()) {
+        // The spot check compares two rows. `last_copied_row` is empty if there was nothing to copy.
+        for row in [&keyspace::tally_row()[..], last_copied_row].into_iter().filter(|row| !row.is_empty()) {
             if copy.get(row)? != self.get(row)? {
                 return Err(Error::Failed { reason: "the copy differs from the store".into() });
             }
@@ -257,9 +259,9 @@ impl<D: Database> Rewrite for DiskEngine<D> {
 
         // The rewrite has finished or failed. This call returns the outcome, so no error is left for a later step.
         self.end_rewrite(None);
-        let removed = self.remove_unused();
+        let cleanup_result = self.remove_unused();
         let last_step = outcome?;
-        removed?;
+        cleanup_result?;
         Ok(last_step)
     }
 
