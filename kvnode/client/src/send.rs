@@ -52,7 +52,8 @@ impl Client {
         if call.is_on_keys() {
             self.refresh_if_due();
 
-            // A call that is hedged late or never would wait long for a hung endpoint, so a cheap request goes first.
+            // A cheap request goes first if a write needs the cluster's time, or if the first endpoint may be hung and
+            // the call would be slow to try a second one in parallel (to hedge).
             let fails_over_slowly = call.is_bulk() || !self.may_hedge(call);
             let needs_endpoint_check = fails_over_slowly && self.table().is_first_in_doubt(self.order);
             let needs_cluster_time = self.issue_time.is_some() && *self.cluster_time() == ClusterTime::Unknown;
@@ -70,14 +71,16 @@ impl Client {
             }
         }
 
-        let relayed = match &self.relay_target {
+        // The `node` parameter makes the endpoint forward the call to that node.
+        let relayed_path = match &self.relay_target {
             Some(node) if call.is_relayable() => Some(format!("{}?node={node}", call.path_and_query)),
             _ => None,
         };
-        self.send_to(relayed.as_ref().unwrap_or(&call.path_and_query), call, deadline).await
+        self.send_to(relayed_path.as_ref().unwrap_or(&call.path_and_query), call, deadline).await
     }
 
-    /// Waits until the limit on concurrent calls admits this one. Returns `None` for a call that is exempt.
+    /// Waits until the limit on concurrent calls admits this one. Returns `None` for an exempt call: one that is meant
+    /// for a particular node, does not access keys, or maintains a lock.
     async fn wait_for_slot(&self, call: &ApiCall, deadline: Instant) -> Result<Option<SemaphorePermit<'_>>, Error> {
         // A lock's renewal must not wait behind the application's calls, or its lease could expire.
         let is_limited = self.may_use_any_node && call.is_on_keys() && !call.is_for_lease();
@@ -127,7 +130,8 @@ impl Client {
         (resume + MIN_ATTEMPT_TIME <= deadline).then_some(resume)
     }
 
-    /// Tries each endpoint once. Returns `None` if none of them gave a final result.
+    /// Tries each endpoint once. Returns `None` if none of them gave a final result; `failures` then holds the errors,
+    /// and whether another round may succeed.
     async fn try_each_endpoint(
         &self,
         target: &str,
@@ -139,13 +143,13 @@ impl Client {
         let mut refusal = None;
         failures.is_worth_another_round = false;
 
-        while let Some((endpoint, head)) = round.next_result().await {
-            let (error, cause) = match BufferedResponse::read(&endpoint.url, head, call, deadline).await {
+        while let Some((endpoint, response_head)) = round.next_result().await {
+            let (error, cause) = match BufferedResponse::read(&endpoint.url, response_head, call, deadline).await {
                 Ok(response) => {
-                    let is_conclusive = self.record_response(&response);
+                    let settles_all_attempts = self.record_response(&response);
                     if let Some(cause) = unavailability_of(call, &response) {
                         (response.into_error(), cause)
-                    } else if is_conclusive || call.is_read {
+                    } else if settles_all_attempts || call.is_read {
                         return Some(Ok(response));
                     } else {
                         // The write was refused, but an attempt that is still running may yet be applied, so the round
@@ -203,11 +207,13 @@ impl Client {
     /// other attempt of the same call can change the outcome.
     fn record_response(&self, response: &BufferedResponse) -> bool {
         self.cluster_time().observe(response, clock::monotonic_now());
+        // Only a write that is retried under an idempotency key has an issue time.
         let Some(issue_time) = &self.issue_time else { return response.status.is_success() };
 
         let is_refused_as_too_old =
             response.status == StatusCode::CONFLICT && response.problem().as_ref().is_some_and(is_stale);
         if is_refused_as_too_old {
+            // This attempt was not applied, but the refusal shows nothing about the others.
             issue_time.retract_attempt();
             return false;
         }

@@ -62,6 +62,8 @@ struct NumberRule {
 }
 
 impl SettingsParser<'_> {
+    /// Parses all settings. An invalid one is recorded in `errors` and replaced by a default, so the result is usable
+    /// only if there are no errors. `None` means that the built-in default name or zone is itself invalid.
     fn config(&mut self) -> Option<Config> {
         let data_dir = self.text("data-dir");
         if data_dir.is_none() {

@@ -96,7 +96,8 @@ impl Contacts {
 }
 
 impl Membership {
-    /// Abandons the exchanges that have timed out, and starts those that are due.
+    /// Abandons the exchanges that have timed out, and starts those that are due. The push/pull timer also removes
+    /// expired members from the roster.
     pub(super) fn wake_contacts(&mut self, step: &mut MembershipStep<'_>) {
         let now = step.now;
         self.contacts.in_flight.retain(|_, (_, until)| *until > now);
@@ -119,7 +120,8 @@ impl Membership {
     }
 
     /// Contacts seeds and absent peers in rotation: several at startup, and then one at a time. While another member is
-    /// alive, it does so only once per seed interval.
+    /// alive, it does so only once per seed interval. A starting or isolated node also announces itself by datagram,
+    /// which is faster than an exchange.
     fn contact_missing_peers(&mut self, step: &mut MembershipStep<'_>) {
         let is_startup = !self.contacts.started;
         let is_alone = !self.roster.values().any(|entry| entry.known.state == State::Alive);

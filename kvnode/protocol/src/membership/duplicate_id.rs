@@ -112,12 +112,13 @@ impl StoreLineage {
         }
     }
 
-    /// Returns `Behind` if the other process served, and this store lacks some of its batches.
+    /// Returns `Behind` if `rival` has served and this store lacks some of its batches, and otherwise `Clear`.
+    /// `ancestor` is the store's record of `rival`, if it lists that process among its earlier writers.
     fn check_contains_writes_of(
         &self,
         rival: &ProcessIdentity,
         ancestor: Option<&PastProcess>,
-        served: bool,
+        has_rival_served: bool,
     ) -> IdClaimVerdict {
         let has_all_batches = match ancestor {
             Some(ancestor) => ancestor.last_batch >= rival.batch,
@@ -128,7 +129,7 @@ impl StoreLineage {
                 rival.start < oldest_remembered_start
             }
         };
-        if served && !has_all_batches { IdClaimVerdict::Behind } else { IdClaimVerdict::Clear }
+        if has_rival_served && !has_all_batches { IdClaimVerdict::Behind } else { IdClaimVerdict::Clear }
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) struct RosterEntry {
     /// The incarnation of the last id conflict reported for this member.
     pub(super) conflict: Option<Incarnation>,
     /// When this id was last claimed from another address.
-    pub(super) claimed_at: Option<MonotonicTime>,
+    pub(super) address_claimed_at: Option<MonotonicTime>,
 }
 
 /// The context for handling one input: current time, random generator and output buffer.
@@ -330,9 +330,9 @@ impl Membership {
         &self,
         count: usize,
         step: &mut MembershipStep<'_>,
-        fits: impl Fn(&RosterEntry) -> bool,
+        is_eligible: impl Fn(&RosterEntry) -> bool,
     ) -> Vec<SocketAddr> {
-        let present = self.roster.values().filter(|entry| entry.known.state.is_present() && fits(entry));
+        let present = self.roster.values().filter(|entry| entry.known.state.is_present() && is_eligible(entry));
         let mut addresses: Vec<SocketAddr> = present.map(|entry| entry.known.member.addresses.gossip).collect();
         addresses.shuffle(step.rng);
         addresses.truncate(count);

@@ -158,7 +158,8 @@ impl Membership {
         step.event(MembershipEvent::Refuted { incarnation });
     }
 
-    /// Adds a previously unknown member, which may already be dead or have left.
+    /// Adds a previously unknown member, which may already be dead or have left, and applies any accusation that
+    /// arrived before it. A full roster takes the member only if it can evict a departed one.
     fn add_member(&mut self, member: Arc<Member>, state: State, step: &mut MembershipStep<'_>) {
         if self.roster.len() >= self.config.max_members && !self.evict_oldest_departed(step) {
             step.event(MembershipEvent::RosterFull);
@@ -176,7 +177,7 @@ impl Membership {
             last_reply: None,
             accusation_sent: None,
             conflict: None,
-            claimed_at: None,
+            address_claimed_at: None,
         };
 
         if state.is_present() {
@@ -206,7 +207,7 @@ impl Membership {
         let id = member.id;
         let previous = entry.known.state;
         let suspicion = entry.suspicion.take();
-        entry.claimed_at = None;
+        entry.address_claimed_at = None;
         self.needs_save |= entry.known.member.addresses != member.addresses;
         entry.known.incarnation = member.incarnation;
         entry.known.member = Arc::clone(&member);
@@ -218,7 +219,7 @@ impl Membership {
 
         if let Some(suspicion) = suspicion {
             self.counters.refuted += 1;
-            self.report_bad_link(&suspicion, &member, step);
+            self.report_if_zone_link_degraded(&suspicion, &member, step);
         }
         step.event(MembershipEvent::Changed { known, previous: Some(previous) });
         self.queue_update(MemberUpdate::Alive(member), step.now);
@@ -263,6 +264,7 @@ impl Membership {
         }
     }
 
+    /// Counts another accuser of a suspect, which may shorten its timeout. Only a known, alive accuser counts.
     fn confirm_suspicion(&mut self, accusation: Accusation, step: &mut MembershipStep<'_>) {
         let Some(witness) = self.witness(accusation.accuser) else { return };
         let entry = self.roster.get_mut(&accusation.subject);
@@ -444,17 +446,18 @@ impl Membership {
     /// Counts a message as a sign of life, unless it may come from a new address. A busy node that moved would otherwise
     /// keep its old address alive, and the new one would never be accepted.
     pub(super) fn on_data_plane_message(&mut self, node: NodeId, at: MonotonicTime) {
-        let claimed_at = self.roster.get(&node).and_then(|entry| entry.claimed_at);
-        if claimed_at.is_none_or(|claimed_at| at >= claimed_at + ADDRESS_CLAIM_LIFETIME) {
+        let address_claimed_at = self.roster.get(&node).and_then(|entry| entry.address_claimed_at);
+        if address_claimed_at.is_none_or(|address_claimed_at| at >= address_claimed_at + ADDRESS_CLAIM_LIFETIME) {
             self.on_heard(node, at);
         }
     }
 
+    /// Records that a known member's id was claimed from another address, and reports that once per incarnation.
     fn report_id_conflict(&mut self, claimed: Arc<Member>, step: &mut MembershipStep<'_>) {
         let id = claimed.id;
         let Some(entry) = self.roster.get_mut(&id) else { return };
         self.counters.conflicts += 1;
-        entry.claimed_at = Some(step.now);
+        entry.address_claimed_at = Some(step.now);
 
         let is_new_conflict = entry.conflict != Some(claimed.incarnation);
         if is_new_conflict {
@@ -479,7 +482,7 @@ impl Membership {
     }
 
     /// Reports a degraded zone link if all accusers in a refuted suspicion were in one of several zones.
-    fn report_bad_link(&self, suspicion: &Suspicion, accused: &Member, step: &mut MembershipStep<'_>) {
+    fn report_if_zone_link_degraded(&self, suspicion: &Suspicion, accused: &Member, step: &mut MembershipStep<'_>) {
         let Some(zone) = suspicion.only_zone() else { return };
         let elsewhere = self.witnesses(accused.id).iter().any(|witness| witness.zone != *zone);
         if elsewhere && *zone != accused.zone {

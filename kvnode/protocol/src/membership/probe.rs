@@ -104,6 +104,7 @@ impl Prober {
 }
 
 impl Membership {
+    /// Handles the timeouts of direct, indirect and relayed probes, and starts the next round if it is due.
     pub(super) fn wake_probes(&mut self, step: &mut MembershipStep<'_>) {
         let now = step.now;
         let timed_out: Vec<u64> = self
@@ -167,7 +168,8 @@ impl Membership {
         }
     }
 
-    /// Starts a probe, unless `target` is already being probed.
+    /// Starts a probe, unless `target` is unknown or already being probed, too many probes run, or this node is
+    /// leaving.
     pub(super) fn probe(&mut self, target: NodeId, step: &mut MembershipStep<'_>) {
         let in_flight = self.prober.pending.values().any(|probe| probe.target == target);
         let Some(entry) = self.roster.get(&target) else { return };

@@ -2,6 +2,7 @@
 //!
 //! It permanently keeps each id's last serving process, and other processes while they are connected. It only
 //! informs each process of the others with the same id. That process decides whether it may serve (`duplicate_id`).
+//! A process is identified by `writer`, a random number that it draws at startup.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -83,10 +84,8 @@ impl ProcessRegistry {
     pub fn greeted(&mut self, now: MonotonicTime, id: NodeId, process: ProcessIdentity) -> Vec<OtherProcess> {
         // A full registry evicts an id without connections. If there is none, the new id stays untracked.
         if !self.nodes.contains_key(&id) && self.nodes.len() >= MAX_NODES {
-            let idle =
-                self.nodes.iter().find(|(_, processes)| processes.iter().all(|tracked| tracked.connections == 0));
-            let Some(idle) = idle.map(|(id, _)| *id) else { return Vec::new() };
-            self.nodes.remove(&idle);
+            let Some(idle_id) = self.id_without_connections() else { return Vec::new() };
+            self.nodes.remove(&idle_id);
         }
 
         let processes = self.nodes.entry(id).or_default();
@@ -102,12 +101,19 @@ impl ProcessRegistry {
             });
         }
 
+        // A process beyond `MAX_PROCESSES` is not tracked, but still learns of the others.
         let mut first_handshake_at = now;
         if let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == process.writer) {
             tracked.connections += 1;
             first_handshake_at = *tracked.first_handshake.get_or_insert(now);
         }
         other_processes(processes, process.writer, first_handshake_at, now)
+    }
+
+    fn id_without_connections(&self) -> Option<NodeId> {
+        let (id, _) =
+            self.nodes.iter().find(|(_, processes)| processes.iter().all(|tracked| tracked.connections == 0))?;
+        Some(*id)
     }
 
     /// Records a ping. A process that is serving includes its store's latest batch number.

@@ -113,20 +113,20 @@ impl Proposal {
         Self { stamp: newest, record: None, ..self }
     }
 
-    /// Returns the outcomes with `last` appended. The one that thereby drops out of the latest `remembered` is evicted,
-    /// unless it is pinned. If too many are pinned, the oldest of those is evicted instead.
-    fn with_outcome(&self, last: RecordedOutcome, remembered: usize) -> Vec<RecordedOutcome> {
+    /// Returns the outcomes with `new_outcome` appended, and without the one that drops out of the latest
+    /// `retained_count`. A *pinned* write is listed twice in a row, so one copy survives that eviction. Beyond
+    /// `MAX_PINNED_OUTCOMES` such survivors, the oldest is evicted too.
+    fn with_outcome(&self, new_outcome: RecordedOutcome, retained_count: usize) -> Vec<RecordedOutcome> {
         let mut decided = self.decided.clone();
-        decided.push(last);
+        decided.push(new_outcome);
 
         // Writes and refusals are counted separately, so that refusals never evict an applied write.
-        let same_kind: Vec<usize> = outcome_indexes(&decided, last.took_place).collect();
-        let excess_count = same_kind.len().saturating_sub(remembered.max(1));
+        let same_kind: Vec<usize> = outcome_indexes(&decided, new_outcome.took_place).collect();
+        let excess_count = same_kind.len().saturating_sub(retained_count.max(1));
         let Some(&evicted_index) = same_kind[..excess_count].last() else { return decided };
         let evicted = decided.remove(evicted_index);
 
-        // A write that must be remembered for longer is "pinned" by listing it twice in a row, so its second copy has
-        // survived the removal. All older excess outcomes are such survivors.
+        // The second copy of a pinned write is now at that index. All older excess outcomes are pinned survivors.
         let is_pinned = evicted == decided[evicted_index];
         if is_pinned && excess_count > MAX_PINNED_OUTCOMES {
             let oldest_pinned_index = same_kind[0];
@@ -135,7 +135,7 @@ impl Proposal {
         decided
     }
 
-    /// Whether every write with this stamp or a later one is still remembered.
+    /// Whether this proposal still lists the outcome of every write with this stamp or a later one.
     #[must_use]
     pub fn remembers_from(&self, stamp: Stamp) -> bool {
         let took_place = true;

@@ -158,7 +158,7 @@ pub struct Cas {
     /// Whether stamps are tagged so that they differ from those of lost writes; see [`Cas::tag_stamps`].
     tags_stamps: bool,
     /// Whether the write's outcome may be retained for longer; see [`Cas::pin_name`].
-    pins_name: bool,
+    pins_outcome: bool,
     /// The time to store in proposals, in microseconds; see [`Cas::set_time`].
     time: Option<u64>,
     /// The updates to propose instead of `change`.
@@ -171,7 +171,7 @@ pub struct Cas {
     /// The results that the last proposal evicted from the history.
     evicted_results: Option<EvictedResults>,
     /// The results that the last proposal evicted from the history, once that proposal is chosen.
-    chosen_news: Option<EvictedResults>,
+    results_to_cache: Option<EvictedResults>,
     recalled: CachedResults,
     /// The result of an earlier attempt, which holds once the current proposal is chosen.
     replayed: Option<UpdateResult>,
@@ -187,11 +187,12 @@ impl Cas {
         Self::start_with(change, ballot, gc_horizon, RETAINED_OUTCOMES)
     }
 
+    /// Like [`Cas::start`], but sets how many outcomes a proposal retains. Tests lower that to force evictions.
     pub(super) fn start_with(
         change: CasWrite,
         ballot: Ballot,
         gc_horizon: GcHorizon,
-        remembered: usize,
+        retained_outcomes: usize,
     ) -> (Self, CasStep) {
         // An earlier attempt may itself have made the condition false, so a read alone cannot refuse a retry.
         let may_be_retry = change.earlier != PriorAttempt::None;
@@ -209,17 +210,17 @@ impl Cas {
             proposed_before: None,
             is_unsettled: may_be_retry,
             purpose: ProposalPurpose::Own,
-            retained_outcomes: remembered,
+            retained_outcomes,
             origin: Stamp::ZERO,
             tags_stamps: false,
-            pins_name: false,
+            pins_outcome: false,
             time: None,
             batch: None,
             shortcut: None,
             kept_ballot: None,
             expects_match: false,
             evicted_results: None,
-            chosen_news: None,
+            results_to_cache: None,
             recalled: CachedResults::default(),
             replayed: None,
             confirmed_seconds: None,
@@ -251,7 +252,7 @@ impl Cas {
     /// Such a condition can hold again, and unlike an ETag it does not show how far back an earlier attempt would be.
     pub fn pin_name(&mut self) {
         let is_from_client = self.change.issued.is_none_or(|issued| issued.issuer != Issuer::NodeRetry);
-        self.pins_name = is_from_client
+        self.pins_outcome = is_from_client
             && self.change.earlier != PriorAttempt::None
             && !matches!(self.change.condition, CasCondition::OneOf(_));
     }
@@ -270,12 +271,11 @@ impl Cas {
 
     /// Handles the result of [`CasStep::Read`]: the newest version, which is now on a quorum.
     pub fn on_read(&mut self, version: Version, now_micros: u64) -> CasStep {
-        let is_met = self.change.condition.is_met_by(version, now_micros);
-        // A half-finished write may extend an expired value and would bring it back, so that refusal needs a vote.
-        let has_expired = version.ended_by(now_micros);
-
-        // Without `latest` there is no ballot to propose under, so the read can only refuse or lead to a prepare.
+        // The key's latest proposal is known only after a prepare or a shortcut. Until then, nothing can be proposed.
         let Some(latest) = self.latest.clone() else {
+            let is_met = self.change.condition.is_met_by(version, now_micros);
+            // A half-finished write could bring an expired value back, so that refusal needs a vote.
+            let has_expired = version.ended_by(now_micros);
             return if is_met || has_expired {
                 CasStep::Prepare(self.ballot)
             } else {
@@ -296,37 +296,46 @@ impl Cas {
         if self.batch.is_some() {
             return self.propose_batch(latest, version, now_micros);
         }
-        match self.earlier_attempts(&latest) {
+        self.decide_write(&latest, version, now_micros)
+    }
+
+    /// Confirms the result of an earlier attempt, or else proposes or refuses the write, given the `version` read.
+    fn decide_write(&mut self, latest: &Proposal, version: Version, now_micros: u64) -> CasStep {
+        let is_met = self.change.condition.is_met_by(version, now_micros);
+        // A refusal needs a vote if a minority may have accepted an earlier attempt, or if a half-finished write could
+        // bring an expired value back.
+        let refusal_needs_vote = self.is_unsettled || version.ended_by(now_micros);
+
+        match self.earlier_attempts(latest) {
             EarlierAttempts::Forgotten if self.shortcut.is_some() => self.fall_back_to_prepare(),
             EarlierAttempts::Forgotten => CasStep::Done(CasOutcome::Forgotten),
-            EarlierAttempts::Listed => self.confirm_result(&latest, None, now_micros),
-            EarlierAttempts::Recorded(verdict) => self.confirm_result(&latest, Some(verdict), now_micros),
+            EarlierAttempts::Listed => self.confirm_result(latest, None, now_micros),
+            EarlierAttempts::Recorded(verdict) => self.confirm_result(latest, Some(verdict), now_micros),
             EarlierAttempts::Undecided if is_met => self.propose(version, now_micros),
-            // No replica can have accepted an attempt of this write, so the refusal needs no vote.
-            EarlierAttempts::Undecided if !self.is_unsettled && !has_expired => {
-                CasStep::Done(CasOutcome::NotMet(version))
-            }
-            EarlierAttempts::Undecided => self.propose_refusal(&latest, version, now_micros),
+            EarlierAttempts::Undecided if refusal_needs_vote => self.propose_refusal(latest, version, now_micros),
+            EarlierAttempts::Undecided => CasStep::Done(CasOutcome::NotMet(version)),
         }
     }
 
     /// Handles a read that is older than the `latest` proposal, because it missed a replica or GC removed a tombstone.
     /// Returns `None` if the write can continue from that read.
     fn recover_from_old_read(&mut self, version: Version, latest: &Proposal) -> Option<CasStep> {
+        let newest_at_prepare = self.newest;
+        let found_no_record = version.stamp == Stamp::ZERO;
         // A proposer cannot know whether the replicas agreed to collect a tombstone, so it assumes that they did.
         let is_agreed = true;
-        let may_be_collected = version.stamp == Stamp::ZERO && self.gc_horizon.may_collect(self.newest, is_agreed);
+        let may_be_collected = found_no_record && self.gc_horizon.may_collect(newest_at_prepare, is_agreed);
         if !may_be_collected {
             // The read missed the one replica with the newest record. The next ballot will find it, or its proposal.
             return Some(CasStep::Pause);
         }
 
-        let prepare_saw_tombstone = latest.stamp <= self.newest.stamp;
+        let prepare_saw_tombstone = latest.stamp <= newest_at_prepare.stamp;
         if prepare_saw_tombstone {
             // The tombstone is written again, because its stamp does not show whether the other replicas collected it
             // or never got it.
             self.latest = None;
-            return Some(CasStep::Write(Record { stamp: self.newest.stamp, content: Content::Tombstone }));
+            return Some(CasStep::Write(Record { stamp: newest_at_prepare.stamp, content: Content::Tombstone }));
         }
         None
     }
@@ -369,7 +378,8 @@ impl Cas {
             // An unfinished proposal is completed first. This node also takes over sending its results to the replicas'
             // caches, because its proposer may never learn that it was chosen.
             let history = self.history_of(&latest, now_micros);
-            self.evicted_results = if history.recently_evicted().is_some() { Some(history.news()) } else { None };
+            self.evicted_results =
+                if history.recently_evicted().is_some() { Some(history.snapshot_for_caches()) } else { None };
             return self.accept(ProposalPurpose::Finish, latest);
         }
 
@@ -391,22 +401,22 @@ impl Cas {
         }
     }
 
-    /// Returns the base stamp and the new stamp for a write on top of `base`.
-    fn stamps_after(&self, base: Version, now_micros: u64) -> (Stamp, Stamp) {
-        let extended = if base.is_live(now_micros) {
-            base.stamp
+    /// Returns the stamp that a write on top of `current` builds on, and the stamp that the write gets.
+    fn stamps_after(&self, current: Version, now_micros: u64) -> (Stamp, Stamp) {
+        let base_stamp = if current.is_live(now_micros) {
+            current.stamp
         } else {
             // Some replicas may hold a tombstone that others have collected. A base at or above the GC horizon orders
             // the write after any such tombstone. A key without a record starts from `origin`, the cluster's initial
             // stamp.
-            let has_no_record = base.stamp == Stamp::ZERO;
-            self.gc_horizon.base_of(if has_no_record { self.origin } else { base.stamp })
+            let has_no_record = current.stamp == Stamp::ZERO;
+            self.gc_horizon.base_of(if has_no_record { self.origin } else { current.stamp })
         };
 
         // Tagging a stamp with the epoch keeps it distinct from those of writes that were lost in an earlier epoch.
-        let next =
-            if self.tags_stamps { next_stamp_in_epoch(extended, self.ballot.epoch) } else { next_stamp(extended) };
-        (extended, next)
+        let new_stamp =
+            if self.tags_stamps { next_stamp_in_epoch(base_stamp, self.ballot.epoch) } else { next_stamp(base_stamp) };
+        (base_stamp, new_stamp)
     }
 
     /// Proposes this operation's write on top of `base`, which meets its condition.
@@ -417,12 +427,12 @@ impl Cas {
         }
 
         let latest = self.latest.take().unwrap_or(Proposal::NONE);
-        let (_, stamp) = self.stamps_after(base, now_micros);
+        let (_base_stamp, stamp) = self.stamps_after(base, now_micros);
         let record = Record { stamp, content: self.change.content.clone() };
         let expires_at = record.version().expires_at;
         let proposal = latest.followed_by(record, self.change.id, base.is_live(now_micros), self.retained_outcomes);
         // A pinned outcome is retained for longer, so that a late retry is not applied again.
-        let mut proposal = if self.pins_name { proposal.pinning_last() } else { proposal };
+        let mut proposal = if self.pins_outcome { proposal.pinning_last() } else { proposal };
 
         let ending = if base.is_live(now_micros) { UpdateStatus::Replaced } else { UpdateStatus::Created };
         let result = UpdateResult { expires_at, ..UpdateResult::of(ending, stamp) };
@@ -447,7 +457,7 @@ impl Cas {
     /// Continues after a majority accepted the proposal, which is now chosen.
     pub fn on_accepted(&mut self) -> CasStep {
         // The results that the proposal evicted are now final, so the caller may send them to the replicas' caches.
-        self.chosen_news = self.evicted_results.take();
+        self.results_to_cache = self.evicted_results.take();
 
         let record = self.latest.as_ref().and_then(|latest| latest.record.clone());
         match (self.purpose, record) {
@@ -475,7 +485,7 @@ impl Cas {
         CasStep::Done(outcome)
     }
 
-    /// Returns this operation's outcome according to the latest proposal.
+    /// Returns this operation's outcome according to the latest proposal; `None` if that proposal does not decide it.
     fn outcome(&self) -> Option<CasOutcome> {
         let latest = self.latest.as_ref()?;
         let decided = if let Some(batch) = &self.batch {

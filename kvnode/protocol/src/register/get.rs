@@ -5,8 +5,8 @@
 //! returned, so that no later read sees an older value. Replicas report only durable state, so a crash cannot undo a
 //! read. The machine reads no clock: `Hedge` and `Deadline` are events.
 //!
-//! Replicas drop a tombstone at different times, and a write-back would undo that. So a read that may have met GC asks
-//! further replicas first. A quorum that has no record is then its result, as if no other replica had been asked.
+//! Replicas drop a tombstone at different times, and a write-back would undo that. So if garbage collection (GC) may
+//! explain why the replies differ, the read asks further replicas first. If a quorum has no record, it returns none.
 
 use super::super::quorum::Consistency;
 use super::super::record::{Record, Version, version_of};
@@ -24,8 +24,8 @@ pub struct QuorumRead {
     phase: ReadPhase,
     required: usize,
     write_back_required: usize,
-    best: Option<Record>,
-    best_known: bool,
+    fetched_record: Option<Record>,
+    has_fetched: bool,
     /// The highest version with a value that any replica reported.
     newest_value: Version,
     /// A replica that reported `newest_value`, and was not yet asked for its record.
@@ -62,20 +62,24 @@ pub enum ReadProgress {
 
 impl QuorumRead {
     /// Starts a read. The most preferred replica is asked for the full record.
-    pub fn start<'a>(asked: impl Into<Participants<'a>>, consistency: Consistency, out: &mut Vec<SendRequest>) -> Self {
-        let asked = asked.into();
-        let count = asked.copies();
+    pub fn start<'a>(
+        participants: impl Into<Participants<'a>>,
+        consistency: Consistency,
+        out: &mut Vec<SendRequest>,
+    ) -> Self {
+        let participants = participants.into();
+        let replica_count = participants.copies();
         let write_back_required = match consistency {
             Consistency::One => 1,
-            Consistency::Quorum | Consistency::All => Consistency::Quorum.required(count),
+            Consistency::Quorum | Consistency::All => Consistency::Quorum.required(replica_count),
         };
         let mut get = Self {
-            replicas: QuorumTracker::new(asked),
+            replicas: QuorumTracker::new(participants),
             phase: ReadPhase::Query,
-            required: consistency.required(count),
+            required: consistency.required(replica_count),
             write_back_required,
-            best: None,
-            best_known: false,
+            fetched_record: None,
+            has_fetched: false,
             newest_value: Version::NONE,
             value_holder: None,
             repaired: false,
@@ -98,7 +102,7 @@ impl QuorumRead {
     /// Returns the record to send with [`ReplicaRequestKind::Write`].
     #[must_use]
     pub fn record(&self) -> Option<&Record> {
-        self.best.as_ref()
+        self.fetched_record.as_ref()
     }
 
     /// Returns the version of the record that was read. Replicas independently replace an expired value with a
@@ -152,6 +156,7 @@ impl QuorumRead {
         if self.phase == ReadPhase::WriteBack { self.write_back_required } else { self.required }
     }
 
+    /// Counts a reply, keeps the newest record fetched so far, and continues once the phase has enough replies.
     fn on_reply(
         &mut self,
         from: ReplicaIndex,
@@ -163,9 +168,9 @@ impl QuorumRead {
             (ReadPhase::Query, ReplicaReply::Record(record)) => {
                 let version = version_of(record.as_ref());
                 self.on_version(from, version);
-                if !self.best_known || version.outranks(version_of(self.best.as_ref())) {
-                    self.best = record;
-                    self.best_known = true;
+                if !self.has_fetched || version.outranks(version_of(self.fetched_record.as_ref())) {
+                    self.fetched_record = record;
+                    self.has_fetched = true;
                 }
             }
             (ReadPhase::Query, ReplicaReply::Version(version)) => {
@@ -176,7 +181,7 @@ impl QuorumRead {
                 }
             }
             (ReadPhase::WriteBack, ReplicaReply::Written) => {
-                self.replicas.answered(from, version_of(self.best.as_ref()).stamp);
+                self.replicas.answered(from, version_of(self.fetched_record.as_ref()).stamp);
             }
             // A reply of the wrong kind means a faulty peer, and counts as a failure.
             _ => return self.on_failure(from, ask, Some(ReplicaRefusal::StoreFailed), out),
@@ -201,11 +206,12 @@ impl QuorumRead {
     /// While the newest record is being fetched, its holder counts as not having replied. If it is slow or fails, a
     /// quorum of the others completes the read, which is safe because any quorum is sufficient.
     fn on_quorum(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
-        let highest = self.replicas.highest();
-        let fetched = version_of(self.best.as_ref());
-        let lacks_newest_record = !self.best_known || fetched.stamp < highest;
+        let highest_stamp = self.replicas.highest();
+        let fetched = version_of(self.fetched_record.as_ref());
+        let lacks_newest_record = !self.has_fetched || fetched.stamp < highest_stamp;
         if lacks_newest_record {
-            let holder = self.replicas.preferred().find(|replica| self.replicas.stamp_of(*replica) == Some(highest));
+            let holder =
+                self.replicas.preferred().find(|replica| self.replicas.stamp_of(*replica) == Some(highest_stamp));
             if let Some(holder) = holder {
                 self.replicas.ask(holder);
                 out.push(SendRequest { to: holder, ask: ReplicaRequestKind::Read });
@@ -233,7 +239,7 @@ impl QuorumRead {
 
     /// Whether a quorum has replied, each replica with the same tombstone below the GC horizon or with no record.
     fn may_have_met_gc(&self) -> bool {
-        let best = version_of(self.best.as_ref());
+        let newest = version_of(self.fetched_record.as_ref());
         let mut stamps = self.replicas.preferred().filter_map(|replica| self.replicas.stamp_of(replica));
         let has_quorum = self.phase == ReadPhase::Query && self.replicas.answers() >= self.required;
         let needs_write_back = || self.holder_count() > 0 && self.holder_count() < self.write_back_required;
@@ -241,15 +247,15 @@ impl QuorumRead {
         let is_agreed = true;
         has_quorum
             && needs_write_back()
-            && self.gc_horizon.may_collect(best, is_agreed)
-            && stamps.all(|stamp| stamp == Stamp::ZERO || stamp == best.stamp)
+            && self.gc_horizon.may_collect(newest, is_agreed)
+            && stamps.all(|stamp| stamp == Stamp::ZERO || stamp == newest.stamp)
     }
 
     /// Finishes with "no record" if a quorum has none. Otherwise it asks all remaining replicas, and writes the
     /// tombstone back only when no more replies can come.
     fn seek_quorum_without_record(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
         if self.replicas.without_record() >= self.required {
-            self.best = None;
+            self.fetched_record = None;
             return self.finish();
         }
         while self.try_ask_next(ReplicaRequestKind::ReadVersion, out) {}
@@ -258,7 +264,7 @@ impl QuorumRead {
 
     /// Counts the replicas known to store the newest record durably.
     fn holder_count(&self) -> usize {
-        self.replicas.holding(version_of(self.best.as_ref()).stamp)
+        self.replicas.holding(version_of(self.fetched_record.as_ref()).stamp)
     }
 
     /// Sends the newest record to the replicas that reported an older one, and to more if a quorum needs them.
@@ -267,20 +273,26 @@ impl QuorumRead {
         self.repaired = true;
         self.replicas.stop_waiting();
 
-        let best = version_of(self.best.as_ref()).stamp;
+        let newest_stamp = version_of(self.fetched_record.as_ref()).stamp;
         for replica in self.replicas.preferred() {
-            if self.replicas.stamp_of(replica).is_some_and(|stamp| stamp < best) {
+            if self.replicas.stamp_of(replica).is_some_and(|stamp| stamp < newest_stamp) {
                 self.replicas.ask(replica);
                 out.push(SendRequest { to: replica, ask: ReplicaRequestKind::Write });
             }
         }
-        while self.replicas.asked() < self.write_back_required && self.try_ask_next(ReplicaRequestKind::Write, out) {}
+
+        while self.replicas.asked() < self.write_back_required {
+            let has_asked_another = self.try_ask_next(ReplicaRequestKind::Write, out);
+            if !has_asked_another {
+                break;
+            }
+        }
         ReadProgress::Pending
     }
 
     fn finish(&mut self) -> ReadProgress {
         self.phase = ReadPhase::Finished;
-        ReadProgress::Done { record: self.best.take(), repaired: self.repaired }
+        ReadProgress::Done { record: self.fetched_record.take(), repaired: self.repaired }
     }
 
     fn fail(&mut self, failure: QuorumFailure) -> ReadProgress {
@@ -288,6 +300,8 @@ impl QuorumRead {
         ReadProgress::Failed(failure)
     }
 
+    /// Asks another replica in place of one that failed, or fails the read if too few are left. `refusal` is `None` if
+    /// the replica did not reply.
     fn on_failure(
         &mut self,
         from: ReplicaIndex,
@@ -318,7 +332,7 @@ impl QuorumRead {
 
     /// Returns the request for an additional replica. A query asks for the full record until one has arrived.
     fn next_request_kind(&self) -> ReplicaRequestKind {
-        match (self.phase, self.best_known) {
+        match (self.phase, self.has_fetched) {
             (ReadPhase::WriteBack, _) => ReplicaRequestKind::Write,
             (_, true) => ReplicaRequestKind::ReadVersion,
             (_, false) => ReplicaRequestKind::Read,

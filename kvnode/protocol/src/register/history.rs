@@ -1,11 +1,11 @@
 //! The results of a key's last conditional writes and updates, which every proposal carries. Its bytes are a stability
 //! boundary.
 //!
-//! Entries are numbered. The history knows the highest issue time that it evicted, and which numbers it evicted within
-//! [`RETRY_WINDOW_SECONDS`]. `retries` decides from these whether a request is new. Release 0.2.0 must be able to read,
-//! store and send proposals, so the bytes travel as leading items of [`Proposal::decided`], which it takes for refusals
-//! of other writes. Release 0.3.0 ignores everything after the entries, and release 0.4.0 the digests. They write
-//! zeros or nothing in their place.
+//! A history has a random id, its *lineage*, and each entry has a *serial* number. To recognize retries, it keeps the
+//! highest issue time that it evicted, its *mark*, and *spans* of the serials evicted within [`RETRY_WINDOW_SECONDS`];
+//! older ones are *stale*. Release 0.2.0 must pass proposals on, so the bytes travel as leading items of
+//! [`Proposal::decided`], which it takes for refusals of other writes. Release 0.3.0 ignores everything after the
+//! entries, and release 0.4.0 the digests. They write zeros or nothing in their place.
 //!
 //! ```text
 //! first item   id MAGIC | stamp: time of the proposal, lineage, number of items that follow
@@ -72,16 +72,16 @@ pub struct EvictedResults {
 pub(super) struct UpdateHistory {
     /// A random id that distinguishes this history from one the key had before its votes were collected.
     pub(super) lineage: u64,
-    last: u64,
+    last_serial: u64,
     /// The highest serial number evicted from the history.
-    pub(super) evicted: u64,
+    pub(super) evicted_serial: u64,
     /// The highest issue time that was ever evicted; 0 if nothing was.
     pub(super) mark: u32,
     /// Requests issued up to this time may have been handled by an older release, which leaves no entry or no mark.
     pub(super) untimed_until: u32,
     /// Evicted entries up to this serial are older than the window.
-    stale: u64,
-    /// The evictions after `stale`, oldest first: a serial, and the latest time of the entries up to it.
+    stale_serial: u64,
+    /// The evictions after `stale_serial`, oldest first: a serial, and the latest time of the entries up to it.
     spans: Vec<(u64, u32)>,
     entries: Vec<HistoryEntry>,
     /// The known digests of the conditional writes whose outcomes the proposal lists. These can outlast their entries.
@@ -162,10 +162,11 @@ impl UpdateHistory {
         }
     }
 
+    /// Decodes the layout in the module's header, up to the digests; `None` if it is malformed.
     fn decode(bytes: &mut &[u8], lineage: u64) -> Option<Self> {
-        let last = bytes.try_get_u64().ok()?;
-        let evicted = bytes.try_get_u64().ok()?;
-        let stale = bytes.try_get_u64().ok()?;
+        let last_serial = bytes.try_get_u64().ok()?;
+        let evicted_serial = bytes.try_get_u64().ok()?;
+        let stale_serial = bytes.try_get_u64().ok()?;
         let span_count = bytes.try_get_u8().ok()?;
         let decode_span = |_| Some((bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?));
         let spans = (0..span_count).map(decode_span).collect::<Option<_>>()?;
@@ -174,7 +175,17 @@ impl UpdateHistory {
         let entries = (0..entry_count).map(|_| HistoryEntry::decode(bytes)).collect::<Option<_>>()?;
         // Release 0.3.0 writes zeros or nothing after the entries.
         let (mark, untimed_until) = bytes.try_get_u32().ok().zip(bytes.try_get_u32().ok()).unwrap_or_default();
-        Some(Self { lineage, last, evicted, mark, untimed_until, stale, spans, entries, listed_digests: Vec::new() })
+        Some(Self {
+            lineage,
+            last_serial,
+            evicted_serial,
+            mark,
+            untimed_until,
+            stale_serial,
+            spans,
+            entries,
+            listed_digests: Vec::new(),
+        })
     }
 
     /// Adds the request digests in `bytes`: one for each entry, and then one for each outcome in `proposal`. Older
@@ -202,11 +213,12 @@ impl UpdateHistory {
         found.map_or(RequestDigest::UNKNOWN, |(_, digest)| *digest)
     }
 
+    /// Encodes the layout in the module's header. `MAX_SPANS` and `MAX_HISTORY_ENTRIES` keep both counts within a byte.
     fn encode(&self, proposal: &Proposal) -> Vec<u8> {
         let mut bytes = Vec::new();
-        bytes.put_u64(self.last);
-        bytes.put_u64(self.evicted);
-        bytes.put_u64(self.stale);
+        bytes.put_u64(self.last_serial);
+        bytes.put_u64(self.evicted_serial);
+        bytes.put_u64(self.stale_serial);
 
         bytes.put_u8(u8::try_from(self.spans.len()).unwrap_or(u8::MAX));
         for (serial, seconds) in &self.spans {
@@ -227,7 +239,7 @@ impl UpdateHistory {
 
     /// Replaces the history of a proposal. Call it after every change to the outcomes, whose digests go by position.
     pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
-        let has_had_entries = self.last > 0;
+        let has_had_entries = self.last_serial > 0;
         let mut bytes = if has_had_entries { self.encode(proposal) } else { Vec::new() };
         let item_count = bytes.len().div_ceil(ITEM_BYTES);
         bytes.resize(item_count * ITEM_BYTES, 0);
@@ -252,41 +264,41 @@ impl UpdateHistory {
 
     /// Returns the range `(from, to]` of evicted serials that a retry may still need.
     pub(super) fn recently_evicted(&self) -> Option<(u64, u64)> {
-        (self.stale < self.evicted).then_some((self.stale, self.evicted))
+        (self.stale_serial < self.evicted_serial).then_some((self.stale_serial, self.evicted_serial))
     }
 
     /// Advances the window. `now` is a time that has certainly passed, or 0 if none is known.
     pub(super) fn advance_window(&mut self, now: u32) {
         let is_old = |(_, seconds): &&(u64, u32)| seconds.saturating_add(RETRY_WINDOW_SECONDS + 1) < now;
         let old = self.spans.iter().take_while(is_old).count();
-        self.stale = self.spans.drain(..old).next_back().map_or(self.stale, |(serial, _)| serial);
+        self.stale_serial = self.spans.drain(..old).next_back().map_or(self.stale_serial, |(serial, _)| serial);
     }
 
     /// Adds entries, and numbers them. Returns what replicas must cache, if the key is busy enough to evict recent
     /// entries.
-    pub(super) fn record(&mut self, results: &[HistoryEntry], now: u32) -> Option<EvictedResults> {
+    pub(super) fn record(&mut self, results: &[HistoryEntry], now_seconds: u32) -> Option<EvictedResults> {
         let count_before = self.entries.len();
         for result in results {
             // A slot belongs to one idempotency key or client session, and keeps only its latest result.
             self.entries.retain(|entry| entry.name.slot != result.name.slot);
-            self.last += 1;
-            self.entries.push(HistoryEntry { serial: self.last, ..*result });
+            self.last_serial += 1;
+            self.entries.push(HistoryEntry { serial: self.last_serial, ..*result });
         }
 
-        let evict_count = self.eviction_count(now);
+        let evict_count = self.eviction_count(now_seconds);
         if evict_count == 0 {
             // The proposer that evicts entries may stall before it sends them to the caches. So they are sent early,
             // once two more proposals of this size would overflow the history.
             let growth = self.entries.len() - count_before;
             let is_nearly_full = self.entries.len() + 2 * growth > MAX_HISTORY_ENTRIES;
-            return is_nearly_full.then(|| self.news());
+            return is_nearly_full.then(|| self.snapshot_for_caches());
         }
 
         // The snapshot comes first, because it must include the entries that are evicted now.
-        let snapshot = self.news();
+        let snapshot = self.snapshot_for_caches();
         self.evict_oldest(evict_count);
         debug_assert!(self.entries.len() <= MAX_HISTORY_ENTRIES, "the history must fit into a proposal");
-        self.advance_window(now);
+        self.advance_window(now_seconds);
         if self.recently_evicted().is_some() { Some(snapshot) } else { None }
     }
 
@@ -302,7 +314,7 @@ impl UpdateHistory {
     /// Evicts `count` entries, and raises `mark`, the highest evicted issue time.
     fn evict_oldest(&mut self, count: usize) {
         for entry in self.entries.drain(..count) {
-            self.evicted = entry.serial;
+            self.evicted_serial = entry.serial;
             self.mark = self.mark.max(entry.seconds);
 
             // A span groups the evicted entries of one period of `SPAN_SECONDS`, as their last serial and latest time.
@@ -320,8 +332,8 @@ impl UpdateHistory {
     }
 
     /// Returns all entries in the form in which replicas cache them.
-    pub(super) fn news(&self) -> EvictedResults {
-        let covers = (self.evicted, self.last);
+    pub(super) fn snapshot_for_caches(&self) -> EvictedResults {
+        let covers = (self.evicted_serial, self.last_serial);
         let entries = self.entries.clone();
         EvictedResults { lineage: self.lineage, covers, entries, mark: Some(self.mark) }
     }
@@ -361,7 +373,8 @@ impl HistoryEntry {
         let name = UpdateId { slot: bytes.try_get_u128().ok()?, sequence: bytes.try_get_u64().ok()? };
         let serial = bytes.try_get_u64().ok()?;
         let seconds = bytes.try_get_u32().ok()?;
-        // The result caches do not need an entry's time, so they store a tagged request digest in that field.
+        // An entry from a result cache may hold `DIGEST_TAG` and a digest in place of its time. `seconds` is then
+        // meaningless, but the caches do not use it.
         let digest = match seconds.to_be_bytes() {
             [DIGEST_TAG, digest @ ..] => RequestDigest(digest),
             _ => RequestDigest::UNKNOWN,

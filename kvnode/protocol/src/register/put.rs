@@ -60,24 +60,24 @@ impl QuorumWrite {
     /// Starts a write. `zones[i]` is the zone number of replica `i`. [`Consistency::One`] skips round 1 and returns
     /// [`WriteProgress::NeedStamp`] immediately.
     pub fn start<'a>(
-        asked: impl Into<Participants<'a>>,
+        participants: impl Into<Participants<'a>>,
         zones: &[u8],
         consistency: Consistency,
         out: &mut Vec<SendRequest>,
     ) -> (Self, WriteProgress) {
-        let asked = asked.into();
-        let count = asked.preference.len().min(MAX_PARTICIPANTS);
+        let participants = participants.into();
+        let replica_count = participants.preference.len().min(MAX_PARTICIPANTS);
         let mut replica_zones = [0; MAX_PARTICIPANTS];
-        replica_zones[..count].copy_from_slice(&zones[..count]);
+        replica_zones[..replica_count].copy_from_slice(&zones[..replica_count]);
 
-        let acks_required = consistency.required(asked.copies());
+        let acks_required = consistency.required(participants.copies());
         // Two zones are enough for the write to survive the loss of one.
-        let zones_required = count_distinct(&replica_zones[..count]).min(2).min(acks_required);
+        let zones_required = count_distinct(&replica_zones[..replica_count]).min(2).min(acks_required);
         let mut put = Self {
-            replicas: QuorumTracker::new(asked),
+            replicas: QuorumTracker::new(participants),
             zones: replica_zones,
             phase: WritePhase::Version,
-            versions_required: Consistency::Quorum.required(asked.copies()),
+            versions_required: Consistency::Quorum.required(participants.copies()),
             acks_required,
             zones_required,
             highest: Version::NONE,
@@ -157,7 +157,8 @@ impl QuorumWrite {
         self.record.as_ref()
     }
 
-    /// Handles an event, and appends the messages to send to `out`.
+    /// Handles an event, and appends the messages to send to `out`. `Hedge` means that a replica is slow. Late and
+    /// duplicate events, and all events between the two rounds, are ignored and return `Pending`.
     pub fn on_event(&mut self, event: QuorumEvent, out: &mut Vec<SendRequest>) -> WriteProgress {
         match (self.phase, event) {
             (WritePhase::Stamping | WritePhase::Finished, _) => WriteProgress::Pending,
@@ -250,7 +251,8 @@ impl QuorumWrite {
         self.fail_if_quorum_impossible()
     }
 
-    /// Handles a replica's failure. Round 1 asks another replica instead; round 2 has already asked them all.
+    /// Handles a replica's failure. Round 1 asks another replica instead; round 2 has already asked them all. `refusal`
+    /// is `None` if the replica did not reply, and `may_have_acted` means that it may have stored the record.
     fn on_failure(
         &mut self,
         from: ReplicaIndex,
@@ -285,26 +287,26 @@ impl QuorumWrite {
 
     /// Whether the replicas that have not failed can still make up the acknowledgements and zones required.
     fn can_succeed(&self) -> bool {
-        let mut zones = [0; MAX_PARTICIPANTS];
-        let mut count = 0;
+        let mut usable_zones = [0; MAX_PARTICIPANTS];
+        let mut usable_count = 0;
         for replica in self.replicas.preferred() {
             let has_acknowledged = self.replicas.stamp_of(replica).is_some();
             if has_acknowledged || self.replicas.is_awaited(replica) {
-                zones[count] = self.zones[replica.index()];
-                count += 1;
+                usable_zones[usable_count] = self.zones[replica.index()];
+                usable_count += 1;
             }
         }
         // `asked` counts the replicas that have replied or still may, and leaves out those that failed.
         let possible_acks = self.replicas.asked();
-        possible_acks >= self.acks_required && count_distinct(&zones[..count]) >= self.zones_required
+        possible_acks >= self.acks_required && count_distinct(&usable_zones[..usable_count]) >= self.zones_required
     }
 
     /// Handles the deadline. Replicas that have not replied count as failed, but may have applied the write.
     fn on_deadline(&mut self) -> WriteProgress {
-        let writing = self.phase == WritePhase::Write;
-        let required = if writing { self.acks_required } else { self.versions_required };
-        let failure = self.replicas.too_late(required, writing);
-        self.may_be_applied |= writing;
+        let is_record_sent = self.phase == WritePhase::Write;
+        let required = if is_record_sent { self.acks_required } else { self.versions_required };
+        let failure = self.replicas.too_late(required, is_record_sent);
+        self.may_be_applied |= is_record_sent;
         let all_replicas = self.replicas.preferred();
         for replica in all_replicas {
             self.replicas.failed(replica, None);

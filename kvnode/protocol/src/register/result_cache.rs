@@ -3,6 +3,9 @@
 //! The cache is bounded and does not survive a crash. It therefore reports which entry numbers it covers: a proposer
 //! combines the caches of the replicas, and relies on them only as far as together they leave no gap. A node that
 //! copies the votes on a key gets its cached results too.
+//!
+//! A *lineage* is the id of one key's history, and a *serial* is an entry's number in it. The *mark* of a range of
+//! serials is the highest issue time before it. A *generation* holds the entries of one period, which expire together.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -110,6 +113,27 @@ impl CacheGeneration {
         entries.sort_unstable_by_key(|entry| entry.serial);
         Some(EvictedResults { lineage, covers, entries, mark: first.mark })
     }
+
+    /// Records that this generation covers the serials of `evicted`. Returns the serial after which entries are new.
+    fn extend_coverage(&mut self, evicted: &EvictedResults) -> u64 {
+        let ranges = self.covered.entry(evicted.lineage).or_default();
+        let (from, to) = evicted.covers;
+
+        // A key's successive reports overlap, so they usually extend its last range. A proposer of release 0.3.0 sends
+        // no mark, so its reports get ranges of their own.
+        if let Some(last) = ranges.last_mut()
+            && (last.from..=last.to).contains(&from)
+            && last.mark.is_some() == evicted.mark.is_some()
+        {
+            let already_cached_to = last.to;
+            last.to = already_cached_to.max(to);
+            return already_cached_to;
+        }
+
+        ranges.push(CoveredRange { from, to, mark: evicted.mark });
+        self.size += 1;
+        from
+    }
 }
 
 /// Orders the entries of one session. A late request can get a higher entry number than its evicted successor.
@@ -136,28 +160,9 @@ impl RecentResults {
         self.rotate_generations(now);
 
         let Some(generation) = self.generations.back_mut() else { return };
-        let ranges = generation.covered.entry(evicted.lineage).or_default();
-        let (from, to) = evicted.covers;
-
-        // A key's successive reports overlap, so they usually extend its last range of entry numbers. Release 0.3.0
-        // sends no `mark` (the highest evicted issue time), so its reports get ranges of their own.
-        let continues = |last: &CoveredRange| {
-            (last.from..=last.to).contains(&from) && last.mark.is_some() == evicted.mark.is_some()
-        };
-        let already_cached_to = match ranges.last_mut() {
-            Some(last) if continues(last) => {
-                let already_cached_to = last.to;
-                last.to = already_cached_to.max(to);
-                already_cached_to
-            }
-            _ => {
-                ranges.push(CoveredRange { from, to, mark: evicted.mark });
-                generation.size += 1;
-                from
-            }
-        };
-
+        let already_cached_to = generation.extend_coverage(evicted);
         for entry in evicted.entries.iter().filter(|entry| entry.serial > already_cached_to) {
+            // The requests of a client session share a slot, which keeps only the latest result.
             let kept = generation.entries.entry((evicted.lineage, entry.name.slot)).or_insert(*entry);
             if order_in_session(kept) < order_in_session(entry) {
                 *kept = *entry;

@@ -103,6 +103,7 @@ impl KnownResults<'_> {
 
     /// Looks for an earlier attempt of the request with this idempotency key and issue time.
     pub(super) fn look_up(&self, name: UpdateId, issued: Option<IssueTime>) -> Lookup {
+        // The requests of a client session share a slot, which keeps only the result with the highest sequence number.
         match self.latest_entry(name.slot) {
             Some(entry) if entry.name.sequence == name.sequence => return Lookup::Found(entry.verdict),
             Some(entry) if entry.name.sequence > name.sequence => return Lookup::Superseded,
@@ -110,24 +111,26 @@ impl KnownResults<'_> {
         }
 
         // Without a stored result, the request is new only if its result cannot have been evicted or collected.
-        let Some(IssueTime { seconds, issuer }) = issued else { return Lookup::Untimed };
+        let Some(IssueTime { seconds: issued_at, issuer }) = issued else { return Lookup::Untimed };
         let mark = self.mark();
         let untimed_until = self.history.untimed_until;
         let is_gc_ignored_by_test = self.disabled_rule == Some(RetryRule::IssueHorizon);
         let collected_until = if is_gc_ignored_by_test { 0 } else { self.collected_until };
         let forgotten_until = mark.max(collected_until);
-        // Both times stay below the lowest valid issue time for as long as the history is complete.
-        let may_have_dropped_results = mark.max(untimed_until) >= EARLIEST_SECONDS;
+        // Values below `EARLIEST_SECONDS` mean "never".
+        let has_evicted_results = mark >= EARLIEST_SECONDS;
+        let has_untimed_requests = untimed_until >= EARLIEST_SECONDS;
+        let may_have_dropped_results = has_evicted_results || has_untimed_requests;
 
-        if seconds <= forgotten_until {
+        if issued_at <= forgotten_until {
             Lookup::BelowMark(forgotten_until)
-        } else if seconds <= untimed_until {
+        } else if issued_at <= untimed_until {
             // An older release, which stores no issue times, may have handled the request.
             Lookup::Untimed
         } else if issuer == Issuer::Arrival && may_have_dropped_results {
-            // The client sent no issue time, so `seconds` is only when this attempt arrived. An earlier attempt may be
+            // The client sent no issue time, so `issued_at` is only this attempt's arrival. An earlier attempt may be
             // among the dropped results.
-            let is_mark_recent = seconds <= mark.saturating_add(RETRY_WINDOW_SECONDS + 1);
+            let is_mark_recent = issued_at <= mark.saturating_add(RETRY_WINDOW_SECONDS + 1);
             Lookup::NewSinceArrival { lacks_recent_results: is_mark_recent && !self.covers_window(name) }
         } else {
             Lookup::New
@@ -159,7 +162,7 @@ impl KnownResults<'_> {
         // Each cached range comes with the mark from before its start. That lower mark applies if the caches hold every
         // result that was evicted since then.
         let allows_gaps = self.disabled_rule == Some(RetryRule::ContiguousResults);
-        let is_contiguous = |from: u64| allows_gaps || self.recalled.covers((from, self.history.evicted));
+        let is_contiguous = |from: u64| allows_gaps || self.recalled.covers((from, self.history.evicted_serial));
         let usable = self.recalled.marks.iter().filter(|(from, _)| is_contiguous(*from));
         usable.map(|(_, mark)| *mark).fold(self.history.mark, u32::min)
     }

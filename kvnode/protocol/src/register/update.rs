@@ -120,21 +120,22 @@ impl BatchKeyState {
     /// Applies one update to the key's state, and returns its result. A refused update changes nothing.
     pub(super) fn apply(&mut self, update: &AtomicUpdate) -> UpdateResult {
         match self.next(update) {
-            Ok((value, number)) => {
-                let ending = if self.value.is_some() { UpdateStatus::Replaced } else { UpdateStatus::Created };
+            Ok((value, counter)) => {
+                let status = if self.value.is_some() { UpdateStatus::Replaced } else { UpdateStatus::Created };
                 let expires_at = value.as_ref().and_then(|value| value.expires_at);
                 self.value = value;
                 self.steps += 1;
-                UpdateResult { ending, stamp: self.base, step: self.steps, number, expires_at }
+                UpdateResult { ending: status, stamp: self.base, step: self.steps, number: counter, expires_at }
             }
             // A refusal names the version that caused it: none, an intermediate state, or the record that was read.
-            Err(ending) if self.value.is_none() => UpdateResult::of(ending, Stamp::ZERO),
-            Err(ending) if self.steps > 0 => UpdateResult { step: self.steps, ..UpdateResult::of(ending, self.base) },
-            Err(ending) => UpdateResult::of(ending, self.read),
+            Err(status) if self.value.is_none() => UpdateResult::of(status, Stamp::ZERO),
+            Err(status) if self.steps > 0 => UpdateResult { step: self.steps, ..UpdateResult::of(status, self.base) },
+            Err(status) => UpdateResult::of(status, self.read),
         }
     }
 
-    /// Returns the key's next value and the new counter, which is 0 unless the update is an increment.
+    /// Returns the key's next value, which is `None` after a delete, and the new counter, which is 0 unless the update
+    /// is an increment. The error is the reason for refusing the update.
     fn next(&self, update: &AtomicUpdate) -> Result<(Option<Value>, i64), UpdateStatus> {
         let current = self.value.as_ref();
         let is_met = match &update.condition {

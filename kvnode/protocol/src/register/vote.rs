@@ -50,14 +50,18 @@ pub enum VoteProgress {
 
 impl Vote {
     /// Asks all replicas: [`ReplicaRequestKind::Prepare`] or [`ReplicaRequestKind::Accept`].
-    pub fn start<'a>(asked: impl Into<Participants<'a>>, ask: ReplicaRequestKind, out: &mut Vec<SendRequest>) -> Self {
-        let asked = asked.into();
-        let mut replicas = QuorumTracker::new(asked);
+    pub fn start<'a>(
+        participants: impl Into<Participants<'a>>,
+        ask: ReplicaRequestKind,
+        out: &mut Vec<SendRequest>,
+    ) -> Self {
+        let participants = participants.into();
+        let mut replicas = QuorumTracker::new(participants);
         while let Some(to) = replicas.ask_next() {
             out.push(SendRequest { to, ask });
         }
         let granted = MajorityReply { newest: Version::NONE, accepted: None };
-        let required = Consistency::Quorum.required(asked.copies());
+        let required = Consistency::Quorum.required(participants.copies());
         Self {
             replicas,
             ask,
@@ -70,6 +74,7 @@ impl Vote {
         }
     }
 
+    /// Handles a reply, a failed request or a timer. Late and duplicate events are ignored, and return `Pending`.
     pub fn on_event(&mut self, event: QuorumEvent) -> VoteProgress {
         match event {
             _ if self.finished => VoteProgress::Pending,
@@ -107,6 +112,7 @@ impl Vote {
         !self.versions_differ
     }
 
+    /// Counts one replica's vote. `granted` collects the newest version and the latest proposal among the promises.
     fn on_reply(&mut self, from: ReplicaIndex, reply: ReplicaReply) -> VoteProgress {
         match (self.ask, reply) {
             (ReplicaRequestKind::Prepare, ReplicaReply::Promised { newest, accepted }) => {

@@ -201,11 +201,12 @@ fn assign_extra_replicas(
     random: &mut SplitMix64,
 ) -> Result<Vec<Vec<usize>>, Error> {
     let partitions = old_rows.len();
-    let held_in = |row: &[usize], zone: &ZoneNodes| row.iter().filter(|index| zone.nodes.contains(index)).count();
+    let replicas_in_zone =
+        |row: &[usize], zone: &ZoneNodes| row.iter().filter(|index| zone.nodes.contains(index)).count();
     let zones_with_extra = |row: &[usize]| -> Vec<usize> {
-        (0..zones.len()).filter(|&zone| held_in(row, &zones[zone]) > base_per_zone).collect()
+        (0..zones.len()).filter(|&zone| replicas_in_zone(row, &zones[zone]) > base_per_zone).collect()
     };
-    let keep: Vec<Vec<usize>> = old_rows.iter().map(|row| zones_with_extra(row)).collect();
+    let old_extra_zones: Vec<Vec<usize>> = old_rows.iter().map(|row| zones_with_extra(row)).collect();
 
     // The claims include each zone's base replicas, because its whole load must follow its weight.
     let base_slots = |zone: &ZoneNodes| zone.nodes.len().min(base_per_zone) * partitions;
@@ -213,27 +214,27 @@ fn assign_extra_replicas(
     let claims: Vec<SlotClaim> = zones
         .iter()
         .enumerate()
-        .map(|(number, zone)| SlotClaim {
+        .map(|(zone_index, zone)| SlotClaim {
             weight: zone.weights.iter().sum(),
             min: base_slots(zone),
             max: base_slots(zone) + max_extra_slots(zone),
-            held: keep.iter().filter(|row| row.contains(&number)).count(),
+            held: old_extra_zones.iter().filter(|row| row.contains(&zone_index)).count(),
         })
         .collect();
-    let total = zones.iter().map(base_slots).sum::<usize>() + extras_per_partition * partitions;
-    let shares = divide_by_weight(total, &claims);
-    let room = shares.into_iter().zip(zones).map(|(share, zone)| share - base_slots(zone)).collect();
+    let total_slots = zones.iter().map(base_slots).sum::<usize>() + extras_per_partition * partitions;
+    let shares = divide_by_weight(total_slots, &claims);
+    let extra_slots_per_zone = shares.into_iter().zip(zones).map(|(share, zone)| share - base_slots(zone)).collect();
 
     Ok(distribute(MatchingProblem {
         demand: &vec![extras_per_partition; partitions],
-        room,
-        keep: &keep,
+        room: extra_slots_per_zone,
+        keep: &old_extra_zones,
         order: &random.shuffled(partitions),
         allowed: |_, _| true,
     })?)
 }
 
-/// Adds one zone's nodes to the rows of the assignment table.
+/// Adds `demand[partition]` of the zone's nodes to each partition's row, preferring the nodes in its old row.
 fn place_in_zone(
     zone: &ZoneNodes,
     demand: &[usize],
@@ -243,7 +244,7 @@ fn place_in_zone(
 ) -> Result<(), Error> {
     // The matching's columns are positions within the zone, not indexes into the epoch's node list.
     let column_of = |index: &usize| zone.nodes.iter().position(|node| node == index);
-    let keep: Vec<Vec<usize>> = old_rows.iter().map(|row| row.iter().filter_map(column_of).collect()).collect();
+    let old_columns: Vec<Vec<usize>> = old_rows.iter().map(|row| row.iter().filter_map(column_of).collect()).collect();
 
     // A node holds at most one replica of a partition, so `partitions_in_zone` bounds its share.
     let partitions_in_zone = demand.iter().filter(|&&copies| copies > 0).count();
@@ -255,19 +256,19 @@ fn place_in_zone(
             weight,
             min: 0,
             max: partitions_in_zone,
-            held: keep.iter().filter(|row| row.contains(&column)).count(),
+            held: old_columns.iter().filter(|row| row.contains(&column)).count(),
         })
         .collect();
 
-    let chosen = distribute(MatchingProblem {
+    let new_columns = distribute(MatchingProblem {
         demand,
         room: divide_by_weight(demand.iter().sum(), &claims),
-        keep: &keep,
+        keep: &old_columns,
         order: &random.shuffled(demand.len()),
         allowed: |_, _| true,
     })?;
 
-    for (row, columns) in rows.iter_mut().zip(chosen) {
+    for (row, columns) in rows.iter_mut().zip(new_columns) {
         row.extend(columns.into_iter().map(|column| zone.nodes[column]));
     }
     Ok(())

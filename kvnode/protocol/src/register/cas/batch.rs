@@ -83,6 +83,7 @@ impl UpdateBatch {
     /// Returns the stored result of the update at this position, or an unknown result if it may have had one. Returns
     /// `None` if the update is new and must be applied.
     fn earlier_result(&self, position: usize, name: UpdateId, known: &KnownResults<'_>) -> Option<UpdateResult> {
+        // An attempt that gave the update the result `Forgotten` left it out of its proposal.
         let was_proposed =
             || self.attempts.iter().any(|(_, verdicts)| verdicts[position].ending != UpdateStatus::Forgotten);
         match known.look_up(name, self.updates[position].issued) {
@@ -90,8 +91,8 @@ impl UpdateBatch {
             Lookup::New => None,
             // Without a reliable issue time, an update is new if no result within the retry window is missing.
             Lookup::NewSinceArrival { .. } | Lookup::Untimed if known.covers_window(name) => None,
-            // The update is no newer than an evicted result. If this proposer never proposed it, the result also shows
-            // the sender from which issue time it would count as new.
+            // Results issued up to `mark` may be gone. If this proposer never proposed the update, it returns `mark` so
+            // that the sender learns which issue time would count as new.
             Lookup::BelowMark(mark) if !was_proposed() => Some(UpdateResult::below_mark(mark)),
             _ => Some(UNKNOWN_RESULT),
         }
@@ -116,33 +117,35 @@ impl UpdateBatch {
         }
     }
 
-    /// Applies the updates. Returns their results, and the idempotency keys and indexes of those newly decided.
+    /// Applies the updates that have no earlier result. Returns all results, and the idempotency keys and positions of
+    /// those newly decided. `may_have_forgotten_attempt` means that an earlier proposal of this batch may have been
+    /// applied and its outcome evicted. `confirmed_seconds` is the current time, if another node's clock confirms it.
     fn apply(
         &self,
         state: &mut BatchKeyState,
         known: &KnownResults<'_>,
-        may_be_applied: bool,
-        now: Option<u32>,
+        may_have_forgotten_attempt: bool,
+        confirmed_seconds: Option<u32>,
     ) -> (Vec<UpdateResult>, Vec<(UpdateId, usize)>) {
         let mut verdicts = Vec::<UpdateResult>::new();
         let mut newly_decided = Vec::<(UpdateId, usize)>::new();
         for (position, update) in self.updates.iter().enumerate() {
             let Some(name) = update.name else {
                 // Without an idempotency key, the history cannot show whether an earlier attempt was applied.
-                verdicts.push(if may_be_applied { UNKNOWN_RESULT } else { state.apply(update) });
+                verdicts.push(if may_have_forgotten_attempt { UNKNOWN_RESULT } else { state.apply(update) });
                 continue;
             };
 
             let fingerprint = self.fingerprints[position];
             // A retry can wait in the same batch as its first attempt. Both then have the same slot in the history.
             let last_in_slot = newly_decided.iter().rfind(|(other, _)| other.slot == name.slot);
-            let earlier = match last_in_slot {
+            let earlier_verdict = match last_in_slot {
                 Some(&decided) => self.result_within_batch((name, position), decided, &verdicts),
-                None if known.is_reused(name, fingerprint, now) => Some(UpdateResult::KEY_REUSED),
+                None if known.is_reused(name, fingerprint, confirmed_seconds) => Some(UpdateResult::KEY_REUSED),
                 None => self.earlier_result(position, name, known),
             };
 
-            if let Some(verdict) = earlier {
+            if let Some(verdict) = earlier_verdict {
                 verdicts.push(verdict);
             } else {
                 newly_decided.push((name, position));
@@ -197,7 +200,7 @@ impl Cas {
         updates: Vec<AtomicUpdate>,
         id: OperationId,
         ballot: Ballot,
-        floor: GcHorizon,
+        gc_horizon: GcHorizon,
     ) -> (Self, CasStep) {
         debug_assert!(updates.len() <= MAX_BATCH_UPDATES, "the results of a batch must fit the key's history");
 
@@ -210,7 +213,7 @@ impl Cas {
             issued: None,
             session: None,
         };
-        let (cas, _) = Self::start(change, ballot, floor);
+        let (cas, _) = Self::start(change, ballot, gc_horizon);
         let fingerprints = updates.iter().map(Fingerprint::of_update).collect();
         let batch = UpdateBatch { updates, fingerprints, ..UpdateBatch::default() };
         (Self { batch: Some(batch), ..cas }, CasStep::Prepare(ballot))
@@ -244,7 +247,7 @@ impl Cas {
     /// Only a proposer with a batch may call it; any other gets `Pause`.
     pub(super) fn propose_batch(&mut self, latest: Proposal, version: Version, now_micros: u64) -> CasStep {
         let Some(batch) = &self.batch else { return CasStep::Pause };
-        // An earlier attempt is in the proposal, but only a minority may have accepted it.
+        // An earlier attempt is in the proposal. Only a minority may have accepted it, so a vote must make it final.
         if batch.decided_in(&latest).is_some() {
             return self.accept(ProposalPurpose::Settle, Proposal { record: None, ..latest });
         }
@@ -277,6 +280,7 @@ impl Cas {
         self.accept_own(proposal)
     }
 
+    /// Computes the record and the results that `batch` gives on the `version` that was read, without proposing them.
     fn apply_batch(
         &self,
         batch: &UpdateBatch,
@@ -289,10 +293,12 @@ impl Cas {
         let value = if version.is_live(now_micros) { batch.live_value() } else { None };
         let mut state = BatchKeyState { value, read: version.stamp, base, steps: 0 };
 
-        let may_be_applied = self.proposed.is_some() && self.lists_may_lack_attempt(latest);
+        let may_have_forgotten_attempt = self.proposed.is_some() && self.lists_may_lack_attempt(latest);
         let (mut verdicts, newly_decided) =
-            batch.apply(&mut state, &self.known_results(history), may_be_applied, self.confirmed_seconds);
-        if state.steps == 0 {
+            batch.apply(&mut state, &self.known_results(history), may_have_forgotten_attempt, self.confirmed_seconds);
+
+        let is_key_unchanged = state.steps == 0;
+        if is_key_unchanged {
             return AppliedBatch { new_record: None, verdicts, newly_decided };
         }
 

@@ -1,8 +1,8 @@
 //! Looks up and stores the results by which a proposer recognizes retries.
 //!
-//! A proposal carries two records of earlier requests. Its [`UpdateHistory`] is the one that issue times make reliable.
-//! Its short lists of outcomes are the only one that release 0.3.0 keeps for conditional writes, so they decide
-//! whenever a request or a key has no issue times.
+//! A proposal records earlier requests twice: in its [`UpdateHistory`], and in short *lists* of recent outcomes. The
+//! history is reliable only with a request's *issue time*, which all its attempts share. Without one, as when a node of
+//! release 0.3.0 handled the request or the key, the lists decide. A request's *name* is its idempotency key.
 
 use super::{Cas, CasCondition, CasWrite, PriorAttempt, next_stamp};
 use crate::register::acceptor::Proposal;
@@ -79,7 +79,7 @@ impl Cas {
 
     /// Takes the results that the replicas must cache, once a proposal is chosen.
     pub fn take_news(&mut self) -> Option<EvictedResults> {
-        self.chosen_news.take()
+        self.results_to_cache.take()
     }
 
     /// Returns the query for evicted results in the replicas' caches; `None` if the results at hand suffice.
@@ -184,6 +184,7 @@ impl Cas {
                 CasCondition::Absent | CasCondition::Present => lacks_recent_results,
             },
             Lookup::Untimed => self.lists_may_lack_attempt(latest),
+            // The result may have been evicted, or replaced by that of a later request in the same client session.
             Lookup::BelowMark(_) | Lookup::Superseded => true,
         };
 
@@ -242,7 +243,8 @@ impl Cas {
         self.record_results(history, result.as_slice(), proposal, now_micros);
     }
 
-    /// Adds results to a history, and stores it in a proposal.
+    /// Adds `results` to `history` with their issue times, and stores it in `proposal`. The results that this evicts
+    /// are kept for the replicas' caches.
     pub(super) fn record_results(
         &mut self,
         mut history: UpdateHistory,
@@ -253,7 +255,7 @@ impl Cas {
         let proposed_at = self.time.unwrap_or(now_micros);
         let mut entries: Vec<HistoryEntry> = Vec::with_capacity(results.len());
         for &NewResult { name, issued, fingerprint, verdict } in results {
-            let mut seconds = match issued {
+            let mut issued_at = match issued {
                 // The client sent no issue time, so the retry window starts no earlier than the proposal.
                 Some(IssueTime { seconds: arrival, issuer: Issuer::Arrival }) => {
                     arrival.max(micros_to_seconds(proposed_at))
@@ -270,12 +272,12 @@ impl Cas {
             let earlier_in_batch = entries.iter().rfind(|other| other.name.slot == name.slot);
             let is_disabled_by_test = self.disabled_rule == Some(RetryRule::SessionKeepsTime);
             if !is_disabled_by_test && let Some(replaced) = earlier_in_batch.or_else(|| history.find(name.slot)) {
-                seconds = seconds.max(replaced.seconds);
+                issued_at = issued_at.max(replaced.seconds);
             }
 
             let verdict = fingerprint.stored_result(verdict, self.confirmed_seconds);
             // `history.record` assigns the serial.
-            entries.push(HistoryEntry { name, serial: 0, seconds, verdict, digest: fingerprint.digest });
+            entries.push(HistoryEntry { name, serial: 0, seconds: issued_at, verdict, digest: fingerprint.digest });
         }
 
         self.evicted_results = history.record(&entries, micros_to_seconds(now_micros));

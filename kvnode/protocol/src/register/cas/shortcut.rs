@@ -39,8 +39,8 @@ impl KeptBallot {
         size_of::<Self>() + size_of_val(self.proposal.decided.as_slice())
     }
 
-    /// Whether a write can be refused without a vote: it names only versions that were replaced, and no earlier attempt
-    /// replaced one of them.
+    /// Whether a write can be refused without a vote: its condition accepts only versions older than the kept proposal,
+    /// and it is certainly not the retry of a write that was applied.
     #[must_use]
     pub fn rules_out(&self, change: &CasWrite) -> bool {
         let CasCondition::OneOf(stamps) = &change.condition else { return false };
@@ -101,32 +101,35 @@ impl Cas {
     /// Predicts from the version on the proposer's own replica which first step takes the fewest round trips.
     /// Returns `None` if the caller should continue with the shortcut. A wrong prediction costs only time.
     #[doc(hidden)]
-    pub fn predict_first_step(&mut self, own: Version, now_micros: u64) -> Option<CasStep> {
+    pub fn predict_first_step(&mut self, local: Version, now_micros: u64) -> Option<CasStep> {
         // An expired value counts as a match, because even a refusal then needs a vote.
-        self.expects_match = self.change.condition.is_met_by(own, now_micros) || own.ended_by(now_micros);
-
-        // A write that extends a value's lifetime needs a prepare, which stops the replicas from reclaiming the value.
-        let extends_lifetime = match &self.batch {
-            Some(batch) => batch.updates.iter().any(|update| match &update.effect {
-                UpdateEffect::Renew => own.expires_at.is_some(),
-                UpdateEffect::Write(content) => {
-                    update.condition.is_none() && self.needs_promise(own, content, now_micros)
-                }
-                UpdateEffect::Increment(_) | UpdateEffect::Replace(_) => false,
-            }),
-            None => self.expects_match && self.needs_promise(own, &self.change.content, now_micros),
-        };
+        self.expects_match = self.change.condition.is_met_by(local, now_micros) || local.ended_by(now_micros);
 
         // Round 0 needs a key without votes, and only a conditional write gives a stamp a nonzero `rmw`.
-        let can_use_round_zero = self.shortcut.is_some() && own.stamp.rmw == 0;
+        let can_use_round_zero = self.shortcut.is_some() && local.stamp.rmw == 0;
         let has_shortcut = self.kept_ballot.is_some() || can_use_round_zero;
-        if has_shortcut && !extends_lifetime {
+        if has_shortcut && !self.expects_to_extend_lifetime(local, now_micros) {
             return None;
         }
 
         // Either way the shortcut is given up. A write that will probably be refused needs only a read.
         let prepare = self.fall_back_to_prepare();
         Some(if self.expects_vote() { prepare } else { CasStep::Read })
+    }
+
+    /// Whether the write will probably outlive the expiring value `local`. It then needs a prepare, which stops the
+    /// replicas from reclaiming that value. Of a batch, only renewals and unconditional writes are considered.
+    fn expects_to_extend_lifetime(&self, local: Version, now_micros: u64) -> bool {
+        match &self.batch {
+            Some(batch) => batch.updates.iter().any(|update| match &update.effect {
+                UpdateEffect::Renew => local.expires_at.is_some(),
+                UpdateEffect::Write(content) => {
+                    update.condition.is_none() && self.needs_promise(local, content, now_micros)
+                }
+                UpdateEffect::Increment(_) | UpdateEffect::Replace(_) => false,
+            }),
+            None => self.expects_match && self.needs_promise(local, &self.change.content, now_micros),
+        }
     }
 
     /// Whether a plain read is unlikely to end the operation.
