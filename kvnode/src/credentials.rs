@@ -115,12 +115,13 @@ impl CredentialPaths {
     }
 }
 
-/// Reads the configured credential files. If none are configured, uses generated ones, creating them as needed.
+/// Reads the configured credential files. If none are configured, uses generated ones: it creates or renews
+/// them as needed, and copies what applications need into `client_dir`.
 pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
     let generated_dir = config.data_dir.join("credentials");
     let generated = CredentialPaths::own(&generated_dir);
 
-    // `read` refuses a secret that its group can write, so a volume's group access is removed first.
+    // Mounting the data directory as a volume can give a group write access to its secrets, which `read` would refuse.
     let keys = config.credentials.as_ref().unwrap_or(&generated.credentials);
     let ca_key = generated_dir.join("ca.key");
     let mut secrets = vec![&keys.key_file, &keys.gossip_key_file, &ca_key, &generated.tokens];
@@ -173,6 +174,7 @@ fn certificate_hosts(config: &Config) -> Vec<String> {
     own.chain(config.certificate_hosts.iter().cloned()).collect()
 }
 
+/// Reads the credential files, and publishes the certificate's expiry time for its metric and the daily warning.
 fn read(files: CredentialPaths, config: &Config) -> Result<LoadedCredentials, Error> {
     let credentials = &files.credentials;
     let pem = PeerPemFiles {

@@ -62,8 +62,9 @@ async fn get(address: SocketAddr, target: &str) -> Result<(StatusCode, String), 
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
         Ok::<_, Box<dyn Error + Send + Sync>>((head.status, String::from_utf8_lossy(&body).into_owned()))
     };
-    // The connection ends when the exchange drops its sender.
-    tokio::join!(exchange, connection).0
+    // The connection must be polled to carry the exchange, and ends when the exchange drops its sender.
+    let (response, _connection_result) = tokio::join!(exchange, connection);
+    response
 }
 
 #[derive(Debug)]

@@ -16,7 +16,8 @@ pub(crate) fn is_unrelated(old: &str, new: &str, now: i64) -> bool {
     !keeps_key && old.iter().any(|ca| ca.not_after >= now)
 }
 
-/// Refuses to replace a node's files in `out` if the directory `authority` does not have their CA.
+/// Refuses to replace a node's files in `out` if the directory `authority` does not have their CA. An `out` without
+/// a valid CA may always be replaced, because it has no clients to lock out.
 pub(crate) fn check_same_ca(authority: &Path, out: &Path) -> Result<(), Error> {
     let read_ca_or_empty = |dir: &Path| {
         let file = CredentialPaths::own(dir).credentials.ca_file;

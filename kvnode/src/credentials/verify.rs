@@ -15,6 +15,7 @@ use config::Config;
 pub fn verify(config: &Config, loaded: &LoadedCredentials) -> Result<(), Error> {
     let files = &loaded.files.credentials;
     let refused = |what, path: &std::path::Path, problem| Error::Content { what, path: path.to_owned(), problem };
+    // The TLS configuration is built only to find the errors that startup would report.
     if let Err(error) = PeerTls::new(&config.name, &loaded.pem) {
         return Err(refused("the certificate", &files.cert_file, super::snapshot::describe_with_source(&error)));
     }

@@ -53,7 +53,8 @@ pub struct TooLarge {
 /// # Errors
 /// If it is longer than [`MAX_PACKET`].
 pub fn encode(packet: &Packet) -> Result<Vec<u8>, TooLarge> {
-    let mut bytes = Vec::with_capacity(512);
+    let estimated_packet_bytes = 512;
+    let mut bytes = Vec::with_capacity(estimated_packet_bytes);
     bytes.push(VERSION);
     put_member(&mut bytes, &packet.sender);
     put_body(&mut bytes, &packet.body);

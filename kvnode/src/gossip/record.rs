@@ -122,15 +122,13 @@ pub(super) fn put_member(bytes: &mut Vec<u8>, member: &Member) {
     put_address(bytes, member.addresses.api);
     put_address(bytes, member.addresses.peer);
     put_address(bytes, member.addresses.gossip);
-    match member.facts.cluster {
-        None => bytes.push(0),
-        Some(cluster) => {
-            bytes.push(1);
-            bytes.extend_from_slice(&cluster.bits().to_be_bytes());
-        }
+    bytes.push(u8::from(member.facts.cluster.is_some()));
+    if let Some(cluster) = member.facts.cluster {
+        bytes.extend_from_slice(&cluster.bits().to_be_bytes());
     }
     bytes.extend_from_slice(&member.facts.epoch.0.to_be_bytes());
     bytes.extend_from_slice(&member.facts.epoch_hash);
-    bytes.push(u8::from(member.facts.draining));
+    let flags = u8::from(member.facts.draining);
+    bytes.push(flags);
     bytes.push(member.load);
 }

@@ -122,8 +122,9 @@ impl RequestCounters {
                     snapshot.failed += count;
                 }
             }
-            for (sum, took) in snapshot.took.iter_mut().zip(&self.latency_buckets[operation as usize]) {
-                *sum += took.load(Ordering::Relaxed);
+            let latency_histogram = &mut snapshot.took;
+            for (sum, bucket) in latency_histogram.iter_mut().zip(&self.latency_buckets[operation as usize]) {
+                *sum += bucket.load(Ordering::Relaxed);
             }
         }
         snapshot

@@ -12,7 +12,8 @@ use super::{ClockView, ClusterView, NodeView};
 use crate::node::operation::MemberState;
 
 impl ClusterView {
-    /// Returns the health model's input, with members in the order of [`ClusterView::nodes`].
+    /// Returns the health model's input, with members in the order of [`ClusterView::nodes`]. The model refers to nodes
+    /// by their index in that list, so replicas and moves on unlisted nodes are left out.
     pub(crate) fn facts(&self) -> Facts {
         let indexes: BTreeMap<NodeId, usize> = self.nodes.iter().map(|node| node.id).zip(0..).collect();
         let index_of = |id: &NodeId| indexes.get(id).copied();
@@ -28,6 +29,7 @@ impl ClusterView {
             members: self.nodes.iter().map(|node| self.member(node)).collect(),
             assignment: self.assignment.iter().map(|replicas| replicas.iter().filter_map(index_of).collect()).collect(),
             moves: change.iter().flat_map(|change| &change.moving).filter_map(to_move).collect(),
+            // An aborted rebalance is held until the next change request resumes it.
             aborted: change.is_some_and(|change| change.held),
             changed_micros: change.map_or(0, |change| change.at_micros),
         }

@@ -39,10 +39,10 @@ pub(in crate::node) async fn run(
     let started_at = clock::monotonic_now();
     // The items share their messages, so the metrics count at most one hedge for the whole batch.
     let is_hedge_counted = Arc::new(AtomicBool::new(false));
-    let expected_requests = 2 * items.len();
-    let mut outbox = Outbox::with_capacity(expected_requests);
+    let typical_quorum_size = 2;
+    let mut outbox = Outbox::with_capacity(typical_quorum_size * items.len());
 
-    let started: Vec<Option<PendingItem>> = items
+    let pending_items: Vec<Option<PendingItem>> = items
         .into_iter()
         .map(|item| start_item(coordinator, item, options, started_at, &is_hedge_counted, &mut outbox))
         .collect();
@@ -50,9 +50,9 @@ pub(in crate::node) async fn run(
     // The guard holds back follow-up requests until all replicas have replied, so that those share messages too.
     let follow_up_guard = coordinator.links.send_round(outbox);
     let mut outcomes = std::pin::pin!(async {
-        let mut outcomes = Vec::with_capacity(started.len());
-        for started in started {
-            outcomes.push(await_outcome(coordinator, started, started_at, options).await);
+        let mut outcomes = Vec::with_capacity(pending_items.len());
+        for pending in pending_items {
+            outcomes.push(await_outcome(coordinator, pending, started_at, options).await);
         }
         outcomes
     });
@@ -102,7 +102,8 @@ fn start_item(
     }
 }
 
-/// Waits for an item's outcome. Returns `None` if the caller must run the item as a single operation instead.
+/// Waits for an item's outcome. Returns `None` if the caller must run the item as a single operation instead, for
+/// example because it was never `started`.
 async fn await_outcome(
     coordinator: &Coordinator,
     started: Option<PendingItem>,
@@ -115,6 +116,7 @@ async fn await_outcome(
         PendingItem::Write(..) => &coordinator.client_results.writes,
     };
     let outcome = match pending {
+        // A read's channel closes without a result if its value did not fit into the batch's shared reply.
         PendingItem::Get(epoch, result_rx) => match result_rx.await.ok()? {
             // The value has expired, and only a single read runs the vote that confirms that it is gone.
             Ok((_, version)) if request::needs_settling(coordinator, version, options) => return None,

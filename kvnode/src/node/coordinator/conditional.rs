@@ -110,8 +110,9 @@ impl Submission<'_> {
 
             let next_proposer = proposers.get(index + 1).map(|(next, _)| *next);
             let may_hedge = self.may_hedge(node, next_proposer);
-            let pending = await_proposers(coordinator, &proposers, &mut attempts, index);
-            let result = if may_hedge { self.unless_silent(&route, node, pending).await } else { pending.await };
+            let response = await_proposers(coordinator, &proposers, &mut attempts, index);
+            let result =
+                if may_hedge { self.await_unless_silent(&route, node, response).await } else { response.await };
 
             match result {
                 HandoverResult::Finished(result) => {
@@ -119,7 +120,7 @@ impl Submission<'_> {
                 }
                 HandoverResult::Declined(failed) => {
                     self.may_be_applied |= failed.failure.may_be_applied;
-                    // The caller retries only a failure that is marked as not applied.
+                    // The shared idempotency key makes a retry safe, but the caller retries only what is "not applied".
                     last_failure = failure::with_outcome(failed, Applied::No);
                 }
                 HandoverResult::NotStarted => {}
@@ -159,7 +160,8 @@ impl Submission<'_> {
     }
 
     /// Waits for a peer's result while the peer makes progress on the key, so that a long queue is not abandoned.
-    async fn unless_silent(
+    /// If the peer falls silent, later requests avoid it, and the result is `Lost`: the work may still take effect.
+    async fn await_unless_silent(
         &self,
         route: &KeyRoute,
         peer: NodeId,
@@ -215,7 +217,7 @@ impl Submission<'_> {
     fn set_idempotency_key(&mut self, idempotency_key: UpdateId) {
         match &mut self.work {
             QueuedWrite::Change(change) => {
-                // A conditional write needs a unique id of its own, besides the session that stores its result.
+                // A conditional write carries its idempotency key in `session`, and also needs a unique operation id.
                 change.id = OperationId(rand::random());
                 change.session = Some(idempotency_key);
             }
@@ -228,7 +230,7 @@ impl Submission<'_> {
         self.set_idempotency_key(UpdateId { slot: rand::random(), sequence: 0 });
     }
 
-    /// Makes the next proposer look for the earlier attempts.
+    /// Marks the work as possibly applied already, so that the next proposer looks for an earlier attempt's result.
     fn mark_as_retry(&mut self) {
         // All attempts must share one idempotency key, or the write could be applied twice. Only the test that proves
         // this takes the branch.
@@ -236,7 +238,10 @@ impl Submission<'_> {
             self.rename_at_random();
         }
 
-        if let Some(issued) = self.work.issued().filter(|issued| issued.issuer == Issuer::Node) {
+        // Of all issuers, only `Node` promises the proposer that no other attempt can take effect.
+        if let Some(issued) = self.work.issued()
+            && issued.issuer == Issuer::Node
+        {
             self.work.set_issued(Some(IssueTime { issuer: Issuer::NodeRetry, ..issued }));
         }
         if let QueuedWrite::Change(change) = &mut self.work {
@@ -245,14 +250,14 @@ impl Submission<'_> {
     }
 
     /// Raises the work's issue time if the proposer refused it as too old to rule out an earlier attempt. Such a
-    /// refusal names the earliest time that is acceptable. Returns whether to try again.
-    fn raise_issue_time(&mut self, updated: &UpdateReceipt) -> bool {
+    /// refusal names the earliest time that is acceptable. Returns whether the time rose, so that a retry can succeed.
+    fn raise_issue_time(&mut self, receipt: &UpdateReceipt) -> bool {
         let Some(issued) = self.work.issued() else { return false };
         // The time must stay if another attempt with it can take effect, be it the client's or this node's.
         if issued.issuer == Issuer::Client || self.may_be_applied {
             return false;
         }
-        let Some(earliest_accepted) = updated.verdict.new_from() else { return false };
+        let Some(earliest_accepted) = receipt.verdict.new_from() else { return false };
 
         self.work.set_issued(Some(IssueTime { seconds: earliest_accepted, ..issued }));
         earliest_accepted > issued.seconds

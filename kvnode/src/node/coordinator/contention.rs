@@ -101,7 +101,8 @@ impl KeyActivities {
         Self { first_session, table: Mutex::default() }
     }
 
-    /// Registers a request that a client sent to `entry_node`.
+    /// Registers a request that a client sent to `entry_node`, until its guard is dropped. The key becomes contended
+    /// if its previous request came through another node. Idle keys are periodically removed here too.
     pub(super) fn start(&self, key: &Key, entry_node: NodeId, now: Instant) -> ActiveRequest<'_> {
         let checksum = key_checksum(key);
         let mut table = self.table.lock();

@@ -40,17 +40,11 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
     {
         match vote_locally(&target, RequestPayload::Proposal(ballot, &proposal)).await {
             Some(ReplicaReply::Accepted) => {
-                let route = &target.route;
                 let mut sends = Sends::new();
+                let participants = target.route.participants();
+                let zones = target.route.zones();
                 let consistency = decided_write_consistency(target.options.consistency);
-                let machine = DecidingVote::start(
-                    route.participants(),
-                    route.zones(),
-                    consistency,
-                    own_replica,
-                    record,
-                    &mut sends,
-                );
+                let machine = DecidingVote::start(participants, zones, consistency, own_replica, record, &mut sends);
                 return run_flight(target, DecidingFlight { machine, ballot, proposal, respond: None }, sends).await;
             }
             Some(ReplicaReply::Outbid { promised }) => {
@@ -58,7 +52,7 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
             }
             Some(ReplicaReply::Refused(refusal)) => may_have_voted_locally = refusal.may_have_acted(),
             _ => {
-                // The local vote is late, not cancelled, so it may still become durable.
+                // The local disk did not respond in time. Its vote is not cancelled, and may still become durable.
                 target.coordinator.mark_slow(target.coordinator.id);
                 may_have_voted_locally = true;
             }
@@ -149,6 +143,7 @@ impl OperationMachine for DecidingFlight {
 
     /// Advances the vote, and sends its outcome to the proposer as soon as that is known.
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
+        // If this event outbids the proposal, the other replicas get only until `give_up_at` to reply.
         let give_up_at = request::outbid_deadline(&event, target);
         let route = &target.route;
         let outcome = match self.machine.on_event(event, sends) {
@@ -180,7 +175,6 @@ impl OperationMachine for DecidingFlight {
         if is_finished {
             return FlightAction::Finish;
         }
-        // If a replica has outbid the proposal, the others get only until `give_up_at` to reply.
         give_up_at.map_or(FlightAction::Wait, FlightAction::WakeAt)
     }
 

@@ -70,7 +70,8 @@ pub(super) fn is_unsettled(coordinator: &Coordinator, key: &Key, version: Versio
     has_expired && !coordinator.settled.contains(key, version.stamp) && Safeguard::SettledExpiry.is_on()
 }
 
-/// Runs Paxos rounds until no pending proposal is newer than the key's record, and returns that record.
+/// Runs Paxos rounds until no pending proposal is newer than the key's record, and returns that record. `record` and
+/// `version` come from the caller's read. A client's read stops early once the key has no expired value to settle.
 async fn settle(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
@@ -86,10 +87,11 @@ async fn settle(
     drop(coordinator.key_queues.take_kept_ballot(key));
     let mut ballot = Ballot { epoch: route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() };
     if let SettleFor::Gc { promised } = purpose {
+        // GC needs this replica's own vote replaced, so it must outbid this replica's promise.
         ballot.round = ballot.max(promised).round;
     }
 
-    // A stamp from the votes that was searched for on all replicas. If that read did not find it, its record is lost.
+    // This is the stamp of the last accepted write whose record was searched for on all replicas.
     let mut searched_stamp = Stamp::ZERO;
     let mut reads_of_all = 0;
     let mut backoff = Backoff::new(clock::monotonic_now());
@@ -98,10 +100,12 @@ async fn settle(
             return Ok(record);
         }
 
-        let is_final = is_expiry_final(coordinator, version);
+        // If the value had expired on all clocks before this round, no later write can extend it, so later reads need
+        // no round.
+        let has_expired_everywhere = is_expiry_final(coordinator, version);
         match repropose_latest(coordinator, route, key, version, searched_stamp, &mut ballot, options).await {
             Ok(Some(chosen)) if chosen.stamp <= version.stamp => {
-                if is_final {
+                if has_expired_everywhere {
                     coordinator.settled.insert(key, version.stamp);
                 }
                 return Ok(record);
@@ -151,13 +155,15 @@ fn mark_not_applied(failed: FailedOperation) -> FailedOperation {
     failure::with_outcome(failed, Applied::No)
 }
 
-/// Proposes the latest proposal known to a majority again, and returns it; `None` if outbid. `on_quorum` is the version
-/// that a read found, and `searched_stamp` that of a record for which the caller has already asked all replicas.
+/// Proposes the latest proposal known to a majority again, and returns it; `None` if outbid.
+///
+/// A proposal that is newer than `quorum_version` but lacks its record is returned without a vote. The caller then
+/// searches all replicas for the record, and calls again with the proposal's stamp as `searched_stamp`.
 async fn repropose_latest(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
     key: &Key,
-    on_quorum: Version,
+    quorum_version: Version,
     searched_stamp: Stamp,
     ballot: &mut Ballot,
     options: OperationOptions,
@@ -170,19 +176,19 @@ async fn repropose_latest(
     let Some(promises) = majority_or_raise_ballot(promises, ballot, route)? else { return Ok(None) };
 
     let mut latest = promises.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
-    // A vote drops its record once that is written, which may have happened on a single replica.
-    let is_record_missing = latest.record.is_none() && latest.stamp > on_quorum.stamp;
+    // A replica removes the record from its vote once it has stored it, and it may be the only one that has.
+    let is_record_missing = latest.record.is_none() && latest.stamp > quorum_version.stamp;
     if is_record_missing {
         if latest.stamp != searched_stamp {
-            // The caller must search for the record first. A new vote would overwrite those that still hold it.
+            // A new vote would overwrite the votes that still hold the record.
             return Ok(Some(latest));
         }
         // The search found the record on no replica, so the write is lost.
-        latest = latest.without_writes_after(on_quorum.stamp);
+        latest = latest.without_writes_after(quorum_version.stamp);
     }
 
     // A record that a quorum already has is left out, because a nearly full disk refuses votes that carry a value.
-    latest.record.take_if(|record| record.stamp <= on_quorum.stamp);
+    latest.record.take_if(|record| record.stamp <= quorum_version.stamp);
     let (votes, _) =
         request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Proposal(own_ballot, &latest), options)
             .await;

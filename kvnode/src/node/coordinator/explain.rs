@@ -42,6 +42,7 @@ pub(in crate::node) async fn explain_key(
     Ok(KeyExplanation { partition: route.partition, epoch: route.epoch_number(), replicas: replicas.collect() })
 }
 
+/// Returns one replica's version of the key and its latency; `None` if it refuses or does not reply in time.
 async fn query_version(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,

@@ -123,6 +123,7 @@ pub(super) fn start<M: OperationMachine>(
     sharing: MessageSharing,
     outbox: &mut Outbox,
 ) {
+    // A machine without requests gets no replies to wait for.
     if sends.is_empty() {
         return machine.finish(&target, outbox);
     }
@@ -141,7 +142,8 @@ pub(super) fn start<M: OperationMachine>(
     };
     let flight = Arc::new(InFlightOperation { target, sharing, state: Mutex::new(state) });
 
-    // The schedule may call the operation as soon as it is added, so the state stays locked until it has its slot.
+    // The schedule may call the operation as soon as it is added, so the state stays locked until the real slot has
+    // replaced the placeholder 0.
     let target = &flight.target;
     let mut state = flight.state.lock();
     let due = state.due(target.options.deadline);
@@ -155,8 +157,8 @@ impl<M: OperationMachine> InFlightOperation<M> {
         let Some(machine) = &state.machine else { return };
         let target = &self.target;
 
-        // The send time only serves to detect stalls for hedging. Where the start time is good enough, it saves reading
-        // the clock.
+        // The send time only serves to detect stalls for hedging, and the first round is sent when the operation
+        // starts. So only later rounds that may hedge pay for reading the clock.
         let is_first_round = !state.has_sent;
         state.has_sent = true;
         let needs_clock = !is_first_round && !state.sends.is_empty() && machine.may_hedge();
@@ -198,7 +200,8 @@ impl<M: OperationMachine> InFlightOperation<M> {
         }
     }
 
-    /// Asks one more replica if one has stalled, or if one is merely late and the hedge budget allows it.
+    /// Asks one more replica if one has stalled, or if one is merely late and the hedge budget allows it. A replica
+    /// has stalled once its reply has been awaited for `MAX_HEDGE_DELAY`, and is then marked as slow.
     fn try_hedge(&self, state: &mut FlightState<M>, now: Instant) -> FlightAction {
         let OperationContext { coordinator, route, started_at, .. } = &self.target;
         state.hedge_at = None;
@@ -208,14 +211,14 @@ impl<M: OperationMachine> InFlightOperation<M> {
 
         let mut has_stalled = false;
         let mut next_check = now + hedging::MAX_HEDGE_DELAY;
-        for (node, since) in route.nodes().iter().zip(state.awaited_since) {
-            match since.map(|since| since + hedging::MAX_HEDGE_DELAY) {
-                Some(stalls_at) if stalls_at <= now => {
-                    coordinator.mark_slow(*node);
-                    has_stalled = true;
-                }
-                Some(stalls_at) => next_check = next_check.min(stalls_at),
-                None => {}
+        for (node, awaited_since) in route.nodes().iter().zip(state.awaited_since) {
+            let Some(awaited_since) = awaited_since else { continue };
+            let stalls_at = awaited_since + hedging::MAX_HEDGE_DELAY;
+            if stalls_at <= now {
+                coordinator.mark_slow(*node);
+                has_stalled = true;
+            } else {
+                next_check = next_check.min(stalls_at);
             }
         }
 
@@ -230,7 +233,8 @@ impl<M: OperationMachine> InFlightOperation<M> {
         }
 
         let next = if should_hedge { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Wait };
-        if !state.sends.is_empty() {
+        let asks_another_replica = !state.sends.is_empty();
+        if asks_another_replica {
             self.target.count_hedge();
         }
         next

@@ -120,7 +120,8 @@ impl<T> WorkByKey<T> {
         }
     }
 
-    /// Takes the work of the next turn. After `None` the task must end.
+    /// Takes the work of the next turn. Work whose client has left is dropped, and work that cannot finish in time is
+    /// refused. After `None` the queue is gone and its task must end, because the key's next write spawns a new one.
     pub(super) fn next_turn(&self, key: &Key, now: Instant) -> Option<Turn<QueuedWork<T>>> {
         let mut keys = self.keys.lock();
         let queue = keys.get_mut(key)?;
@@ -160,11 +161,11 @@ impl KeyQueues {
             }
             Arc::clone(queue)
         };
-        // `place` is created before the wait, so that a cancelled wait also removes an unused queue.
-        let place = QueueRef { keys: Arc::clone(&self.keys), key: key.clone(), queue: Some(Arc::clone(&queue)) };
+        // Dropping the last `QueueRef` removes the key's queue. It is created before the wait, which may be cancelled.
+        let queue_ref = QueueRef { keys: Arc::clone(&self.keys), key: key.clone(), queue: Some(Arc::clone(&queue)) };
         // This cannot fail, because the semaphore is never closed.
         let permit = queue.acquire_owned().await.ok();
-        Some(KeyGuard { _permit: permit, _place: place })
+        Some(KeyGuard { _permit: permit, _place: queue_ref })
     }
 
     /// Keeps a ballot for the key's next proposal.

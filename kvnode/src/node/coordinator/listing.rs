@@ -54,15 +54,16 @@ const MAX_VALUE_BYTES: usize = 8 << 20;
 const HEDGE_AFTER: Duration = Duration::from_millis(60);
 const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
-/// Makes one attempt to read a page of live keys.
+/// Makes one attempt to read a page of live keys, in rounds of scans. The page may be short although more keys follow,
+/// if it runs out of bytes, rounds or time.
 pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Result<ListResult, FailedOperation> {
     let ring = coordinator.replica.ring().ok_or_else(no_ring)?;
 
     let mut items = Vec::new();
     let mut value_bytes = 0;
     // One record beyond the page is its cursor.
-    let wanted = query.limit.saturating_add(1);
-    let mut round_query = RoundQuery { start: query.start.clone(), limit: wanted, is_live_only: true };
+    let records_wanted = query.limit.saturating_add(1);
+    let mut round_query = RoundQuery { start: query.start.clone(), limit: records_wanted, is_live_only: true };
     let began = clock::monotonic_now();
     let mut rounds_in_doubt = 0;
     let mut value_senders = ValueSenders::OwnZone;
@@ -74,11 +75,11 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         let (plan, round) = read_round(coordinator, &ring, options, value_senders, exclude_none, request).await?;
 
         let now = clocks::time_lower_bound_micros(&coordinator.members);
-        let mut next = round.next;
+        let mut next_start = round.next;
         let mut is_in_doubt = false;
-        let earlier_items = items.len();
-        let earlier_bytes = value_bytes;
-        items.reserve(round.records.len().min(query.limit - earlier_items));
+        let items_before_round = items.len();
+        let bytes_before_round = value_bytes;
+        items.reserve(round.records.len().min(query.limit - items_before_round));
         for (key, MergedRecord { record, holders, lacks_value }) in round.records {
             let bytes = record.value_bytes();
             let is_live = record.version().is_live(now);
@@ -92,7 +93,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             is_in_doubt =
                 is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key);
             if is_in_doubt || (is_live && lacks_value) {
-                next = Some(key.to_bytes());
+                next_start = Some(key.to_bytes());
                 if lacks_value {
                     value_senders = ValueSenders::All;
                 }
@@ -105,10 +106,10 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             }
         }
 
-        let Some(start) = next else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
+        let Some(start) = next_start else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
         // Items keep their whole network frames in memory, so those of a round with few results are copied out.
-        if value_bytes - earlier_bytes < MIN_UNCOPIED_BYTES {
-            items[earlier_items..].iter_mut().for_each(detach_from_frame);
+        if value_bytes - bytes_before_round < MIN_UNCOPIED_BYTES {
+            items[items_before_round..].iter_mut().for_each(detach_from_frame);
         }
 
         // After a doubt the next round includes tombstones, which count against its limit without filling the page. So
@@ -117,7 +118,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             rounds_in_doubt += 1;
             if rounds_in_doubt > 1 { MAX_ROUND_RECORDS } else { query.limit }
         } else {
-            wanted - items.len()
+            records_wanted - items.len()
         };
         round_query = RoundQuery { start, limit, is_live_only: !is_in_doubt };
 
@@ -148,15 +149,21 @@ struct RoundQuery {
 }
 
 impl RoundQuery {
-    /// Builds the scan for one of `nodes` nodes.
-    fn scan_of(&self, query: &ListQuery, ring: &RingEpoch, partitions: Vec<PartitionId>, nodes: usize) -> ScanRequest {
+    /// Builds the scan of one node's `partitions`. The round's byte limit is split evenly among `node_count` nodes.
+    fn scan_of(
+        &self,
+        query: &ListQuery,
+        ring: &RingEpoch,
+        partitions: Vec<PartitionId>,
+        node_count: usize,
+    ) -> ScanRequest {
         // Keys are spread evenly, so a normal round asks each node only for its expected share of the page.
         let share = scan_plan::share_of_page(self.limit, partitions.len(), ring.partitioner().count().into());
         let max_items = if self.is_live_only { share } else { self.limit };
 
         // On the wire, `limit` packs the item limit, the byte limit and the flags.
         let flags = if self.is_live_only { ScanRequest::LIVE_ONLY } else { 0 };
-        let limit = ScanRequest::limit_of(max_items, ROUND_BYTES / nodes) | flags;
+        let limit = ScanRequest::limit_of(max_items, ROUND_BYTES / node_count) | flags;
         let start = self.start.clone();
         let end = query.end.clone();
         ScanRequest { epoch: ring.number(), partitions, start, end, limit, with_values: query.with_values }
@@ -243,11 +250,14 @@ pub(in crate::node) async fn read_round(
     let mut scans = FuturesUnordered::new();
 
     loop {
-        let plan = round.next_plan(|avoided| plan_scans(coordinator, ring, consistency, &(avoided | &excluded())))?;
+        let plan = round.next_plan(|failed_or_stalled| {
+            let skipped_nodes = failed_or_stalled | &excluded();
+            plan_scans(coordinator, ring, consistency, &skipped_nodes)
+        })?;
         let version_only_nodes = nodes_without_values(values, &plan, ring, coordinator.id);
 
         for (node, partitions) in plan.clone() {
-            // Plans share their identical scans.
+            // A scan that an earlier plan started is not repeated. Its page is `None` until the node replies.
             if let Entry::Vacant(entry) = round.pages.entry((node, partitions.clone())) {
                 entry.insert(None);
                 let request = request(partitions.clone(), plan.len());
@@ -318,7 +328,8 @@ impl ScanRound {
 
             self.pages.insert((node, partitions), Some(page));
             if self.needs_stalled_nodes {
-                // A plan without the remaining slow nodes may be possible now.
+                // The latest plan could not avoid all stalled nodes. After this reply, a plan without the remaining
+                // ones may be possible, so the next attempt is brought forward.
                 hedge_at = hedge_at.min(clock::monotonic_now() + HEDGE_AFTER);
             }
         }
@@ -379,7 +390,8 @@ struct ReplicaPage {
     lacks_values: bool,
 }
 
-/// Reads a page from one node; `None` if the node refuses or does not reply.
+/// Reads a page from one node; `None` if the node refuses or does not reply. With `versions_only` the node sends no
+/// values, and the page is marked as lacking them if `request` wanted them.
 async fn scan_node(
     coordinator: &Arc<Coordinator>,
     node: NodeId,
@@ -459,7 +471,8 @@ fn merge_page(
     merged
 }
 
-/// Counts one more replica's `record` of a key, and keeps the better of it and the record that is `held` so far.
+/// Counts one more replica's `record` of a key, and keeps the newer of it and the record that is `held` so far. At
+/// equal stamps it prefers the copy with the value. `lacks_value` means that this replica sent only versions.
 fn merge_record(held: &mut MergedRecord, record: Record, lacks_value: bool) {
     held.holders.listed += 1;
     if record.stamp > held.record.stamp {

@@ -139,6 +139,7 @@ enum FollowUpSender {
 }
 
 impl FollowUpSender {
+    /// Sends the requests that a reply caused, unless a batch holds them back until its first round of replies is in.
     fn send(&self, mut outbox: Outbox) {
         match self {
             Self::Now(links) => links.send(outbox),
@@ -236,7 +237,8 @@ impl ReplicaTransport {
         hold
     }
 
-    /// Packs the requests for the same node into shared messages, and sends the others alone.
+    /// Packs the requests for the same node into shared messages. A request without `shared_bytes`, such as a large
+    /// write, is sent alone. `follow_up` receives the replies.
     fn group_and_send(&self, outbox: Outbox, follow_up: &FollowUpSender) {
         // A single operation asks each node once, so its requests have nothing to share a message with.
         let is_one_operation =
@@ -252,7 +254,7 @@ impl ReplicaTransport {
 
             let node = outgoing.node;
             let is_lookup = outgoing.is_lookup();
-            // Lookups get messages of their own, so that their replies do not wait for the disk sync of writes.
+            // Lookups only read. They get messages of their own, so that they do not wait for the disk sync of writes.
             let last = messages.iter_mut().rfind(|message| message.node == node && message.is_lookup == is_lookup);
             match last {
                 Some(message) if message.has_room_for(bytes) => {

@@ -122,12 +122,15 @@ impl Proposer {
         self.has_proposed && !self.has_retried
     }
 
+    /// Decides one conditional write. A failed condition or a forgotten outcome is a verdict in the receipt, not an
+    /// error.
     async fn run_conditional_write(&mut self, change: &CasWrite) -> Result<UpdateReceipt, FailedOperation> {
         let (mut cas, step) = Cas::start(change.clone(), self.ballot(), self.route.epoch.floor());
         match self.run(&mut cas, step).await? {
             CasOutcome::Applied { stamp, replaced } => {
                 self.spread_over_zones(stamp).await?;
                 let mut verdict = applied_result(change, stamp, replaced);
+                // For a retry, the expiry time comes from the stored result of the attempt that was applied.
                 verdict.expires_at = verdict.expires_at.or_else(|| cas.expires_at());
                 Ok(UpdateReceipt { verdict, wrote: WriteReceipt { replaced, ..self.receipt(stamp) } })
             }
@@ -148,16 +151,17 @@ impl Proposer {
         let id = OperationId(rand::random());
         let (mut cas, step) = Cas::start_batch(updates, id, self.ballot(), self.route.epoch.floor());
         self.run(&mut cas, step).await?;
+        // A batch has verdicts only if it succeeded. Otherwise its outcome is unknown, as after a timeout.
         let verdicts = cas.verdicts().ok_or_else(|| failure::timed_out(&self.route, Applied::Maybe))?;
 
         let applied_stamps = verdicts.iter().filter(|verdict| verdict.ending.is_applied()).map(|verdict| verdict.stamp);
-        let newest = applied_stamps.max();
-        if let Some(stamp) = newest {
+        let newest_applied = applied_stamps.max();
+        if let Some(stamp) = newest_applied {
             self.spread_over_zones(stamp).await?;
         }
 
-        // The batch wrote one record, so all its receipts name the same replicas.
-        let batch_receipt = self.receipt(newest.unwrap_or_default());
+        // The batch wrote at most one record, so all its receipts name the same replicas.
+        let batch_receipt = self.receipt(newest_applied.unwrap_or_default());
         let receipts = verdicts.iter().map(|verdict| {
             let replaced = verdict.ending == UpdateStatus::Replaced;
             UpdateReceipt {
@@ -185,8 +189,8 @@ impl Proposer {
             cas.set_cluster(self.route.epoch.cluster());
         }
 
-        // A condition such as `If-Match: *` can hold again when the write is retried. Pinning the name of such a write,
-        // its idempotency key, retains its outcome for longer.
+        // A condition such as `If-Match: *` can hold again when the write is retried. `pin_name` retains the outcome of
+        // such a write for longer, so that a late retry is not applied twice.
         cas.pin_name();
 
         // Stamps are tagged with the epoch, so that writes after a forced recovery do not reuse the ETags of lost ones.
@@ -209,8 +213,9 @@ impl Proposer {
         if !owns_round_zero && Safeguard::RoundZeroOwner.is_on() {
             return None;
         }
+
         // Ballots of round 0 differ only in their proposer number. It includes how often this node has started, so that
-        // a restart never repeats a ballot.
+        // a restart never repeats a ballot. Without such a unique number, round 0 cannot be used.
         let start_count = coordinator.members.local.claim()?.process().start;
         let proposer_number = coordinator.key_queues.next_proposer_number(start_count)?;
         Some(cas.try_round_zero(proposer_number))
@@ -224,8 +229,8 @@ impl Proposer {
         self.configure(cas);
         // A ballot that needs no prepare, or the version on the local replica, may allow a cheaper start than `first`.
         let mut step = self.try_shortcut(cas).unwrap_or(first);
-        if let Some(own) = self.own_version().await {
-            step = cas.predict_first_step(own, clock::wall_micros()).unwrap_or(step);
+        if let Some(local_version) = self.own_version().await {
+            step = cas.predict_first_step(local_version, clock::wall_micros()).unwrap_or(step);
         }
 
         let mut backoff = Backoff::new(clock::monotonic_now());
@@ -381,8 +386,8 @@ impl Proposer {
         let (progress, voters) =
             request::vote(&self.coordinator, route, key, RequestPayload::Ballot(ballot), self.options).await;
 
-        // The zero ballot only probes whether the key has votes, so its failure is no sign of contention. Telling `cas`
-        // directly moves it on to a real ballot, without the pause that follows a lost vote.
+        // The zero ballot only probes whether the key has votes, so its failure is no sign of contention. It bypasses
+        // `self.on_outbid`, and `cas` continues with a real ballot without a pause.
         let is_probe = ballot == Ballot::ZERO;
         let mut granted = match progress {
             VoteProgress::Granted(granted) => granted,
@@ -392,6 +397,7 @@ impl Proposer {
             VoteProgress::Failed(failure) => {
                 return self.on_failure(cas, request::to_operation_error(&self.route, failure));
             }
+            // A vote is left pending only at shutdown.
             VoteProgress::Pending => return cas.on_failure(),
         };
 
@@ -400,7 +406,7 @@ impl Proposer {
             granted.accepted = None;
         }
         self.voters = voters.replicas;
-        let newest = granted.newest;
+        let newest_version = granted.newest;
         let now = self.read_clock(cas);
         let step = cas.on_prepared(granted, now);
 
@@ -409,7 +415,7 @@ impl Proposer {
         let is_quorum_read = voters.versions_agree || test_ignores_disagreement();
         if step == CasStep::Read
             && is_quorum_read
-            && let Some(found) = self.record_of(cas, newest).await
+            && let Some(found) = self.read_from_promises(cas, newest_version).await
         {
             return self.on_read(cas, found).await;
         }
@@ -418,7 +424,8 @@ impl Proposer {
 
     /// Returns what a quorum read would, given the `version` that all promises reported; `None` if a real quorum read
     /// is needed. The value is fetched only if `cas` needs it, and from a single replica.
-    async fn record_of(&self, cas: &Cas, version: Version) -> Option<VersionedRecord> {
+    async fn read_from_promises(&self, cas: &Cas, version: Version) -> Option<VersionedRecord> {
+        // A real read fails if only this node's clock says that the value has expired, so it must not be skipped.
         if clocks::is_expiry_unconfirmed(&self.coordinator.members, version) {
             return None;
         }

@@ -24,7 +24,8 @@ use crate::peer::FailureKind;
 use crate::peer::wire::update::QueuedWrite;
 use crate::runtime::clock;
 
-/// Queues a write, and waits for its result.
+/// Queues a write, and waits for its result. A write that is ruled out, now or at its turn, joins the queue of
+/// refusals, which reads the key's current version for it.
 pub(super) async fn run(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
@@ -37,16 +38,18 @@ pub(super) async fn run(
         TurnResult::RuledOut
     } else {
         let request = TurnRequest { route, key, kind: turn_kind(&proposed.write), options };
-        let start = || coordinator.tasks.spawn_to_end("proposals", serve_writes(Arc::clone(coordinator), key.clone()));
-        request.wait_in(&queues.writes, proposed, start).await
+        let spawn_server =
+            || coordinator.tasks.spawn_to_end("proposals", serve_writes(Arc::clone(coordinator), key.clone()));
+        request.wait_in(&queues.writes, proposed, spawn_server).await
     };
 
     // The version in a refusal must come from a read that starts after the write was ruled out.
     if matches!(result, TurnResult::RuledOut) {
         let options = OperationOptions { consistency: Consistency::Quorum, ..options };
         let request = TurnRequest { route, key, kind: TurnKind::Refusals, options };
-        let start = || coordinator.tasks.spawn_to_end("refusals", serve_refusals(Arc::clone(coordinator), key.clone()));
-        result = request.wait_in(&queues.refusals, (), start).await;
+        let spawn_server =
+            || coordinator.tasks.spawn_to_end("refusals", serve_refusals(Arc::clone(coordinator), key.clone()));
+        result = request.wait_in(&queues.refusals, (), spawn_server).await;
     }
 
     match result {
@@ -64,15 +67,19 @@ fn is_ruled_out(coordinator: &Coordinator, route: &KeyRoute, key: &Key, write: &
 /// Classifies a write by the other writes with which it may share a proposal.
 fn turn_kind(write: &QueuedWrite) -> TurnKind {
     let is_delete = matches!(write.content(), Some(Content::Tombstone));
-    let QueuedWrite::Change(change) = write else {
-        return if is_delete { TurnKind::Deletes } else { TurnKind::Updates };
+    let conditional = match write {
+        QueuedWrite::Update(_) if is_delete => return TurnKind::Deletes,
+        QueuedWrite::Update(_) => return TurnKind::Updates,
+        QueuedWrite::Change(conditional) => conditional,
     };
 
-    match (&change.condition, change.earlier) {
+    match (&conditional.condition, conditional.earlier) {
         // These writes compete for one version of the key: once one wins, a read suffices to refuse the others.
         (CasCondition::OneOf(_), _) | (CasCondition::Absent, PriorAttempt::None) => TurnKind::Racing,
         // This create may be a retry, which a shared proposal recognizes only if the request has an issue time.
-        (CasCondition::Absent, PriorAttempt::Perhaps) if !is_delete && change.issued.is_some() => TurnKind::Creates,
+        (CasCondition::Absent, PriorAttempt::Perhaps) if !is_delete && conditional.issued.is_some() => {
+            TurnKind::Creates
+        }
         (CasCondition::Absent | CasCondition::Present, _) => TurnKind::Single,
     }
 }
@@ -110,8 +117,8 @@ impl TurnRequest<'_> {
             None => None,
         };
 
-        let only_reads = kind == TurnKind::Refusals;
-        let applied = if only_reads { Applied::No } else { Applied::Maybe };
+        // A turn of refusals only reads the key's version.
+        let applied = if kind == TurnKind::Refusals { Applied::No } else { Applied::Maybe };
         result.unwrap_or_else(|| TurnResult::Finished(Err(failure::timed_out(route, applied))))
     }
 }
@@ -134,6 +141,7 @@ async fn serve_refusals(coordinator: Arc<Coordinator>, key: Key) {
 async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
     let queues = &coordinator.key_queues;
     loop {
+        // The guard lasts for the turn, and keeps it from competing with a read that runs Paxos on an expired value.
         let key_guard = queues.acquire(&key).await;
         let Some(turn) = queues.writes.next_turn(&key, clock::monotonic_now()) else { return };
 

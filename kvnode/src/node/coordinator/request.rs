@@ -126,7 +126,8 @@ impl OperationMachine for ReadOperation {
             // The value did not fit into a shared message. Dropping `result_tx` makes the caller read it again.
             get::ReadProgress::Pending => return,
             get::ReadProgress::Done { record, repaired } => (record, repaired),
-            // Full disks refused the read repair, but a quorum of just those replicas may need none.
+            // Replicas with full disks refused the read repair. If they agree and form a quorum, a read of only those
+            // replicas needs no repair.
             get::ReadProgress::Failed(QuorumFailure {
                 kind: QuorumFailureKind::Refused(ReplicaRefusal::DiskFull),
                 ..
@@ -156,7 +157,8 @@ impl OperationMachine for ReadOperation {
     }
 }
 
-/// Starts a read. The channel closes without a result if the value was left out of a shared message.
+/// Starts a read, and leaves its first requests in `outbox`. If a batch's shared reply has no room for the value, the
+/// channel closes without a result, and the caller must read the key on its own.
 pub(super) fn start_read(
     target: OperationContext,
     sharing: MessageSharing,
@@ -190,10 +192,10 @@ pub(super) fn read(
     async move { result_rx.await.unwrap_or(Err(shutdown_failure)) }
 }
 
-/// Reads all replicas, because the votes name a record that a quorum lacks.
+/// Searches all replicas for a record that Paxos accepted but a quorum read did not find; `None` if the read fails.
 ///
-/// If a replica is silent, the next ballot finds the record sooner. The timeout therefore starts short, and doubles
-/// with each of the operation's `earlier_reads`.
+/// If a replica is silent, another Paxos round finds the record sooner than waiting would. The timeout therefore starts
+/// short, and doubles with each call for the same operation. `earlier_reads` counts those calls.
 pub(super) async fn read_all_replicas(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
@@ -250,7 +252,8 @@ impl OperationMachine for VoteOperation {
         let Some(give_up_at) = give_up_at else { return FlightAction::Wait };
         let asks_if_key_has_votes = matches!(self.request, ReplicaRequest::Prepare { ballot: Ballot::ZERO, .. });
         if asks_if_key_has_votes {
-            // One replica has votes, so the others probably do too, and their replies are not worth the wait.
+            // The zero ballot is outbid by any earlier vote. One replica has such a vote, so the others probably do
+            // too, and this vote gives up at once.
             return self.on_wake(give_up_at, target);
         }
         FlightAction::WakeAt(give_up_at)

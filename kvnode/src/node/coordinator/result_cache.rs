@@ -46,13 +46,15 @@ impl ResultCache {
         Self { memory: Mutex::new(saved.unwrap_or_default()), created_at: clock::monotonic_now() }
     }
 
+    /// Writes the cache to disk for the next process, within `SAVE_TIMEOUT`.
     pub(super) async fn save(&self, replica: &Replica) -> Result<(), String> {
         let bytes = encode(&self.memory.lock(), self.age());
         let deadline = clock::monotonic_now() + SAVE_TIMEOUT;
         for (index, part) in bytes.chunks(MAX_DOCUMENT_BYTES).enumerate() {
             let name = document_name(index);
             let saved = clock::until(deadline, replica.persist_document(&name, bytes.slice_ref(part))).await;
-            saved.ok_or("the disk is too slow")??;
+            let write_result = saved.ok_or("the disk is too slow")?;
+            write_result?;
         }
         Ok(())
     }

@@ -39,11 +39,13 @@ impl KeyRoute {
         let moving = epoch
             .move_of(partition)
             .map(|planned| MovingReplica { from: ReplicaIndex(planned.position), to: destination });
-        // This is always `None`, except where the simulator proves that quorums need both nodes of a move.
+        // A moving replica counts only with both its nodes. To prove that, the simulator drops the one at this index
+        // and treats the partition as not moving. In production this is `None`.
         let excluded_by_test = moving.and_then(excluded_from_quorum);
         let holders = || {
-            let all = epoch.replicas(partition).chain(epoch.arriving(partition)).take(MAX_PARTICIPANTS).enumerate();
-            all.filter(|(index, _)| Some(*index) != excluded_by_test).map(|(_, node)| node)
+            let replicas_and_destination = epoch.replicas(partition).chain(epoch.arriving(partition));
+            let indexed = replicas_and_destination.take(MAX_PARTICIPANTS).enumerate();
+            indexed.filter(|(index, _)| Some(*index) != excluded_by_test).map(|(_, node)| node)
         };
 
         // Fixed arrays avoid an allocation. Only their first `count` entries are used, and the rest is filler.

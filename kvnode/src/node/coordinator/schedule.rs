@@ -71,7 +71,8 @@ impl OperationSchedule {
         Self { links, tasks, state: Mutex::default(), changed: Notify::new() }
     }
 
-    /// Registers an operation and returns its slot. Call it on the runtime, or while another operation is registered.
+    /// Registers an operation to be called at `due`, and returns its slot. The first operation spawns the timer task,
+    /// so it must be added from within the async runtime.
     pub(super) fn add(self: &Arc<Self>, operation: Arc<dyn OperationCallbacks>, now: Instant, due: Instant) -> usize {
         let mut state = self.state.lock();
         let previous_start = state.last_start.replace(now);
@@ -84,12 +85,12 @@ impl OperationSchedule {
         debug_assert!(state.slots[slot].is_none(), "a free slot holds no operation");
         state.slots[slot] = Some((due, operation));
 
-        if state.sweep_at.is_some() {
+        let is_task_running = state.sweep_at.is_some();
+        if is_task_running {
             self.sweep_by(&mut state, due);
             return slot;
         }
 
-        // No timer task is running, so this operation starts one.
         state.sweep_at = Some(due.min(now + LONGEST_SLEEP));
         drop(state);
         let schedule = Arc::clone(self);
@@ -111,7 +112,7 @@ impl OperationSchedule {
         }
     }
 
-    /// Removes a finished operation.
+    /// Removes a finished operation. On an idle node, it also postpones `sweep_at`, the timer task's next wake-up.
     pub(super) fn remove(&self, slot: usize) {
         let mut state = self.state.lock();
         let removed = state.slots.get_mut(slot).and_then(Option::take);
@@ -184,14 +185,15 @@ impl OperationSchedule {
         }
     }
 
-    /// Calls the operations that are due.
+    /// Calls the operations that are due, sends their requests along with the deferred ones, and sets the time of the
+    /// next sweep. If nothing is left, it resets the state, so that the next operation starts a new timer task.
     fn sweep(&self) -> AfterSweep {
         let now = clock::monotonic_now();
         let mut state = self.state.lock();
         let due_slots = state.slots.iter().flatten().filter(|(due, _)| *due <= now);
         let due_operations: Vec<_> = due_slots.map(|(_, operation)| Arc::clone(operation)).collect();
         let mut outbox = std::mem::take(&mut state.deferred);
-        // The operations call back into the schedule.
+        // The operations call back into the schedule, and would deadlock on its lock.
         drop(state);
 
         for operation in due_operations {

@@ -239,13 +239,11 @@ impl Coordinator {
     /// Returns the facts by which a replica is ranked. One that is not `usable`, such as this node while its disk is
     /// stuck, is asked last.
     pub(super) fn candidate(&self, replica: &RingNode) -> ReplicaCandidate {
+        let is_self = replica.id == self.id;
+        let max_disk_stall = SLOW_PEER_PENALTY;
         ReplicaCandidate {
-            is_self: replica.id == self.id,
-            usable: if replica.id == self.id {
-                !self.is_own_disk_slow(SLOW_PEER_PENALTY)
-            } else {
-                self.is_preferred(replica.id)
-            },
+            is_self,
+            usable: if is_self { !self.is_own_disk_slow(max_disk_stall) } else { self.is_preferred(replica.id) },
             same_zone: replica.zone == self.members.zone,
             latency: self.mean_latency(replica.id),
         }

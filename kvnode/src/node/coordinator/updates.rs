@@ -61,6 +61,7 @@ pub(in crate::node) async fn write_if_until(
 
     let result = match verdict.ending {
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
+        // An idempotency key that belongs to a different request is encoded as a special `Forgotten` verdict.
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => ConditionalResult::KeyReused,
         UpdateStatus::Forgotten => {
             // The write's outcome is no longer retained, so it is reported as unknown, as after a timeout.
@@ -73,6 +74,7 @@ pub(in crate::node) async fn write_if_until(
                 replicas_total: wrote.replicas_total,
             });
         }
+        // The condition failed, and the verdict has the stamp of the key's current value.
         _ => {
             let has_live_value = verdict.stamp != Stamp::ZERO;
             ConditionalResult::NotMet { current: has_live_value.then_some(verdict.stamp), epoch: wrote.epoch }
@@ -114,21 +116,22 @@ fn issue_time(coordinator: &Coordinator, from_client: Option<u32>) -> IssueTime 
 pub(in crate::node) async fn update(
     coordinator: &Arc<Coordinator>,
     key: Key,
-    UpdateWrite { name, issued, condition, mut effect, ttl }: UpdateWrite,
+    UpdateWrite { name: idempotency_key, issued: client_issue_time, condition, mut effect, ttl }: UpdateWrite,
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
-    // `name` is the idempotency key, by which a retry finds the first result. It is dropped only in the simulator.
-    let name = if Safeguard::OperationIds.is_on() { name } else { None };
+    // The idempotency key lets a retry find the first attempt's result. Only the simulator drops it.
+    let idempotency_key = if Safeguard::OperationIds.is_on() { idempotency_key } else { None };
     let expiry = ttl.map(|ttl| write::expiry_from_ttl(coordinator, ttl)).transpose();
-    let issued = name.map(|_| issue_time(coordinator, issued));
+    let issued = idempotency_key.map(|_| issue_time(coordinator, client_issue_time));
+
     // A failure to set the expiry time is passed on, so that it is recorded and reported like any other.
     let work = expiry.map(|expires_at| {
         if let UpdateEffect::Write(Content::Value(value)) = &mut effect {
             value.expires_at = expires_at;
         }
-        QueuedWrite::Update(AtomicUpdate { name, issued, condition, effect, expires_at })
+        QueuedWrite::Update(AtomicUpdate { name: idempotency_key, issued, condition, effect, expires_at })
     });
-    submit_and_record(coordinator, &key, work, name.is_some(), options).await
+    submit_and_record(coordinator, &key, work, idempotency_key.is_some(), options).await
 }
 
 /// Submits a client's write, and records its result for the node's health. `work` is an error if the write could not be
@@ -190,6 +193,7 @@ async fn submit_to_all(
             .await?;
 
     if updated.verdict.ending.is_applied() {
+        // Writing the key's newest record again brings it to all replicas. A key without a record yields no receipt.
         let rewrite = || async { write::rewrite_newest(coordinator, &coordinator.route(key)?, key, options).await };
         let rewritten = retry_briefly(coordinator, options, rewrite).await;
         // A quorum has already applied the work, so a failure here must not be reported as "not applied".
@@ -228,7 +232,8 @@ pub(in crate::node) fn handle_peer_message(
 ) {
     match UpdateMessage::decode(body) {
         Ok(UpdateMessage::Run(forwarded)) => {
-            // The frame may have been queued past its deadline, which is given on the sender's clock.
+            // The frame may have been queued past its deadline, which is given on the sender's clock. If that clock is
+            // unknown, `remaining` is `None` and only the local `deadline` applies.
             let remaining = coordinator.peers.time_until(from, forwarded.until);
             if remaining.is_some_and(|remaining| remaining.is_zero()) {
                 return respond(PeerReply::Refused(ReplicaRefusal::Expired));

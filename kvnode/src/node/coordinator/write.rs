@@ -206,10 +206,10 @@ impl<A: WriteCallback> WriteOperation<A> {
             }
             WriteProgress::Failed(failure) => self.fail(failure, &target.route),
         }
-        self.next()
+        self.wait_or_finish()
     }
 
-    fn next(&self) -> FlightAction {
+    fn wait_or_finish(&self) -> FlightAction {
         if self.machine.is_settled() && self.ring_change_refusal.is_none() {
             FlightAction::Finish
         } else {
@@ -257,8 +257,8 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     const ORIGIN: WriteOrigin = WriteOrigin::Client;
 
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
-        // A write that times out while it waits for the next epoch reports the refusal that made it wait. The machine
-        // still gets the event, but the client gets only this first result.
+        // A write that times out while it waits for the next epoch reports the refusal that made it wait. The client
+        // gets only one response, so the timeout that the machine reports below does not reach it.
         if matches!(event, QuorumEvent::Deadline)
             && let Some(failure) = self.ring_change_refusal
         {
@@ -271,7 +271,7 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     /// Decides what becomes of a write that a replica refused during a ring change. It waits while this node lacks the
     /// replica's epoch, fails if the replica has been rebuilding for too long, and restarts otherwise.
     fn on_wake(&mut self, now: Instant, target: &OperationContext) -> FlightAction {
-        let Some(failure) = self.ring_change_refusal else { return self.next() };
+        let Some(failure) = self.ring_change_refusal else { return self.wait_or_finish() };
         match failure.kind {
             QuorumFailureKind::Refused(ReplicaRefusal::WrongEpoch { current })
                 if target.coordinator.replica.epoch_number() < current =>
@@ -282,7 +282,7 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
                 if now >= target.started_at + REBUILD_RETRY_WINDOW =>
             {
                 self.fail(failure, &target.route);
-                self.next()
+                self.wait_or_finish()
             }
             // The refusal is still set, so `finish` restarts the write.
             _ => FlightAction::Finish,
@@ -298,6 +298,7 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
         self.content.is_some()
     }
 
+    /// Restarts a write that was refused during a ring change, or else stores hints for the replicas that missed it.
     fn finish(self, target: &OperationContext, outbox: &mut Outbox) {
         if self.ring_change_refusal.is_some()
             && let Some(record) = self.machine.record().cloned()
@@ -319,6 +320,7 @@ fn is_ring_change_refusal(failure: QuorumFailure) -> bool {
     matches!(failure.kind, QuorumFailureKind::Refused(ReplicaRefusal::WrongEpoch { .. } | ReplicaRefusal::Rebuilding))
 }
 
+/// Builds the receipt of a successful write. `replaced` says whether the key had a live value before it.
 pub(super) fn build_receipt(route: &KeyRoute, machine: &QuorumWrite, replaced: bool) -> WriteReceipt {
     WriteReceipt {
         stamp: machine.record().map(|record| record.stamp).unwrap_or_default(),
