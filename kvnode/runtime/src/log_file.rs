@@ -47,7 +47,8 @@ impl StandardError {
         Ok(Self::of(file, log, MAX_LOG_BYTES, redirect))
     }
 
-    /// Wraps `file`, and rotates it only if `log` is its path.
+    /// Wraps `file`, and rotates it only if `log` is known to be its path. After each rotation, `redirect` sends the
+    /// process's other output to the new file.
     fn of(file: File, log: Option<PathBuf>, max_bytes: u64, redirect: fn(&File) -> io::Result<()>) -> Self {
         let rotation = log.and_then(|path| {
             let opened = file.metadata().ok()?;
@@ -87,6 +88,7 @@ fn redirect(file: &File) -> io::Result<()> {
 }
 
 impl Write for StandardError {
+    /// Rotates first if `bytes` would exceed the size limit. An empty file is kept, since a new one has no more room.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(rotation) = &mut self.rotation
             && rotation.length + bytes.len() as u64 > rotation.max_bytes

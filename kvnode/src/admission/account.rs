@@ -219,9 +219,11 @@ impl TokenAccount {
         self.state.rate.add(per_second, operations);
     }
 
-    /// Returns a separate account for renewing or releasing a lock, so that the token's other requests cannot crowd
-    /// that out. Returns `None` only if the lock requests alone exceed their rate.
+    /// Admits a lease request, which renews or releases a lock. Returns a separate account that is exempt from pacing,
+    /// so that the token's other requests cannot crowd it out, or `None` if lease requests alone exceed their rate.
+    /// `rate` is the token's limit per second, if it has one.
     pub(crate) fn admit_lease(&self, rate: Option<NonZeroU32>, now: Instant) -> Option<Arc<Self>> {
+        // The token still counts as a user of the node, so that other tokens leave room for it.
         self.record_presence(now);
         let account = self.state.lease_account.get_or_init(|| {
             let account = self.capacity.open_account();
@@ -232,7 +234,8 @@ impl TokenAccount {
         let lease_rate = rate.map_or(MAX_LEASE_RATE, |rate| rate.min(MAX_LEASE_RATE));
         account.take_rate(lease_rate, now).ok()?;
 
-        // The request also counts against the token's rate. If that is used up, the token's other requests wait longer.
+        // The request also counts against the token's rate. If that is used up, it is charged as a debt, which delays
+        // the token's other requests.
         if let Some(rate) = rate
             && self.take_rate(rate, now).is_err()
         {

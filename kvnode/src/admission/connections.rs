@@ -47,15 +47,16 @@ struct EvictionCandidate {
 }
 
 impl ConnectionTableState {
-    /// Chooses the connection to evict for a new one from `newcomer`, if any.
-    fn victim(&self, newcomer: IpAddr, is_old: impl Fn(Instant) -> bool) -> Option<EvictionCandidate> {
+    /// Chooses the connection to evict for a new one from `newcomer`, if any. Connections are numbered as they arrive,
+    /// and each address's oldest unclaimed one is a candidate.
+    fn victim(&self, newcomer: IpAddr, is_past_grace: impl Fn(Instant) -> bool) -> Option<EvictionCandidate> {
         let candidates = self.unclaimed.iter().filter_map(|(&address, unclaimed)| {
             let (&number, &(opened, _)) = unclaimed.first_key_value()?;
             Some(EvictionCandidate { address, number, opened, connections: unclaimed.len() })
         });
 
         let oldest = candidates.clone().min_by_key(|candidate| candidate.number)?;
-        if is_old(oldest.opened) {
+        if is_past_grace(oldest.opened) {
             return Some(oldest);
         }
 
@@ -143,6 +144,7 @@ impl ConnectionEntry {
         let Some((slot, displaced)) = state.claimed.take(account.id(), Arc::clone(&self.eviction)) else {
             return false;
         };
+        // If no slot was free, this one was taken from the token with the most, whose connection must now close.
         if let Some(eviction) = displaced {
             eviction.notify_one();
         }

@@ -34,12 +34,19 @@ impl FairSharePool {
     /// Takes `amount` for the token that holds `own`, if the rule allows it.
     pub(super) fn try_take(&self, own: &AtomicUsize, amount: usize, alpha: usize) -> bool {
         let holds_much = own.load(Ordering::SeqCst) > self.limit / 16;
-        self.try_take_leaving(own, amount, alpha, if holds_much { self.claimed.load(Ordering::SeqCst) } else { 0 })
+        let claimed = if holds_much { self.claimed.load(Ordering::SeqCst) } else { 0 };
+        self.try_take_beside_claims(own, amount, alpha, claimed)
     }
 
     /// Takes `amount` if the threshold allows it, and adds it to `own`, the token's counter. `claimed` counts as used;
     /// a claimant passes 0, so that claims never block each other.
-    pub(super) fn try_take_leaving(&self, own: &AtomicUsize, amount: usize, alpha: usize, claimed: usize) -> bool {
+    pub(super) fn try_take_beside_claims(
+        &self,
+        own: &AtomicUsize,
+        amount: usize,
+        alpha: usize,
+        claimed: usize,
+    ) -> bool {
         let held = own.load(Ordering::SeqCst);
         let add_if_allowed = |used: usize| {
             let free = self.limit.checked_sub(used)?.checked_sub(amount)?;

@@ -106,7 +106,8 @@ impl<W> TurnQueue<W> {
 
         if let Some(request) = self.remove_started(id) {
             let took = now.saturating_sub(request.began);
-            self.window.observe(request.request_work + response_bytes, took, !self.waiting.is_empty());
+            let has_backlog = !self.waiting.is_empty();
+            self.window.observe(request.request_work + response_bytes, took, has_backlog);
         }
     }
 

@@ -85,26 +85,27 @@ impl AdmissionTicket {
             return true;
         }
         let memory = &self.account.capacity.memory;
-        let own = &self.account.state.bytes;
-        let is_taken = memory.try_take(own, bytes - self.bytes, self.alpha());
+        let held_by_token = &self.account.state.bytes;
+        let is_taken = memory.try_take(held_by_token, bytes - self.bytes, self.share_factor());
         if is_taken {
             self.bytes = bytes;
         }
         is_taken
     }
 
-    fn alpha(&self) -> usize {
+    /// The token may take more memory while it holds at most this many times what stays free.
+    fn share_factor(&self) -> usize {
         if self.is_watch { WATCH_ALPHA } else { REQUEST_ALPHA }
     }
 
     /// Resizes the reservation to `bytes` regardless of the limit, for data that is already in memory.
     pub fn hold(&mut self, bytes: usize) {
         let capacity = &self.account.capacity;
-        let own = &self.account.state.bytes;
+        let held_by_token = &self.account.state.bytes;
         if bytes > self.bytes {
-            capacity.memory.force_take(own, bytes - self.bytes);
+            capacity.memory.force_take(held_by_token, bytes - self.bytes);
         } else if bytes < self.bytes {
-            capacity.memory.release(own, self.bytes - bytes);
+            capacity.memory.release(held_by_token, self.bytes - bytes);
             capacity.wake_waiting();
         }
         self.bytes = bytes;
@@ -114,7 +115,7 @@ impl AdmissionTicket {
     /// which one greedy token always leaves free.
     pub async fn reserve(&mut self, bytes: usize, deadline: Instant) -> Result<(), AdmissionRefusal> {
         let bytes = bytes.min(self.account.capacity.memory.limit() / 5);
-        let must_queue = bytes > self.bytes && self.would_overtake();
+        let must_queue = bytes > self.bytes && self.would_overtake_waiter();
         if !must_queue && self.try_hold(bytes) {
             return Ok(());
         }
@@ -124,6 +125,7 @@ impl AdmissionTicket {
         self.acquire_slot()?;
         let account = Arc::clone(&self.account);
         let reserved = clock::until(deadline, Box::pin(self.wait_for_memory(&account, bytes))).await;
+        // Whatever its result, a wait marks the node as short of memory for some time.
         *account.capacity.last_wait.lock() = Some(clock::monotonic_now());
         if !had_slot {
             self.release_slot();
@@ -133,7 +135,7 @@ impl AdmissionTicket {
 
     /// Whether an earlier request of its token waits for memory, which a stream of small ones would otherwise starve. A
     /// request that holds memory already may go first, since the others may be waiting for that.
-    fn would_overtake(&self) -> bool {
+    fn would_overtake_waiter(&self) -> bool {
         let queue = &self.account.state.memory_queues[usize::from(self.is_watch)];
         self.bytes == 0 && self.account.capacity.waiting.load(Ordering::Relaxed) > 0 && queue.try_lock().is_err()
     }
@@ -153,9 +155,9 @@ impl AdmissionTicket {
             let freed = capacity.freed.notified();
             let is_taken = if has_claim {
                 // A claimant leaves 0 bytes for other claims, or claimants would block each other.
-                capacity.memory.try_take_leaving(held_by_token, amount, self.alpha(), 0)
+                capacity.memory.try_take_beside_claims(held_by_token, amount, self.share_factor(), 0)
             } else {
-                capacity.memory.try_take(held_by_token, amount, self.alpha())
+                capacity.memory.try_take(held_by_token, amount, self.share_factor())
             };
             if is_taken {
                 self.bytes = bytes;
@@ -184,6 +186,7 @@ impl AdmissionTicket {
     }
 
     /// Takes an in-flight slot and, if the token shares the node or uploads much, waits for a turn until the deadline.
+    /// Fails with `Paced` if the turn does not come in time.
     pub async fn start(
         &mut self,
         cost_class: RequestCost,

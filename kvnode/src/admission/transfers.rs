@@ -15,7 +15,7 @@ use super::account::NodeCapacity;
 /// Memory for one page of records: the longest frame between nodes.
 pub const PAGE_BYTES: usize = 4 << 20;
 /// A transfer lane grows only while it holds less memory than remains free.
-const ALPHA: usize = 1;
+const MAX_HELD_TO_FREE_RATIO: usize = 1;
 
 /// The purpose of a transfer between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl NodeCapacity {
                 break;
             }
             let lane_limit = self.memory.limit() / 8;
-            if held + bytes <= lane_limit && self.memory.try_take(&lane.bytes, bytes, ALPHA) {
+            if held + bytes <= lane_limit && self.memory.try_take(&lane.bytes, bytes, MAX_HELD_TO_FREE_RATIO) {
                 break;
             }
             released.await;

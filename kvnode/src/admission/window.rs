@@ -41,6 +41,7 @@ impl Window {
     /// the delay that a large window causes does not come to count as normal.
     pub(super) fn limit(&mut self, now: Duration) -> usize {
         if now >= self.next_probe {
+            // After a whole interval without a call, the measurements are outdated and the window starts over.
             let was_idle = now >= self.next_probe + PROBE_INTERVAL;
             if was_idle {
                 *self = Self::default();

@@ -27,13 +27,13 @@ pub(super) fn divide_by_weight(total: usize, claims: &[SlotClaim]) -> Vec<usize>
     let mut flexible: Vec<usize> = (0..claims.len()).collect();
     let mut unassigned = total;
     loop {
-        let weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
+        let total_weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
         // A violation is positive if a column's ideal share is below its minimum, and negative if above its maximum.
-        // It is scaled by `weight`, which avoids a division and keeps all comparisons exact.
+        // It is scaled by `total_weight`, which avoids a division and keeps all comparisons exact.
         let violation = |&column: &usize| -> i128 {
             let claim = claims[column];
             let ideal = to_i128(unassigned).saturating_mul(i128::from(claim.weight));
-            let scale = i128::try_from(weight).unwrap_or(i128::MAX);
+            let scale = i128::try_from(total_weight).unwrap_or(i128::MAX);
             ideal.clamp(to_i128(claim.min) * scale, to_i128(claim.max) * scale) - ideal
         };
 
@@ -66,17 +66,18 @@ fn to_i128(count: usize) -> i128 {
     i128::try_from(count).unwrap_or(i128::MAX)
 }
 
-/// Gives each flexible column its share rounded down, and the spare slots to the largest remainders.
+/// Gives each flexible column its share rounded down, and the spare slots to the largest remainders. `flexible`
+/// lists the columns that are not fixed at a bound, and `unassigned` is the number of slots left for them.
 fn round_by_largest_remainder(unassigned: usize, claims: &[SlotClaim], flexible: &[usize], shares: &mut [usize]) {
-    let weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
+    let total_weight: u128 = flexible.iter().map(|&column| u128::from(claims[column].weight)).sum();
     let mut remainders = Vec::with_capacity(flexible.len());
     let mut given = 0;
     for &column in flexible {
-        let ideal = unassigned as u128 * u128::from(claims[column].weight);
-        shares[column] = usize::try_from(ideal / weight).unwrap_or(unassigned);
+        let scaled_share = unassigned as u128 * u128::from(claims[column].weight);
+        shares[column] = usize::try_from(scaled_share / total_weight).unwrap_or(unassigned);
         given += shares[column];
         let would_lose_one = claims[column].held > shares[column];
-        remainders.push((Reverse(ideal % weight), Reverse(would_lose_one), column));
+        remainders.push((Reverse(scaled_share % total_weight), Reverse(would_lose_one), column));
     }
 
     // The largest remainder sorts first. A tie goes to a column that would otherwise lose a slot, then to the first.

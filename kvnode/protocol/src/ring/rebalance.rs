@@ -152,6 +152,7 @@ fn draft_with_options(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Resul
     }
 
     let mut next = draft_next_epoch(ring);
+    // A stable ring may still record an aborted rebalance, which the new one replaces.
     next.change = None;
     for &(id, state) in &options.states {
         let node = next.nodes.iter_mut().find(|node| node.id == id).ok_or(EpochChangeError::NotInRing { id })?;

@@ -45,9 +45,11 @@ pub fn check_fence(
     if is_rebuilt { Ok(()) } else { Err(ReplicaRefusal::Rebuilding) }
 }
 
-/// Returns the partitions that this node must clear when it adopts `next`: those that start moving to it. Any local
-/// data for them is stale, and the other replicas may since have collected the tombstones that would delete it. The
-/// same applies to all partitions of a disk that was considered lost and rejoins the ring.
+/// Returns the partitions that this node must clear when it adopts `next` in place of `before`, its ring so far, if
+/// any.
+///
+/// Stale data could bring back values whose tombstones the other replicas have collected. So a node clears the
+/// partitions that start moving to it, or all of its partitions if it rejoins with a disk that was considered lost.
 #[must_use]
 pub fn partitions_to_clear(before: Option<&RingEpoch>, next: &RingEpoch, me: NodeId) -> Vec<PartitionId> {
     // A rebuilding node may hold values whose tombstones are gone, unless it was a member at the current GC horizon.

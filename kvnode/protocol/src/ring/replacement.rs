@@ -87,15 +87,15 @@ pub(super) fn substitute_node(
     newcomer: RingNode,
     author: EpochAuthor,
 ) -> Result<(), EpochChangeError> {
-    let old = next.nodes.iter().find(|node| node.id == lost).ok_or(EpochChangeError::NotInRing { id: lost })?;
+    let lost_node = next.nodes.iter().find(|node| node.id == lost).ok_or(EpochChangeError::NotInRing { id: lost })?;
     if next.nodes.iter().any(|node| node.id == newcomer.id) {
         return Err(EpochChangeError::InRing { id: newcomer.id });
     }
-    if newcomer.zone != old.zone {
+    if newcomer.zone != lost_node.zone {
         return Err(EpochChangeError::OtherZone {
             name: newcomer.name,
             found: newcomer.zone,
-            expected: old.zone.clone(),
+            expected: lost_node.zone.clone(),
         });
     }
 
@@ -103,17 +103,17 @@ pub(super) fn substitute_node(
     let mut rebuilding = rebuilds_except(next, lost);
     rebuilding.push(rebuild);
 
-    // Nodes are sorted by id, so the new id shifts the table's indexes. `order` records what they meant before.
+    // Nodes are sorted by id, so the new id shifts the table's indexes. `old_order` records what they meant.
     let renamed = |id: NodeId| if id == lost { newcomer.id } else { id };
-    let order: Vec<NodeId> = next.nodes.iter().map(|node| renamed(node.id)).collect();
+    let old_order: Vec<NodeId> = next.nodes.iter().map(|node| renamed(node.id)).collect();
     next.voters = next.voters.iter().copied().map(renamed).collect();
     next.voters.sort_unstable();
 
-    let newcomer = RingNode { weight: old.weight, state: old.state, ..newcomer };
+    let newcomer = RingNode { weight: lost_node.weight, state: lost_node.state, ..newcomer };
     next.nodes.retain(|node| node.id != lost);
     next.nodes.push(newcomer);
     next.nodes.sort_by_key(|node| node.id);
-    next.table = reindex_table(&next.table, &order, &next.nodes);
+    next.table = reindex_table(&next.table, &old_order, &next.nodes);
 
     // An epoch may not have moves during a rebuild, so a rebalance pauses by dropping them.
     let paused = |rebalance: &Rebalance| Rebalance { moves: Vec::new(), ..rebalance.clone() };

@@ -28,10 +28,11 @@ pub(super) struct ExpiryQueue {
 }
 
 impl ExpiryQueue {
-    /// Schedules a read of the key for when its value expires.
+    /// Schedules a read of the key for when its value expires. Beyond the limit, it drops the latest expiry.
     pub(super) fn track(&mut self, key: &Key, expiry: TrackedExpiry) {
         // Reads can finish out of order, so an older value must not postpone the expiry that is already scheduled.
-        let is_redundant = self.by_key.get(key).is_some_and(|held| held.stamp >= expiry.stamp && held.at <= expiry.at);
+        let is_redundant =
+            self.by_key.get(key).is_some_and(|tracked| tracked.stamp >= expiry.stamp && tracked.at <= expiry.at);
         let is_still_scheduled = || self.passed(key).is_none();
         if is_redundant && is_still_scheduled() {
             return;
@@ -51,20 +52,20 @@ impl ExpiryQueue {
 
     /// Stops tracking a key if its expiry was read, or if `found` has replaced its value.
     pub(super) fn on_read(&mut self, key: &Key, found: Stamp) {
-        if self.by_key.get(key).is_some_and(|held| held.stamp < found) || self.passed(key).is_some() {
+        if self.by_key.get(key).is_some_and(|tracked| tracked.stamp < found) || self.passed(key).is_some() {
             self.remove(key);
         }
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some((key, held)) = self.by_key.remove_entry(key) {
-            self.waiting.remove(&(held.at, key));
+        if let Some((key, tracked)) = self.by_key.remove_entry(key) {
+            self.waiting.remove(&(tracked.at, key));
         }
     }
 
     /// Returns a key's expiry if it has passed and was not read yet.
     pub(super) fn passed(&self, key: &Key) -> Option<TrackedExpiry> {
-        self.by_key.get(key).copied().filter(|held| !self.waiting.contains(&(held.at, key.clone())))
+        self.by_key.get(key).copied().filter(|tracked| !self.waiting.contains(&(tracked.at, key.clone())))
     }
 
     /// Returns the next key whose value expired before this time.

@@ -83,7 +83,7 @@ pub struct ChangeFeed {
     process: u64,
     /// The sequence number of the oldest retained entry.
     first: u64,
-    hints: VecDeque<FeedEntry>,
+    entries: VecDeque<FeedEntry>,
     bytes: usize,
     max_bytes: usize,
     /// Each adopted epoch, with the sequence number at which it took effect.
@@ -99,7 +99,7 @@ impl ChangeFeed {
         Self {
             process,
             first: 0,
-            hints: VecDeque::new(),
+            entries: VecDeque::new(),
             bytes: 0,
             max_bytes,
             epochs: VecDeque::new(),
@@ -116,18 +116,18 @@ impl ChangeFeed {
     /// Returns a bounded tail of the feed for the next process.
     #[must_use]
     pub fn remains(&self, max_entries: usize) -> FeedTail {
-        let skipped = self.hints.len().saturating_sub(max_entries);
+        let skipped = self.entries.len().saturating_sub(max_entries);
         let first = FeedPosition { process: self.process, number: self.first + skipped as u64 };
-        FeedTail { first, hints: self.hints.iter().skip(skipped).cloned().collect() }
+        FeedTail { first, hints: self.entries.iter().skip(skipped).cloned().collect() }
     }
 
     /// Appends a durable write. The key is copied, because it may be a slice of a larger message.
     pub fn add(&mut self, key: &Key, stamp: Stamp) {
         let key = key.detached();
         self.bytes += entry_bytes(&key);
-        self.hints.push_back(FeedEntry { key, stamp });
+        self.entries.push_back(FeedEntry { key, stamp });
         while self.bytes > self.max_bytes
-            && let Some(oldest) = self.hints.pop_front()
+            && let Some(oldest) = self.entries.pop_front()
         {
             self.bytes -= entry_bytes(&oldest.key);
             self.first += 1;
@@ -146,14 +146,14 @@ impl ChangeFeed {
     /// Clears the feed and skips one position, so that every earlier position reports a gap.
     pub fn forget(&mut self) {
         self.first = self.end() + 1;
-        self.hints = VecDeque::new();
+        self.entries = VecDeque::new();
         self.bytes = 0;
         self.epochs.clear();
         self.previous_tail = None;
     }
 
     fn end(&self) -> u64 {
-        self.first + self.hints.len() as u64
+        self.first + self.entries.len() as u64
     }
 
     /// Returns the page that starts at `since`. If that is no longer retained, returns an empty page that reports a
@@ -163,7 +163,7 @@ impl ChangeFeed {
         self.filtered_page(since, None)
     }
 
-    /// Like [`ChangeFeed::page`], but with only the entries that pass the filter.
+    /// Returns the page that starts at `since`, with only the entries that pass the filter, if there is one.
     #[doc(hidden)]
     #[must_use]
     pub fn filtered_page(&self, since: FeedStart, filter: Option<&KeyFilter>) -> FeedPage {
@@ -177,26 +177,29 @@ impl ChangeFeed {
             && tail.contains(at)
         {
             let offset = usize::try_from(at.number - tail.first.number).unwrap_or(usize::MAX);
-            let (hints, skipped) = select_entries(tail.hints.iter().skip(offset), filter);
-            return FeedPage { after: previous_process, first: at, hints, continues: true, skipped };
+            let (entries, skipped) = select_entries(tail.hints.iter().skip(offset), filter);
+            return FeedPage { after: previous_process, first: at, hints: entries, continues: true, skipped };
         }
 
-        let from = match since {
-            FeedStart::Now => Some(end),
+        // An unknown or evicted position gives an empty page at the end of the feed, which reports the gap.
+        let retained_start = self.entry_number_of(since).filter(|number| (self.first..=end).contains(number));
+        let start = retained_start.unwrap_or(end);
+        let offset = usize::try_from(start - self.first).unwrap_or(usize::MAX);
+        let (entries, skipped) = select_entries(self.entries.iter().skip(offset), filter);
+        let first = FeedPosition { process: self.process, number: start };
+        FeedPage { after: previous_process, first, hints: entries, continues: retained_start.is_some(), skipped }
+    }
+
+    /// Returns the number in this process's feed at which `start` points; `None` if that is unknown.
+    fn entry_number_of(&self, start: FeedStart) -> Option<u64> {
+        match start {
+            FeedStart::Now => Some(self.end()),
             FeedStart::Position(at) if at.process == self.process => Some(at.number),
             // The end of the previous process's tail is the start of this feed.
             FeedStart::Position(at) if self.previous_tail.as_ref().is_some_and(|tail| tail.ends_at(at)) => Some(0),
             FeedStart::Position(_) => None,
             FeedStart::Epoch(epoch) => self.adopted_after(epoch),
-        };
-
-        // An unknown or evicted position gives an empty page at the end of the feed, which reports the gap.
-        let retained = from.filter(|from| (self.first..=end).contains(from));
-        let from = retained.unwrap_or(end);
-        let offset = usize::try_from(from - self.first).unwrap_or(usize::MAX);
-        let (hints, skipped) = select_entries(self.hints.iter().skip(offset), filter);
-        let first = FeedPosition { process: self.process, number: from };
-        FeedPage { after: previous_process, first, hints, continues: retained.is_some(), skipped }
+        }
     }
 
     /// Returns the sequence number at which the first epoch after `epoch` was adopted, if that is known for certain.

@@ -27,6 +27,8 @@ pub struct KeyFilter {
 }
 
 impl KeyFilter {
+    /// Builds the filter. Long prefixes are cut so that their lengths fit in one bitmap, which only lets more keys
+    /// pass.
     #[must_use]
     pub fn new<'a>(keys: impl IntoIterator<Item = &'a Key>, prefixes: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let mut items: Vec<&[u8]> = prefixes.into_iter().map(|it| &it[..it.len().min(MAX_PREFIX_BYTES)]).collect();

@@ -74,7 +74,7 @@ impl FeedFollower {
         if is_new {
             self.scopes.reassign(ring);
             // A node may now hold watched keys that the filter of its running poll would skip.
-            self.polls.cancel_filtered(|poll, filter| !self.scopes.keys_on(poll.node).all(|key| filter.matches(key)));
+            self.polls.cancel_filtered(|poll, filter| self.scopes.keys_on(poll.node).any(|key| !filter.matches(key)));
         }
         match all_members {
             Some(members) => self.sources.follow(members.into_iter(), ring, now),
@@ -90,6 +90,7 @@ impl FeedFollower {
     }
 
     /// Returns the next poll of a node; `None` if it is not followed, or while too many keys wait to be read.
+    /// `can_filter` allows a filter in the poll, with which the node leaves out unwatched keys.
     pub fn begin_poll(&mut self, node: NodeId, can_filter: bool) -> Option<Poll> {
         let has_too_many_unread_keys = self.keys.len() >= MAX_PENDING_KEYS;
         if !self.sources.is_followed(node) || has_too_many_unread_keys {
@@ -167,22 +168,23 @@ impl FeedFollower {
         let replica_count = self.sources.ring().map_or(1, |ring| ring.replica_count());
         let quorum = Consistency::Quorum.required(replica_count);
         let mut unread_keys = 0;
-        for (index, hint) in page.hints.iter().enumerate() {
-            self.keys.forget_if_erased(&hint.key, hint.stamp);
-            let is_delivered = self.keys.is_reported(&hint.key, hint.stamp);
-            if is_delivered || !is_watched(&hint.key) {
+        for (index, entry) in page.hints.iter().enumerate() {
+            // A report that an expired value was erased must not count as delivered in the check below.
+            self.keys.forget_if_erased(&entry.key, entry.stamp);
+            let is_delivered = self.keys.is_reported(&entry.key, entry.stamp);
+            if is_delivered || !is_watched(&entry.key) {
                 continue;
             }
 
             // The key is copied, because it may outlive its page by far.
-            let key = hint.key.detached();
-            let is_new_in_page = self.keys.report((&key, hint.stamp), (node, page.first), quorum, now);
+            let key = entry.key.detached();
+            let is_new_in_page = self.keys.report((&key, entry.stamp), (node, page.first), quorum, now);
             if is_new_in_page {
                 unread_keys += 1;
             }
             if confirmed.contains(index) {
                 let confirmation = Confirmation { node, epoch: confirmed.epoch, poll: number };
-                self.keys.confirm(&key, hint.stamp, confirmation);
+                self.keys.confirm(&key, entry.stamp, confirmation);
             }
         }
 
@@ -224,7 +226,7 @@ impl FeedFollower {
         for (node, page) in outcome.pages {
             self.sources.settled(node, page);
         }
-        // These nodes reported a record that no read found, so it may exist only there.
+        // These nodes reported a record that no read found, so it may exist only there. Their return counts as a gap.
         for node in outcome.unproven {
             self.sources.distrust(node);
         }

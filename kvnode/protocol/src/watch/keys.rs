@@ -48,8 +48,8 @@ struct PendingKey {
     pages: Vec<(NodeId, FeedPosition)>,
     state: KeyReadState,
     /// Number of reads that failed or found an older stamp.
-    tries: u32,
-    since: MonotonicTime,
+    failed_reads: u32,
+    reported_at: MonotonicTime,
     /// When the last read began.
     read_at: MonotonicTime,
 }
@@ -63,8 +63,8 @@ impl PendingKey {
             has_quorum: false,
             pages: Vec::new(),
             state,
-            tries: 0,
-            since: now,
+            failed_reads: 0,
+            reported_at: now,
             read_at: now,
         }
     }
@@ -72,12 +72,12 @@ impl PendingKey {
     /// Counts a read that failed or `found` an older version than was reported. Returns when to read again.
     fn schedule_retry(&mut self, found: Option<ObservedVersion>, now: MonotonicTime) -> MonotonicTime {
         // A first read may have begun before the write was on a quorum. If it is now, no backoff is needed.
-        let was_too_early = self.has_quorum && self.tries == 0 && found.is_some();
-        let doublings = self.tries.min(MAX_BACKOFF_DOUBLINGS);
+        let was_too_early = self.has_quorum && self.failed_reads == 0 && found.is_some();
+        let doublings = self.failed_reads.min(MAX_BACKOFF_DOUBLINGS);
         let backoff = (QUORUM_REPORT_WAIT * (1 << doublings)).min(MAX_READ_BACKOFF);
         let retry_at = if was_too_early { now } else { now + backoff };
 
-        self.tries += 1;
+        self.failed_reads += 1;
         self.state = KeyReadState::Later(retry_at);
         retry_at
     }
@@ -109,14 +109,14 @@ pub struct KeyReadOutcome {
 pub struct KeyReadQueue {
     pending: HashMap<Key, PendingKey>,
     ready: VecDeque<Key>,
-    later: BTreeSet<(MonotonicTime, Key)>,
-    reported: [HashMap<Key, ObservedVersion>; 2],
+    delayed: BTreeSet<(MonotonicTime, Key)>,
+    delivered_cache: [HashMap<Key, ObservedVersion>; 2],
     /// Number of reads started. `reading` holds those still in flight.
     last_read_number: u64,
     reading: BTreeMap<u64, Key>,
     /// Number of feed polls started.
     pub(super) last_poll_number: u64,
-    /// The last poll before `reported` last lost entries. Polls up to it may confirm older versions than those.
+    /// The last poll before `delivered_cache` last lost entries. Polls up to it may confirm older versions than those.
     last_outdated_poll: u64,
 }
 
@@ -135,11 +135,11 @@ impl KeyReadQueue {
     /// Whether the cache shows that watchers already got this stamp of the key, or a newer one.
     #[must_use]
     pub fn is_reported(&self, key: &Key, stamp: Stamp) -> bool {
-        self.seen(key).is_some_and(|seen| seen.stamp >= stamp)
+        self.delivered_version(key).is_some_and(|seen| seen.stamp >= stamp)
     }
 
-    fn seen(&self, key: &Key) -> Option<ObservedVersion> {
-        self.reported.iter().find_map(|reported| reported.get(key)).copied()
+    fn delivered_version(&self, key: &Key) -> Option<ObservedVersion> {
+        self.delivered_cache.iter().find_map(|generation| generation.get(key)).copied()
     }
 
     /// Records a report of a key, and schedules its read. `from` identifies the feed page by its node and first
@@ -153,14 +153,15 @@ impl KeyReadQueue {
     ) -> bool {
         let read_by = now + QUORUM_REPORT_WAIT;
         let pending = self.pending.entry(key.clone()).or_insert_with(|| {
-            self.later.insert((read_by, key.clone()));
+            self.delayed.insert((read_by, key.clone()));
             PendingKey::new(stamp, KeyReadState::Later(read_by), now)
         });
 
+        // A newer write needs a quorum of its own, so what was counted for the older one is discarded.
         if stamp > pending.stamp {
             pending.stamp = stamp;
-            pending.tries = 0;
-            pending.since = now;
+            pending.failed_reads = 0;
+            pending.reported_at = now;
             pending.has_quorum = false;
             pending.reporters.clear();
             pending.confirmations.clear();
@@ -176,7 +177,7 @@ impl KeyReadQueue {
             && has_quorum
             && !pending.has_quorum
         {
-            self.later.remove(&(at, key.clone()));
+            self.delayed.remove(&(at, key.clone()));
             pending.state = KeyReadState::Ready;
             self.ready.push_back(key.clone());
         }
@@ -204,8 +205,8 @@ impl KeyReadQueue {
     }
 
     pub(super) fn delays_changes(&self, read: &KeyRead) -> bool {
-        // The report of a higher stamp resets `tries`.
-        !self.ready.is_empty() || self.pending.get(&read.key).is_some_and(|pending| pending.tries == 0)
+        // The report of a higher stamp resets `failed_reads`.
+        !self.ready.is_empty() || self.pending.get(&read.key).is_some_and(|pending| pending.failed_reads == 0)
     }
 
     /// Queues a read of a key whose value has expired.
@@ -219,9 +220,9 @@ impl KeyReadQueue {
     /// Starts and returns the next read that is due.
     pub fn next(&mut self, now: MonotonicTime) -> Option<KeyRead> {
         // The keys whose delay has ended join the ready queue.
-        while let Some((at, _)) = self.later.first()
+        while let Some((at, _)) = self.delayed.first()
             && *at <= now
-            && let Some((_, key)) = self.later.pop_first()
+            && let Some((_, key)) = self.delayed.pop_first()
         {
             if let Some(pending) = self.pending.get_mut(&key) {
                 pending.state = KeyReadState::Ready;
@@ -237,7 +238,7 @@ impl KeyReadQueue {
         self.reading.insert(self.last_read_number, key.clone());
 
         // Every second retry reads all replicas, because only that can show that the reported record is gone.
-        let of_all = pending.tries > 0 && pending.tries % 2 == 0;
+        let of_all = pending.failed_reads > 0 && pending.failed_reads % 2 == 0;
         Some(KeyRead { number: self.last_read_number, of_all, key })
     }
 
@@ -254,7 +255,7 @@ impl KeyReadQueue {
     /// Returns when [`KeyReadQueue::next`] is next due; `None` if no read is scheduled.
     #[must_use]
     pub fn next_at(&self) -> Option<MonotonicTime> {
-        if self.ready.is_empty() { self.later.first().map(|(at, _)| *at) } else { Some(MonotonicTime::default()) }
+        if self.ready.is_empty() { self.delayed.first().map(|(at, _)| *at) } else { Some(MonotonicTime::default()) }
     }
 
     /// Returns the number of reads started.
@@ -270,15 +271,16 @@ impl KeyReadQueue {
     }
 
     /// Handles the result of a read (`None` if it failed). The key is read again until the reported write is found,
-    /// is shown to be gone, or is too old to be acknowledged.
+    /// is shown to be gone, or is too old to be acknowledged. Only then does the outcome list the feed pages that
+    /// waited for the key and, if the write was too old, its reporters as `unproven`.
     pub fn read(&mut self, read: &KeyRead, found: Option<ObservedVersion>, now: MonotonicTime) -> KeyReadOutcome {
-        let KeyRead { number, key, of_all } = read;
+        let KeyRead { number, key, of_all: has_read_all_replicas } = read;
         self.reading.remove(number);
 
-        let delivered = self.seen(key);
+        let delivered = self.delivered_version(key);
         let is_news = found.is_some_and(|found| delivered.is_none_or(|delivered| found > delivered));
         if is_news && let Some(found) = found {
-            self.remember(key, found);
+            self.remember_delivered(key, found);
         }
 
         let mut outcome = KeyReadOutcome { is_news, pages: Vec::new(), unproven: Vec::new() };
@@ -286,14 +288,14 @@ impl KeyReadQueue {
 
         let has_found_report = found.is_some_and(|found| found.stamp >= pending.stamp);
         // A read of all replicas shows that a reported record is gone, but only if the report came before the read. A
-        // newer report during the read has reset `tries` to 0.
-        let has_disproved_report = found.is_some() && *of_all && pending.tries > 0;
+        // newer report during the read has reset `failed_reads` to 0.
+        let has_disproved_report = found.is_some() && *has_read_all_replicas && pending.failed_reads > 0;
         let is_resolved = has_found_report || has_disproved_report;
         // A write that has not reached a quorum by now was not acknowledged, and never will be.
-        let is_too_old = found.is_some() && pending.read_at.since(pending.since) >= MAX_WRITE_IN_FLIGHT;
+        let is_too_old = found.is_some() && pending.read_at.since(pending.reported_at) >= MAX_WRITE_IN_FLIGHT;
         if !is_resolved && !is_too_old {
             let retry_at = pending.schedule_retry(found, now);
-            self.later.insert((retry_at, key.clone()));
+            self.delayed.insert((retry_at, key.clone()));
             return outcome;
         }
 
@@ -306,21 +308,27 @@ impl KeyReadQueue {
 
     /// Clears the cache of delivered versions, because a new watcher may not have received them.
     pub fn forget_reported(&mut self) {
-        self.reported = Default::default();
+        self.delivered_cache = Default::default();
         self.last_outdated_poll = self.last_poll_number;
     }
 
     /// Marks a key's expiry as undelivered, so that it is reported again.
     pub(super) fn forget_expiry(&mut self, key: &Key) {
-        self.reported.iter_mut().filter_map(|reported| reported.get_mut(key)).for_each(|seen| seen.ended = false);
+        self.delivered_cache
+            .iter_mut()
+            .filter_map(|generation| generation.get_mut(key))
+            .for_each(|seen| seen.ended = false);
     }
 
-    /// Forgets that the expiry of this version was delivered, so that a feed's report of it is delivered again. Such a
-    /// report means that a replica has erased the expired value, so a resuming watcher cannot find the expiry itself.
+    /// Drops the key from the cache of delivered versions if a feed reports a `stamp` whose expiry was already
+    /// delivered.
+    ///
+    /// Such a report means that a replica has erased the expired value. A resuming watcher can then no longer find the
+    /// expiry by listing, so the report must not be skipped as a duplicate.
     pub(super) fn forget_if_erased(&mut self, key: &Key, stamp: Stamp) {
-        let was_expiry_delivered = self.seen(key) == Some(ObservedVersion { stamp, ended: true });
+        let was_expiry_delivered = self.delivered_version(key) == Some(ObservedVersion { stamp, ended: true });
         if was_expiry_delivered {
-            for generation in &mut self.reported {
+            for generation in &mut self.delivered_cache {
                 generation.remove(key);
             }
             // The polls sent so far may confirm a version older than the forgotten one, so they no longer count.
@@ -328,12 +336,12 @@ impl KeyReadQueue {
         }
     }
 
-    fn remember(&mut self, key: &Key, seen: ObservedVersion) {
-        if self.reported[0].len() >= DELIVERED_CACHE_KEYS {
-            self.reported[1] = std::mem::take(&mut self.reported[0]);
+    fn remember_delivered(&mut self, key: &Key, seen: ObservedVersion) {
+        if self.delivered_cache[0].len() >= DELIVERED_CACHE_KEYS {
+            self.delivered_cache[1] = std::mem::take(&mut self.delivered_cache[0]);
             self.last_outdated_poll = self.last_poll_number;
         }
-        self.reported[0].insert(key.clone(), seen);
+        self.delivered_cache[0].insert(key.clone(), seen);
     }
 }
 

@@ -21,9 +21,9 @@ const MAX_KEYS: usize = 16 * 1024;
 #[derive(Debug)]
 struct FeedRange {
     /// The watch cursor's position in this node's feed.
-    from: Option<FeedPosition>,
+    cursor_position: Option<FeedPosition>,
     /// The follower's position, from which live delivery takes over.
-    goal: Option<FeedPosition>,
+    follower_position: Option<FeedPosition>,
     status: RangeStatus,
 }
 
@@ -40,7 +40,7 @@ enum RangeStatus {
 /// The progress of resuming one watcher.
 #[derive(Debug)]
 pub struct CursorResume {
-    epoch: EpochNumber,
+    cursor_epoch: EpochNumber,
     ring: Arc<RingEpoch>,
     ranges: BTreeMap<NodeId, FeedRange>,
     /// Number of cursor positions whose feeds no longer exist.
@@ -69,38 +69,42 @@ impl CursorResume {
 
         let position_in =
             |node| cursor.positions.iter().find(|position| sources.leads_to(position.process, node)).copied();
-        let range =
-            |node| FeedRange { from: position_in(node), goal: sources.followed(node), status: RangeStatus::Pending };
+        let range = |node| FeedRange {
+            cursor_position: position_in(node),
+            follower_position: sources.followed(node),
+            status: RangeStatus::Pending,
+        };
         let ranges: BTreeMap<NodeId, FeedRange> = sources.nodes().map(|node| (node, range(node))).collect();
 
         // A node that has not replied yet was matched with a position by guessing (it is "assumed"). Only the other
         // matches show that a position's feed still exists.
         let identified = ranges.iter().filter(|(node, _)| !sources.is_assumed(**node));
-        let known: HashSet<FeedPosition> = identified.filter_map(|(_, range)| range.from).collect();
+        let known: HashSet<FeedPosition> = identified.filter_map(|(_, range)| range.cursor_position).collect();
         let vanished_feeds = cursor.positions.iter().filter(|position| !known.contains(position)).count();
-        Some(Self { epoch: cursor.epoch, ring, ranges, vanished_feeds, keys: BTreeSet::new() })
+        Some(Self { cursor_epoch: cursor.epoch, ring, ranges, vanished_feeds, keys: BTreeSet::new() })
     }
 
-    /// Returns the first feed request for each node.
+    /// Returns the first request for each followed feed. A feed without a starting point gets none, and stays unread.
     #[must_use]
     pub fn asks(&self) -> Vec<(NodeId, FeedStart)> {
         let mut requests = Vec::new();
-        let followed_feeds = self.ranges.iter().filter(|(_, range)| range.goal.is_some());
+        let followed_feeds = self.ranges.iter().filter(|(_, range)| range.follower_position.is_some());
         for (node, range) in followed_feeds {
-            if let Some(position) = range.from {
+            if let Some(position) = range.cursor_position {
                 requests.push((*node, FeedStart::Position(position)));
-            } else if self.epoch < self.ring.number() {
+            } else if self.cursor_epoch < self.ring.number() {
                 // The cursor has no position in this feed, but the node may have gained partitions since its epoch.
-                requests.push((*node, FeedStart::Epoch(self.epoch)));
+                requests.push((*node, FeedStart::Epoch(self.cursor_epoch)));
             }
         }
         requests
     }
 
-    /// Handles a page, and returns the next request for that node, if any.
+    /// Collects the watched keys of a page, and returns the next request for that node. Returns `None` once its feed is
+    /// read up to the follower's position, or is abandoned because of a gap or too many keys.
     pub fn page(&mut self, node: NodeId, page: &FeedPage, is_watched: impl Fn(&Key) -> bool) -> Option<FeedStart> {
         let range = self.ranges.get_mut(&node)?;
-        let goal = range.goal?;
+        let goal = range.follower_position?;
         let next = page.next();
         if !page.continues || self.keys.len() > MAX_KEYS {
             range.status = RangeStatus::Abandoned;
@@ -125,12 +129,13 @@ impl CursorResume {
     pub fn is_covered(&self) -> bool {
         let is_complete =
             |node: &NodeId| self.ranges.get(node).is_some_and(|range| range.status == RangeStatus::Complete);
-        if self.epoch == self.ring.number() {
+        if self.cursor_epoch == self.ring.number() {
             return uncovered_partition(&self.ring, |node| is_complete(&node.id)).is_none();
         }
         // The placement in other epochs is unknown, so assume that all missing feeds belong to one partition.
-        let missing = self.ranges.keys().filter(|node| !is_complete(node) && self.ring.node(**node).is_some()).count();
-        missing + self.vanished_feeds < Consistency::Quorum.required(self.ring.replica_count())
+        let ring_members = self.ranges.keys().filter(|node| self.ring.node(**node).is_some());
+        let incomplete_feeds = ring_members.filter(|node| !is_complete(node)).count();
+        incomplete_feeds + self.vanished_feeds < Consistency::Quorum.required(self.ring.replica_count())
     }
 
     /// Returns the missed changes; `None` if gaps could hide a write, or too many keys changed.
@@ -145,7 +150,8 @@ impl CursorResume {
             let retry_from = match range.status {
                 RangeStatus::Complete => continue,
                 // A node that merely did not answer is asked again by the follower.
-                RangeStatus::Pending => range.from,
+                RangeStatus::Pending => range.cursor_position,
+                // This feed has a gap, which no retry can fill.
                 RangeStatus::Abandoned => None,
             };
             unread_feeds.push((*node, retry_from));

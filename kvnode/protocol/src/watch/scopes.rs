@@ -61,6 +61,7 @@ impl WatchScopes {
             }
             WatchScope::Key(key) => {
                 let was_last = count_down(&mut self.keys, key);
+                // Without a ring, the key was never assigned to any holder.
                 if was_last && let Some(ring) = ring {
                     for node in holders(ring, key) {
                         self.keys_by_holder.entry(node).or_default().remove(key);

@@ -53,9 +53,9 @@ pub enum KeyFeedsVerdict {
 pub struct KeyFeeds {
     key: Key,
     /// The epoch and the holders' last transition when a read was last requested.
-    read_after: (EpochNumber, u64),
+    transition_at_last_read: (EpochNumber, u64),
     /// The time by which the writes from before that read have ended.
-    settles_at: Option<MonotonicTime>,
+    final_read_at: Option<MonotonicTime>,
     uncovered_since: Option<MonotonicTime>,
 }
 
@@ -63,9 +63,9 @@ impl KeyFeeds {
     /// Starts checking. The watcher's first read must begin after this call.
     #[must_use]
     pub fn new(key: Key, sources: &FeedSources, now: MonotonicTime) -> Self {
-        let read_after = last_transition(sources, &key);
-        let settles_at = Some(now + MAX_WRITE_IN_FLIGHT);
-        Self { key, read_after, settles_at, uncovered_since: None }
+        let transition_at_last_read = last_transition(sources, &key);
+        let final_read_at = Some(now + MAX_WRITE_IN_FLIGHT);
+        Self { key, transition_at_last_read, final_read_at, uncovered_since: None }
     }
 
     /// Decides whether the watcher can rely on the feeds or must read its key. Call it before the watcher waits, every
@@ -81,16 +81,16 @@ impl KeyFeeds {
         }
 
         let transition = last_transition(sources, &self.key);
-        let is_new_transition = transition != self.read_after;
+        let is_new_transition = transition != self.transition_at_last_read;
         if is_new_transition {
-            self.read_after = transition;
-            self.settles_at = Some(now + MAX_WRITE_IN_FLIGHT);
+            self.transition_at_last_read = transition;
+            self.final_read_at = Some(now + MAX_WRITE_IN_FLIGHT);
             return KeyFeedsVerdict::Read;
         }
 
         // A write that was in flight at the last transition may have completed on a holder whose feed is not received.
         // One more read finds it, once all such writes have ended.
-        let is_final_read_due = self.settles_at.take_if(|at| *at <= now).is_some();
+        let is_final_read_due = self.final_read_at.take_if(|at| *at <= now).is_some();
         let lacks_feed = || sources.ring().is_some_and(|ring| holders(ring, &self.key).any(|it| !sources.is_heard(it)));
         if is_final_read_due && lacks_feed() { KeyFeedsVerdict::Read } else { KeyFeedsVerdict::Complete }
     }
@@ -132,7 +132,8 @@ impl KeyView {
         self.known.is_some()
     }
 
-    /// The inverse of [`KeyView::cursor`], which packs a key's state into two feed positions.
+    /// The inverse of [`KeyView::cursor`], which packs a key's state into two made-up feed positions. Returns `None`
+    /// for a cursor with real feed positions, or one of another key.
     fn decode_cursor(&self, cursor: &WatchCursor) -> Option<KeyState> {
         let [first, second] = cursor.positions[..] else { return None };
         let key_hash = second.number >> 1;
@@ -149,8 +150,8 @@ impl KeyView {
 
     /// Returns the cursor; `None` while the client's state is unknown or partial.
     ///
-    /// The key's state is packed into two made-up feed positions in epoch 0, so that release 0.3.0 responds with a
-    /// reset and not with an error.
+    /// The key's state is packed into two made-up feed positions in epoch 0, which no ring has. An older node (0.3.0)
+    /// that knows only feed cursors can thus parse it, and responds with a reset instead of an error.
     #[must_use]
     pub fn cursor(&self, wall_micros: u64) -> Option<WatchCursor> {
         if self.is_listing {
@@ -165,7 +166,8 @@ impl KeyView {
             FeedPosition { process: stamp.time, number: stamp.rmw.into() },
             FeedPosition { process: inverted_writer, number: hash_and_value_flag },
         ];
-        Some(WatchCursor { epoch: EpochNumber(0), ended_by: wall_micros / 1_000_000, positions })
+        let expiries_delivered_until_seconds = wall_micros / 1_000_000;
+        Some(WatchCursor { epoch: EpochNumber(0), ended_by: expiries_delivered_until_seconds, positions })
     }
 
     /// Records the next state that the viewer delivers. Returns whether it is news to the client.

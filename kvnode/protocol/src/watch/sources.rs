@@ -60,7 +60,7 @@ pub struct FeedSources {
     /// The previous ring, and the time until which its writes may be in flight.
     previous_ring: Option<(Arc<RingEpoch>, MonotonicTime)>,
     /// Whether watchers depend on the feeds yet. Earlier gaps do not matter.
-    relied_on: bool,
+    has_dependent_watchers: bool,
     /// Counts the times that a feed started, failed, returned or had a gap.
     transitions: u64,
 }
@@ -73,7 +73,7 @@ impl FeedSources {
 
     /// Follows only `nodes`, so that no watcher of a prefix can rely on the feeds.
     pub(super) fn follow_only(&mut self, nodes: HashSet<NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
-        self.relied_on = false;
+        self.has_dependent_watchers = false;
         self.set_nodes(nodes, ring, now);
     }
 
@@ -84,8 +84,11 @@ impl FeedSources {
             self.nodes.entry(id).or_default();
         }
         let is_new = self.ring.as_ref().is_none_or(|known| known.number() != ring.number());
-        if is_new && let Some(replaced) = self.ring.replace(Arc::clone(ring)) {
-            self.previous_ring = Some((replaced, now + MAX_WRITE_IN_FLIGHT));
+        if is_new {
+            let replaced = self.ring.replace(Arc::clone(ring));
+            if let Some(replaced) = replaced {
+                self.previous_ring = Some((replaced, now + MAX_WRITE_IN_FLIGHT));
+            }
         }
     }
 
@@ -120,16 +123,17 @@ impl FeedSources {
         self.nodes.get(&node).and_then(|source| source.next).map_or(FeedStart::Now, FeedStart::Position)
     }
 
-    /// Records a received page, and how many of its keys must still be read.
+    /// Advances a node's feed past a received page, and records any gap before it. A page stays pending until its
+    /// `unread_keys` are read, so that cursors point before it. A feed's first page counts as following a gap.
     pub fn heard(&mut self, node: NodeId, page: &FeedPage, unread_keys: usize, now: MonotonicTime) {
-        let gap_can_hide_writes = self.relied_on && self.rings().any(|ring| ring.node(node).is_some());
+        let gap_can_hide_writes = self.has_dependent_watchers && self.rings().any(|ring| ring.node(node).is_some());
         let Some(source) = self.nodes.get_mut(&node) else { return };
 
         let has_gap = !page.continues;
         let is_first_page = source.next.is_none();
         let was_silent = source.silent_since.is_some();
         if is_first_page || was_silent || has_gap {
-            // A transition makes the watchers of single keys read their keys again.
+            // The watchers of single keys read their keys again when they see this number change.
             self.transitions += 1;
             source.last_transition = self.transitions;
         }
@@ -156,15 +160,20 @@ impl FeedSources {
     /// is safe, because a node reports a gap for a position that is not its own.
     #[doc(hidden)]
     pub fn assume_positions(&mut self, cursor: &WatchCursor, now: MonotonicTime) {
-        if self.relied_on || self.ring.as_ref().is_none_or(|ring| ring.number() != cursor.epoch) {
+        let is_cursor_of_current_epoch = self.ring.as_ref().is_some_and(|ring| ring.number() == cursor.epoch);
+        if self.has_dependent_watchers || !is_cursor_of_current_epoch {
             return;
         }
-        let mut unknown = cursor.positions.clone();
-        unknown.retain(|position| !self.nodes().any(|node| self.leads_to(position.process, node)));
+
+        let is_of_known_feed = |position: &FeedPosition| self.nodes().any(|node| self.leads_to(position.process, node));
+        let mut unknown_positions = cursor.positions.clone();
+        unknown_positions.retain(|position| !is_of_known_feed(position));
+
         let unstarted_feeds = self.nodes.values_mut().filter(|source| source.next.is_none());
-        for (source, position) in unstarted_feeds.zip(unknown) {
+        for (source, position) in unstarted_feeds.zip(unknown_positions) {
             source.next = Some(position);
             source.is_assumed = true;
+            // A feed with a position would otherwise count as received, although the node has not replied.
             source.silent_since.get_or_insert(now);
         }
     }
@@ -229,6 +238,7 @@ impl FeedSources {
         };
 
         // The feed never skips forward, because other watchers may need the earlier entries.
+        // After a rewind, cursors must point at `since` and not at a pending page.
         let is_far_enough_back = source.next.is_some_and(|next| next.process == since.process && next <= since);
         if !is_far_enough_back {
             source.next = Some(since);
@@ -245,11 +255,13 @@ impl FeedSources {
 
     /// Marks the point from which watchers depend on the feeds, and discards earlier gaps.
     pub fn rely(&mut self) {
-        self.relied_on = true;
+        self.has_dependent_watchers = true;
         self.nodes.values_mut().for_each(|source| source.gap_until = None);
     }
 
-    /// Whether an acknowledged write may have gone unnoticed since [`FeedSources::rely`].
+    /// Whether an acknowledged write may have gone unnoticed since watchers began to depend on the feeds: there was a
+    /// gap, and some partition has a quorum of replicas without intact feeds.
+    ///
     /// It first forgets the gaps and the previous ring whose time has run out.
     pub fn is_doubtful(&mut self, now: MonotonicTime) -> bool {
         self.previous_ring = self.previous_ring.take().filter(|(_, until)| now < *until);
@@ -260,7 +272,9 @@ impl FeedSources {
         // Silence alone is not a gap: the node may return with its feed intact.
         let had_gap = self.nodes.values().any(|source| source.gap_until.is_some());
         let has_intact_feed = |node: &RingNode| self.nodes.get(&node.id).is_some_and(|source| !source.is_missing(now));
-        self.relied_on && had_gap && self.rings().any(|ring| uncovered_partition(ring, has_intact_feed).is_some())
+        self.has_dependent_watchers
+            && had_gap
+            && self.rings().any(|ring| uncovered_partition(ring, has_intact_feed).is_some())
     }
 
     /// Returns the nodes whose feeds are not being received. Listings must not rely on them.

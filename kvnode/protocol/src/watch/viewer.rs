@@ -80,7 +80,7 @@ enum ViewerPhase {
 /// A change in the queue.
 #[derive(Debug)]
 struct QueuedChange<T> {
-    seen: ObservedVersion,
+    version: ObservedVersion,
     bytes: usize,
     /// The payload; `None` if the key must be read again.
     payload: Option<T>,
@@ -91,13 +91,13 @@ struct QueuedChange<T> {
 pub struct Viewer<T> {
     prefix: Bytes,
     /// The follower's last read that began before this watcher joined.
-    joined: u64,
+    last_read_before_join: u64,
     phase: ViewerPhase,
     /// Results read for this watcher alone. They are delivered before the queue.
-    own_reads: VecDeque<T>,
+    own_read_results: VecDeque<T>,
     order: VecDeque<Key>,
     queued: HashMap<Key, QueuedChange<T>>,
-    bytes: usize,
+    queued_value_bytes: usize,
     /// Memory of the keys in `order`, and of those to catch up on.
     queued_key_bytes: usize,
     missed_key_bytes: usize,
@@ -111,18 +111,19 @@ pub struct Viewer<T> {
 }
 
 impl<T> Viewer<T> {
-    /// Creates a watcher of `prefix`. It first receives all current values, unless `is_quiet`.
+    /// Creates a watcher of `prefix`. It first receives all current values. If `is_quiet`, that listing has only
+    /// what the feeds do not show: writes in flight and expired values.
     #[must_use]
     pub fn new(prefix: Bytes, is_quiet: bool) -> Self {
         let phase = ViewerPhase::Listing { next: prefix.clone(), is_quiet, is_reading: false };
         Self {
             prefix,
-            joined: 0,
+            last_read_before_join: 0,
             phase,
-            own_reads: VecDeque::new(),
+            own_read_results: VecDeque::new(),
             order: VecDeque::new(),
             queued: HashMap::new(),
-            bytes: 0,
+            queued_value_bytes: 0,
             queued_key_bytes: 0,
             missed_key_bytes: 0,
             changes_before_next_read: 0,
@@ -132,17 +133,17 @@ impl<T> Viewer<T> {
         }
     }
 
-    /// Ignores the follower's reads up to number `joined`; see
+    /// Ignores the follower's reads up to number `last_read_before_join`; see
     /// [`FeedFollower::join`](super::follower::FeedFollower::join).
-    pub fn join(&mut self, joined: u64) {
-        self.joined = joined;
+    pub fn join(&mut self, last_read_before_join: u64) {
+        self.last_read_before_join = last_read_before_join;
         self.clear_queue();
     }
 
     fn clear_queue(&mut self) {
         self.order = VecDeque::new();
         self.queued = HashMap::new();
-        self.bytes = 0;
+        self.queued_value_bytes = 0;
         self.queued_key_bytes = 0;
     }
 
@@ -190,6 +191,7 @@ impl<T> Viewer<T> {
             self.has_overflowed = true;
             self.clear_queue();
         } else {
+            // No listing has to finish, so the reset is the very next step.
             self.overrun();
         }
     }
@@ -197,24 +199,24 @@ impl<T> Viewer<T> {
     /// Queues a change of a watched key.
     pub fn offer(&mut self, reported: ViewerChange<T>) {
         let ViewerChange { key, seen, read, bytes, what } = reported;
-        self.enqueue(key, read, QueuedChange { seen, bytes, payload: Some(what) });
+        self.enqueue(key, read, QueuedChange { version: seen, bytes, payload: Some(what) });
     }
 
     /// Queues a change without its value. The key is read again when it reaches the front.
     pub fn offer_key(&mut self, key: Key, seen: ObservedVersion, read: u64) {
-        self.enqueue(key, read, QueuedChange { seen, bytes: 0, payload: None });
+        self.enqueue(key, read, QueuedChange { version: seen, bytes: 0, payload: None });
     }
 
     /// Queues a change that the follower's read with this number found, unless the client does not need it.
     fn enqueue(&mut self, key: Key, read_number: u64, mut change: QueuedChange<T>) {
-        let predates_watcher = read_number <= self.joined;
+        let predates_watcher = read_number <= self.last_read_before_join;
         if predates_watcher {
             return;
         }
 
-        let is_delivered = self.delivered_ahead.remove(&key).is_some_and(|delivered| delivered >= change.seen);
+        let is_delivered = self.delivered_ahead.remove(&key).is_some_and(|delivered| delivered >= change.version);
         let is_covered_by_listing = self.needs_reset || self.has_overflowed || self.will_be_listed(&key);
-        let is_queued = self.queued.get(&key).is_some_and(|queued| queued.seen >= change.seen);
+        let is_queued = self.queued.get(&key).is_some_and(|queued| queued.version >= change.version);
         if is_delivered || is_covered_by_listing || is_queued {
             return;
         }
@@ -226,13 +228,13 @@ impl<T> Viewer<T> {
             self.order.push_back(key.clone());
         }
         // One value is always admitted, however large it is.
-        let holds_other_values = self.bytes > 0;
-        if holds_other_values && self.bytes + change.bytes > MAX_QUEUED_BYTES {
+        let holds_other_values = self.queued_value_bytes > 0;
+        if holds_other_values && self.queued_value_bytes + change.bytes > MAX_QUEUED_BYTES {
             // The value does not fit, so the key is read again in its turn.
             change.bytes = 0;
             change.payload = None;
         }
-        self.bytes += change.bytes;
+        self.queued_value_bytes += change.bytes;
         self.queued.insert(key, change);
         if self.order.len() > MAX_QUEUED_KEYS {
             self.overflow();
@@ -240,7 +242,8 @@ impl<T> Viewer<T> {
         debug_assert!(self.queued.len() <= self.order.len(), "every queued change has a place in the delivery order");
     }
 
-    /// Returns the step for the first queued change, unless it is the listing's turn.
+    /// Returns the step for the first queued change: deliver it, or read its key again if it was queued without a
+    /// value. Returns `None` if the queue is empty or it is the listing's turn.
     fn dequeue(&mut self) -> Option<ViewerStep<T>> {
         let is_live = matches!(self.phase, ViewerPhase::Live);
         while (is_live || self.changes_before_next_read > 0)
@@ -250,7 +253,7 @@ impl<T> Viewer<T> {
             self.queued_key_bytes -= entry_bytes(&key);
             // The change is gone if a read for this watcher alone has superseded it.
             let Some(change) = self.queued.remove(&key) else { continue };
-            self.bytes -= change.bytes;
+            self.queued_value_bytes -= change.bytes;
 
             // An empty queue gives back the memory that a burst of changes made it allocate.
             let has_oversized_buffers = self.order.is_empty() && self.order.capacity() > MAX_IDLE_CAPACITY;
@@ -275,7 +278,7 @@ impl<T> Viewer<T> {
 
     fn remove_queued(&mut self, key: &Key) -> bool {
         let dropped = self.queued.remove(key);
-        self.bytes -= dropped.as_ref().map_or(0, |dropped| dropped.bytes);
+        self.queued_value_bytes -= dropped.as_ref().map_or(0, |dropped| dropped.bytes);
         dropped.is_some()
     }
 
@@ -284,27 +287,30 @@ impl<T> Viewer<T> {
         let is_deferred_reset_due = self.has_overflowed && matches!(self.phase, ViewerPhase::Live);
         if self.needs_reset || is_deferred_reset_due {
             self.needs_reset = false;
-            self.own_reads = VecDeque::new();
+            self.own_read_results = VecDeque::new();
             self.has_overflowed = false;
             self.phase = ViewerPhase::Listing { next: self.prefix.clone(), is_quiet: false, is_reading: false };
             return ViewerStep::Reset;
         }
 
-        if let Some(what) = self.own_reads.pop_front() {
-            return ViewerStep::Tell { what, is_all: false };
+        if let Some(payload) = self.own_read_results.pop_front() {
+            let is_caught_up = false;
+            return ViewerStep::Tell { what: payload, is_all: is_caught_up };
         }
-        // The queue is already empty; replacing it frees its buffer.
-        self.own_reads = VecDeque::new();
+        // All results are delivered, so their buffer is freed.
+        self.own_read_results = VecDeque::new();
 
         if matches!(self.phase, ViewerPhase::Complete) {
             self.phase = ViewerPhase::Live;
             return ViewerStep::Complete;
         }
 
-        if let Some(step) = self.dequeue() {
-            return step;
-        }
+        self.dequeue().unwrap_or_else(|| self.start_own_read())
+    }
 
+    /// Requests the next missed key or the next page of the listing. Returns `Wait` if neither is left. The changes
+    /// that are already queued when a key is requested take their turn before the following read.
+    fn start_own_read(&mut self) -> ViewerStep<T> {
         match &mut self.phase {
             ViewerPhase::CatchingUp(keys) => match keys.pop_front() {
                 Some(key) => {
@@ -328,7 +334,8 @@ impl<T> Viewer<T> {
         ViewerStep::List { start: self.prefix.clone(), is_quiet: true }
     }
 
-    /// Handles a listed page. `next` is the start of the next page, or `None` at the end.
+    /// Queues a page for delivery and, if a listing is running, advances it. `next` is the start of the next page, or
+    /// `None` at the end. `is_follower_reading` returns whether the follower has a read of a key in flight.
     pub fn listed(
         &mut self,
         page: Vec<ViewerChange<T>>,
@@ -350,23 +357,25 @@ impl<T> Viewer<T> {
         };
     }
 
-    /// Handles the result of a read made for this watcher alone.
+    /// Queues the result of a read made for this watcher alone, and ensures that no older version of the key follows
+    /// it. `is_follower_reading` returns whether the follower has a read of a key in flight.
     pub fn read(&mut self, reported: ViewerChange<T>, is_follower_reading: impl Fn(&Key) -> bool) {
-        if is_follower_reading(&reported.key) {
-            // The follower's read may return an older version, which must not be delivered after this one. Versions
-            // are remembered only while the follower reads their keys.
-            self.delivered_ahead.retain(|key, _| is_follower_reading(key));
-            self.delivered_ahead.insert(reported.key.clone(), reported.seen);
+        let ViewerChange { key, seen: version, what: payload, .. } = reported;
+
+        // `delivered_ahead` suppresses the follower's results up to a version, and is needed only during its reads.
+        if is_follower_reading(&key) {
+            self.delivered_ahead.retain(|other_key, _| is_follower_reading(other_key));
+            self.delivered_ahead.insert(key.clone(), version);
         } else {
-            // After the clock was set back, an expired value is live again. An old entry would hide its next expiry.
-            self.delivered_ahead.remove(&reported.key);
+            // A value can expire twice if the clock is set back. A leftover entry would suppress the second expiry.
+            self.delivered_ahead.remove(&key);
         }
 
-        let supersedes_queued = self.queued.get(&reported.key).is_some_and(|queued| queued.seen <= reported.seen);
+        let supersedes_queued = self.queued.get(&key).is_some_and(|queued| queued.version <= version);
         if supersedes_queued {
-            self.remove_queued(&reported.key);
+            self.remove_queued(&key);
         }
-        self.own_reads.push_back(reported.what);
+        self.own_read_results.push_back(payload);
     }
 }
 
@@ -405,7 +414,7 @@ mod tests {
                 ViewerStep::Tell { .. } | ViewerStep::Complete | ViewerStep::Wait => {}
             }
             (0..busy).for_each(|number| viewer.offer(change(key(format!("busy{number}")), time + 1)));
-            assert!(viewer.bytes <= MAX_QUEUED_BYTES && viewer.order.len() <= MAX_QUEUED_KEYS);
+            assert!(viewer.queued_value_bytes <= MAX_QUEUED_BYTES && viewer.order.len() <= MAX_QUEUED_KEYS);
         }
         None
     }

@@ -100,7 +100,7 @@ pub(super) struct AuditGuard<'a> {
     client: IpAddr,
     authorization: Option<HeaderValue>,
     /// Set for admin requests, batches, unlocks and state deletes, until their line is written.
-    notes: Option<Arc<AuditContext>>,
+    context: Option<Arc<AuditContext>>,
 }
 
 impl AuditLog {
@@ -123,18 +123,18 @@ impl AuditLog {
 
         // Only the body shows whether a batch or an unlock needs a line, so their handlers set the kind later.
         let may_need_line = matches!(action, ApiAction::Batch | ApiAction::Terraform(StateAction::Unlock));
-        let notes = if kind.is_some() || may_need_line {
+        let context = if kind.is_some() || may_need_line {
             let token = token_name(access, authorization.as_ref());
             let line = Mutex::new(AuditLine { kind, ..AuditLine::default() });
-            let notes = Arc::new(AuditContext { token, client, line });
-            // The handler finds the notes in the request's extensions, and adds its details to the line.
-            parts.extensions.insert(Arc::clone(&notes));
-            Some(notes)
+            let context = Arc::new(AuditContext { token, client, line });
+            // The handler finds the context in the request's extensions, and adds its details to the line.
+            parts.extensions.insert(Arc::clone(&context));
+            Some(context)
         } else {
             None
         };
 
-        AuditGuard { log: self, access, action, client, authorization, notes }
+        AuditGuard { log: self, access, action, client, authorization, context }
     }
 }
 
@@ -151,7 +151,7 @@ impl AuditGuard<'_> {
                 self.write(kind, &line, outcome, Some(refused.kind().status), Some(self.reason(refused)));
             }
             (Ok(response), Some(kind)) => {
-                // The error of a relayed request arrives as a response.
+                // The error of a relayed request arrives as a response. After a timeout (504) it may have taken effect.
                 let outcome = match response.status().as_u16() {
                     504 => "unknown",
                     400.. => "failed",
@@ -163,13 +163,13 @@ impl AuditGuard<'_> {
             (_, None) => {}
         }
 
-        // Without the notes, `drop` writes no second line.
-        self.notes = None;
+        // Without the context, `drop` writes no second line.
+        self.context = None;
         result
     }
 
     fn line(&self) -> AuditLine {
-        self.notes.as_ref().map(|notes| notes.line.lock().clone()).unwrap_or_default()
+        self.context.as_ref().map(|context| context.line.lock().clone()).unwrap_or_default()
     }
 
     /// Returns the reason to log: only the problem type if the detail could quote a key, a value or a token's prefix.
@@ -193,8 +193,9 @@ impl AuditGuard<'_> {
         let rate_limit = &self.log.0[limited_as as usize];
         let Some(suppressed) = rate_limit.lock().admit(clock::monotonic_now()) else { return };
 
-        let token = match &self.notes {
-            Some(notes) => notes.token.clone(),
+        // A request that is logged only because it was denied has no context, so its token is looked up now.
+        let token = match &self.context {
+            Some(context) => context.token.clone(),
             None => token_name(self.access, self.authorization.as_ref()),
         };
         let action = match line.kind {
@@ -263,15 +264,15 @@ pub(super) fn describe_key(parts: &Parts, key: &[u8]) {
 }
 
 fn update_line(parts: &Parts, change: impl FnOnce(&mut AuditLine)) {
-    if let Some(notes) = parts.extensions.get::<Arc<AuditContext>>() {
-        change(&mut notes.line.lock());
+    if let Some(context) = parts.extensions.get::<Arc<AuditContext>>() {
+        change(&mut context.line.lock());
     }
 }
 
 /// Describes the caller of an audited request, as in `alice from 10.0.0.7`.
 pub(super) fn describe_caller(parts: &Parts) -> String {
-    let notes = parts.extensions.get::<Arc<AuditContext>>();
-    notes.map(|notes| format!("{} from {}", notes.token, notes.client)).unwrap_or_default()
+    let context = parts.extensions.get::<Arc<AuditContext>>();
+    context.map(|context| format!("{} from {}", context.token, context.client)).unwrap_or_default()
 }
 
 /// The positions of the deletes in an audited batch.

@@ -61,9 +61,9 @@ pub(super) async fn batch<S: NodeService>(
     let retries = BatchRetries::parse(&parts.headers)?;
 
     let shared = &api.shared;
-    let expected = body::expected_length(body, MAX_BATCH_BYTES)?;
+    let expected_bytes = body::expected_length(body, MAX_BATCH_BYTES)?;
     let deadline = query.admission_deadline(clock::monotonic_now());
-    if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected, deadline).await {
+    if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected_bytes, deadline).await {
         let may_be_retry = retries.standard_key.is_some() || idempotency::may_have_idempotency_key(body).await;
         return Err(conditional::adjust_overload_outcome(may_be_retry, refused));
     }
@@ -77,31 +77,27 @@ pub(super) async fn batch<S: NodeService>(
     ticket.add_work((BATCHED_OPERATION_WORK * request.operations.len()).saturating_sub(decoded_bytes));
     drop(raw_body);
 
-    scope::check_batch(parts, &request.operations)?;
-    if !(1..=MAX_BATCH_OPERATIONS).contains(&request.operations.len()) {
-        let found = request.operations.len();
-        let detail = format!("a batch has 1 to {MAX_BATCH_OPERATIONS} operations, this has {found}");
-        return Err(ApiError::new(INVALID_BODY, detail));
-    }
-    if !request.operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. })) {
-        api.shared.access.require(Role::Write, &parts.headers)?;
-    }
+    check_operations(api, parts, &request.operations)?;
     let audited_deletes = audit::mark_bulk_delete(parts, &request.operations)?;
 
     let is_idempotent = request.operations.iter().any(|operation| retries.covers(operation));
-    let shed = |refused| conditional::adjust_overload_outcome(is_idempotent, refused);
-    shared.limit_rate(ticket.account(), rate, request.operations.len()).map_err(shed)?;
+    // A batch that may be a retry must not be refused as "not applied", because its first attempt may have been.
+    let overload_error = |refused| conditional::adjust_overload_outcome(is_idempotent, refused);
+    shared.limit_rate(ticket.account(), rate, request.operations.len()).map_err(overload_error)?;
     // Check for room now: once the batch has run, its response must be sent, because it reports what was written.
     if !session.outbox.has_room() {
-        return Err(shed(shared.unread_responses_error()));
+        return Err(overload_error(shared.unread_responses_error()));
     }
 
     let now = clock::monotonic_now();
-    let bytes = body_bytes
+    let peak_bytes = body_bytes
         + OPERATION_BYTES * request.operations.len()
         + max_response_bytes(&request.operations, shared.limits.max_value_bytes);
-    shared.reserve(&mut ticket, bytes, query.admission_deadline(now)).await.map_err(shed)?;
-    shared.start_operation(&mut ticket, RequestCost::Bulk, now, query.admission_deadline(now)).await.map_err(shed)?;
+    shared.reserve(&mut ticket, peak_bytes, query.admission_deadline(now)).await.map_err(overload_error)?;
+    shared
+        .start_operation(&mut ticket, RequestCost::Bulk, now, query.admission_deadline(now))
+        .await
+        .map_err(overload_error)?;
 
     let options = kv::operation_options(&query, now);
     let stages = run_small_operations(api, request.operations, retries, options, &mut ticket).await;
@@ -112,7 +108,7 @@ pub(super) async fn batch<S: NodeService>(
     }
 
     let value_bytes = results.iter().filter_map(|result| result.value.as_ref()).map(String::len).sum();
-    // The results are written into an empty response. They already contain their values, so none is attached.
+    // `json_with_items` fills the empty list, and can attach a value to each item. These already contain theirs.
     let results = results.into_iter().map(|result| (result, Bytes::new()));
     let response = json_with_items(&BatchResponse { results: Vec::new() }, results, value_bytes).await;
     Ok(session.outbox.track_reserved(response, ticket))
@@ -124,7 +120,29 @@ enum OperationStage {
     Done(BatchResult),
 }
 
-/// Runs the operations that are still waiting, a few at a time, and returns all results in request order.
+/// Checks the number of operations, and that the token may access their keys and make their writes.
+fn check_operations<S: NodeService>(
+    api: &Api<S>,
+    parts: &Parts,
+    operations: &[BatchOperation],
+) -> Result<(), ApiError> {
+    scope::check_batch(parts, operations)?;
+
+    let count = operations.len();
+    if !(1..=MAX_BATCH_OPERATIONS).contains(&count) {
+        let detail = format!("a batch has 1 to {MAX_BATCH_OPERATIONS} operations, this has {count}");
+        return Err(ApiError::new(INVALID_BODY, detail));
+    }
+
+    let is_read_only = operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. }));
+    if !is_read_only {
+        api.shared.access.require(Role::Write, &parts.headers)?;
+    }
+    Ok(())
+}
+
+/// Runs the operations that are still waiting, a few at a time, and returns all results in request order. Once the
+/// running total of value bytes exceeds the response's limit, results with a value are replaced by errors.
 async fn run_waiting_operations<S: NodeService>(
     api: &Api<S>,
     stages: Vec<OperationStage>,
@@ -154,7 +172,8 @@ async fn run_small_operations<S: NodeService>(
     options: OperationOptions,
     ticket: &mut AdmissionTicket,
 ) -> Vec<OperationStage> {
-    // A large batch needs a permit for each operation. A small one needs none, so it never queues behind large ones.
+    // Permits bound the operations of large batches in flight on this node. A small batch needs none, so it never
+    // queues behind large ones.
     let _permits = if operations.len() > BATCH_CONCURRENCY
         && let Ok(count) = u32::try_from(operations.len())
     {
@@ -190,7 +209,7 @@ async fn run_small_operations<S: NodeService>(
     stages.extend(conditional_stages);
     stages.extend(plain.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
         Some(outcome) => (index, OperationStage::Done(to_batch_result(api, operation, outcome))),
-        // The node has handed this operation back.
+        // The node changed nothing for this operation, which must now run on its own.
         None => (index, OperationStage::Waiting(operation)),
     }));
 
@@ -209,7 +228,8 @@ fn is_conditional(operation: &BatchOperation, retries: BatchRetries) -> bool {
     }
 }
 
-/// Converts an unconditional operation for the node. Returns `None` for a renewal or an invalid operation.
+/// Converts an unconditional operation for the node. Returns `None` for a renewal or an invalid operation, which
+/// then runs on its own and reports any error there. A large value takes its memory reservation along from `ticket`.
 fn to_batch_item<S: NodeService>(
     api: &Api<S>,
     operation: &BatchOperation,
@@ -350,12 +370,12 @@ fn read_result(got: ReadResult) -> Result<BatchResult, ApiError> {
             ApiError::new(KEY_ABSENT, "it was never written, was deleted or has expired").with_epoch(got.epoch.0)
         );
     };
-    let kind = value.content_type.as_deref().map(media::split);
+    let type_and_encoding = value.content_type.as_deref().map(media::split);
     Ok(BatchResult {
         etag: Some(outcome::format_etag(stamp)),
         value: Some(STANDARD.encode(&value.bytes)),
-        content_type: kind.map(|(content_type, _)| content_type.to_owned()),
-        content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
+        content_type: type_and_encoding.map(|(content_type, _)| content_type.to_owned()),
+        content_encoding: type_and_encoding.and_then(|(_, coding)| coding).map(str::to_owned),
         ..empty_result(StatusCode::OK)
     })
 }

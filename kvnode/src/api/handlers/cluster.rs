@@ -98,6 +98,7 @@ pub(super) async fn bootstrap<S: NodeService>(
     let formed = result.map_err(|error| bootstrap_error(&error))?;
     let is_new_ring = !formed.already;
     if is_new_ring {
+        // The ring's history shows who requested each epoch.
         api.node.note_actor(formed.epoch, audit::describe_caller(parts)).await;
     }
     let document =

@@ -29,7 +29,7 @@ pub use kvnode_api::headers::KV_OPERATION;
 /// The maximum length of an idempotency key: several times that of a UUID.
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 128;
 /// Separates a session of conditional writes from an idempotency key with the same text (0) and from updates (1 to 3).
-const SESSION_SLOT: u128 = 4;
+const SESSION_ID_SALT: u128 = 4;
 
 /// A parsed write condition, with its idempotency key if there is one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(super) struct ParsedCondition {
     issued: Option<Issued>,
     standard_key: Option<IdempotencyKey>,
     session: Option<UpdateId>,
-    has_weak: bool,
+    has_weak_etag: bool,
 }
 
 /// The parsed headers of an update.
@@ -94,8 +94,8 @@ fn issue_time_of(headers: &HeaderMap) -> Result<Option<Issued>, ApiError> {
 fn parse_session(text: &str) -> Result<UpdateId, ApiError> {
     let parsed = text.rsplit_once(':').and_then(|(id, number)| {
         let id_hash = hash_idempotency_key(id).ok()?.0;
-        // The constant keeps a session apart from an idempotency key with the same text.
-        let slot = id_hash ^ SESSION_SLOT;
+        // Retries are looked up by `slot`. The salt keeps a session apart from an idempotency key with the same text.
+        let slot = id_hash ^ SESSION_ID_SALT;
         Some(UpdateId { slot, sequence: parse_sequence(number)? })
     });
     parsed.ok_or_else(|| {
@@ -165,7 +165,8 @@ fn raw_conditions_of<'a>(parts: &'a Parts, query: &DataQuery) -> Result<RawCondi
     Ok(RawConditions { if_match, if_none_match, operation, issued, standard_key })
 }
 
-/// Parses the condition of a write. Returns `None` for a write that needs no Paxos vote.
+/// Parses the condition of a write and its idempotency key, which comes from `Kv-Operation` (`raw.operation`) or from
+/// `Idempotency-Key` (`raw.standard_key`). Returns `None` for a write that needs no Paxos vote.
 pub(super) fn parse(raw: RawConditions<'_>, consistency: Consistency) -> Result<Option<ParsedCondition>, ApiError> {
     let condition = parse_condition(raw, consistency)?;
     if condition.is_none() && raw.operation.is_some() {
@@ -180,12 +181,11 @@ pub(super) fn parse(raw: RawConditions<'_>, consistency: Consistency) -> Result<
         return Ok(None);
     }
 
-    let has_weak = raw.if_match.is_some_and(outcome::has_weak_etag);
+    let has_weak_etag = raw.if_match.is_some_and(outcome::has_weak_etag);
     let id = raw.operation.map(hash_idempotency_key).transpose()?;
     // `Kv-Operation` takes precedence over `Idempotency-Key`, which carries its own issue time.
-    let standard_key = if id.is_some() { None } else { raw.standard_key };
-    let issued = if id.is_some() { raw.issued } else { None };
-    Ok(Some(ParsedCondition { condition, id, issued, standard_key, session: None, has_weak }))
+    let (issued, standard_key) = if id.is_some() { (raw.issued, None) } else { (None, raw.standard_key) };
+    Ok(Some(ParsedCondition { condition, id, issued, standard_key, session: None, has_weak_etag }))
 }
 
 /// Parses `If-Match` and `If-None-Match`.
@@ -259,7 +259,8 @@ fn hash_idempotency_key(text: &str) -> Result<OperationId, ApiError> {
     Ok(OperationId(u128::from_be_bytes(bytes)))
 }
 
-/// Puts the value, or deletes the key if it is `None`, provided that the condition holds.
+/// Puts the value, or deletes the key if it is `None`, provided that the condition holds. A write without a
+/// condition comes here only so that its retries are recognized, by the `id` and issue time of its idempotency key.
 pub(super) async fn write<S: NodeService>(
     api: &Api<S>,
     key: Key,
@@ -267,7 +268,7 @@ pub(super) async fn write<S: NodeService>(
     value: Option<PutValue>,
     options: OperationOptions,
 ) -> Result<AppliedWrite, ApiError> {
-    let ParsedCondition { condition, mut id, mut issued, standard_key, session, has_weak } = conditional;
+    let ParsedCondition { condition, mut id, mut issued, standard_key, session, has_weak_etag } = conditional;
     // The id from a standard `Idempotency-Key` header also covers the value, so another value is a new write.
     if let Some(standard_key) = standard_key {
         let value_bytes = value.as_ref().map_or(&[][..], |value| &value.bytes);
@@ -282,7 +283,7 @@ pub(super) async fn write<S: NodeService>(
         ConditionalOutcome::Applied(applied) => Ok(applied),
         ConditionalOutcome::NotMet { current: None, epoch } => Err(outcome::no_value_error().with_epoch(epoch.0)),
         ConditionalOutcome::NotMet { current: Some(stamp), epoch } => {
-            let refused = outcome::if_match_error("the key has another value", has_weak);
+            let refused = outcome::if_match_error("the key has another value", has_weak_etag);
             Err(refused.with_epoch(epoch.0).with_header(header::ETAG, etag_header(stamp)))
         }
     }

@@ -149,7 +149,9 @@ pub(super) fn has_invalid_rebalance(draft: &UncheckedEpoch) -> bool {
         let is_to_non_replica = usize::from(moving.to) < draft.nodes.len() && !row.contains(&moving.to);
         is_from_replica && is_to_non_replica
     };
-    let avoids_rebuilds = moves.is_empty() || draft.change.as_ref().is_some_and(|change| change.rebuilding.is_empty());
+
+    let has_no_rebuild = draft.change.as_ref().is_some_and(|change| change.rebuilding.is_empty());
+    let avoids_rebuilds = moves.is_empty() || has_no_rebuild;
     let is_sorted = moves.windows(2).all(|pair| pair[0].partition < pair[1].partition);
     // Epoch 1 creates the ring, so moves begin in epoch 2 at the earliest.
     let has_valid_start = (2..=draft.number.0).contains(&rebalance.since.0);

@@ -136,6 +136,7 @@ fn check_voters(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     }
 }
 
+/// Checks that each partition has a row of distinct nodes. A table with too many replicas is not examined further.
 fn check_table(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     let replicas = draft.table.replicas();
     if replicas > MAX_REPLICAS {
@@ -159,6 +160,8 @@ fn check_table(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     }
 }
 
+/// Checks the tombstone GC horizon (`floor`), which must be announced before it is in force, and the change in
+/// progress.
 fn check_change(draft: &UncheckedEpoch, problems: &mut Vec<EpochProblem>) {
     let GcHorizon { announced, in_force } = draft.floor;
     if in_force > announced {

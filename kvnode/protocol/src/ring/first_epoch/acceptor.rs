@@ -58,12 +58,13 @@ impl FirstEpochAcceptor {
                 },
                 FirstEpochReply::Accepted { ballot },
             ),
-            // Every node a first epoch names has accepted it before it is decided.
+            // A first epoch is decided only once all its nodes have accepted it, so no other epoch can be committed.
             FirstEpochRequest::Commit { epoch }
                 if self.durable.accepted.as_ref().is_some_and(|it| it.epoch == *epoch) =>
             {
                 Decision::adopting(epoch, FirstEpochReply::Committed { epoch: Arc::clone(epoch) })
             }
+            // The ballot is too low, or the commit is for an epoch that this node has not accepted.
             FirstEpochRequest::Prepare { .. } | FirstEpochRequest::Accept { .. } | FirstEpochRequest::Commit { .. } => {
                 Decision::reply_only(FirstEpochReply::Refused { promised })
             }

@@ -196,7 +196,8 @@ impl FirstEpochProposer {
         }
         if epoch.number() != EpochNumber(1) {
             // The bootstrap completed earlier, and the ring has changed since.
-            return self.end(FirstEpochStep::Committed { epoch, own: false });
+            let was_proposed_by_this_run = false;
+            return self.end(FirstEpochStep::Committed { epoch, own: was_proposed_by_this_run });
         }
 
         let Some((decided, stored_by)) = &mut self.committing else {
@@ -205,8 +206,8 @@ impl FirstEpochProposer {
         };
         stored_by.insert(from);
         let epoch = Arc::clone(decided);
-        let complete = stored_by.len() == self.acceptors.len();
-        if complete { self.finish(epoch) } else { FirstEpochStep::Wait }
+        let is_stored_by_all = stored_by.len() == self.acceptors.len();
+        if is_stored_by_all { self.finish(epoch) } else { FirstEpochStep::Wait }
     }
 
     /// Sends the decided ring to the nodes that are not known to have stored it.

@@ -42,7 +42,8 @@ impl NextEpochAcceptor {
     #[must_use]
     pub fn on_request(&self, request: &NextEpochRequest) -> Decision {
         match request {
-            // `Settle` needs I/O, so the driver normally handles it itself.
+            // `Settle` asks the node to sync its writes, which needs I/O, so the caller normally intercepts it. Here it
+            // is treated as a probe: the reply is this node's epoch number, or 0 without a ring.
             NextEpochRequest::Probe | NextEpochRequest::Settle => {
                 let number = self.ring.as_ref().map_or(EpochNumber(0), |ring| ring.number());
                 Decision::reply_only(NextEpochReply::Standing { number })

@@ -47,7 +47,9 @@ impl BatchRetries {
         }
     }
 
-    /// Makes the standard key specific to one operation. The value of a put is added when it has been decoded.
+    /// Derives one write's idempotency key from the batch's `Idempotency-Key` (`standard_key`), by mixing in the
+    /// write's index, kind and fields. A get needs no key. The value of a put is mixed in later, when it has been
+    /// decoded.
     pub(super) fn for_operation(self, index: usize, operation: &BatchOperation) -> Self {
         let Some(key) = self.standard_key else { return self };
         let (kind, fields) = match operation {
@@ -64,16 +66,16 @@ impl BatchRetries {
     }
 }
 
-/// False only if the whole body arrived in time and has no idempotency key.
+/// Searches the body for an idempotency key. A body that is interrupted, too large or too slow counts as having one.
 pub(super) async fn may_have_idempotency_key(body: RequestBody<'_>) -> bool {
     let search = async {
-        let mut tail = Vec::new();
+        let mut previous_frame_tail = Vec::new();
         let mut length = 0;
         while let Some(frame) = body.frame().await {
             let Ok(frame) = frame else { return true };
             let Some(data) = frame.data_ref() else { continue };
             length += data.len();
-            if length > MAX_BATCH_BYTES || contains_pattern(&mut tail, data) {
+            if length > MAX_BATCH_BYTES || may_contain_key_field(&mut previous_frame_tail, data) {
                 return true;
             }
         }
@@ -84,7 +86,7 @@ pub(super) async fn may_have_idempotency_key(body: RequestBody<'_>) -> bool {
 
 /// Whether one of the [`PATTERNS`] is in this frame, or spans its boundary with the earlier ones. `tail` carries the
 /// last bytes of those from call to call.
-fn contains_pattern(tail: &mut Vec<u8>, frame: &[u8]) -> bool {
+fn may_contain_key_field(tail: &mut Vec<u8>, frame: &[u8]) -> bool {
     let contains = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
         PATTERNS.iter().any(|pattern| text.contains(pattern))
@@ -109,7 +111,7 @@ mod tests {
             let body = format!(r#"{{"operations":[{{"op":"delete","key":"k","if_match":"*","{field}":"n"}}]}}"#);
             for size in 1..=body.len() {
                 let mut tail = Vec::new();
-                let is_found = body.as_bytes().chunks(size).any(|frame| contains_pattern(&mut tail, frame));
+                let is_found = body.as_bytes().chunks(size).any(|frame| may_contain_key_field(&mut tail, frame));
                 assert_eq!(is_found, expected, "{field} in frames of {size}");
             }
         }

@@ -27,7 +27,8 @@ pub(super) struct Renewed {
     pub(super) wrote: WriteReceipt,
 }
 
-/// Gives the value of `key` a new TTL, provided that it has a value and matches `if_match`.
+/// Gives the value of `key` a new TTL, provided that it has a value and matches `if_match`. `standard_key` is
+/// the request's `Idempotency-Key`, if it has one.
 pub(super) async fn renew<S: NodeService>(
     api: &Api<S>,
     key: &str,
