@@ -141,9 +141,9 @@ fn report_config_errors(errors: &[ConfigError]) -> ExitCode {
 /// Completes `check-config` by verifying the credential files of a valid configuration.
 fn check_config(config: &Config) -> ExitCode {
     print_typo_warnings();
-    let verify = |config| credentials::verify(config, &credentials::load(config)?);
+    let verify_node_credentials = |config| credentials::verify(config, &credentials::load(config)?);
     // Without configured files, loading would generate credentials, which a check must not do.
-    let verified = if config.credentials.is_some() { verify(config) } else { Ok(()) };
+    let verified = if config.credentials.is_some() { verify_node_credentials(config) } else { Ok(()) };
     if let Err(error) = verified.and_then(|()| credentials::api_certificate::verify(config)) {
         print_stderr(&format!("error: {}\n", format_error_chain(&error)));
         return ExitCode::from(USAGE_EXIT_CODE);
@@ -207,6 +207,8 @@ fn make_credentials(make: &MakeCredentials) -> ExitCode {
     }
 }
 
+/// Writes a node's credentials to `make.out`, signed by the CA in `make.authority`, and the clients' files if they have
+/// a directory. Existing credentials from another CA are replaced only with `--replace-ca`.
 fn write_credentials(
     make: &MakeCredentials,
     name: &protocol::id::NodeName,
@@ -287,10 +289,13 @@ fn serve(mut config: Config) -> ExitCode {
     });
 
     // The error goes through the log buffer too, so that a stalled standard error cannot delay the exit for long.
-    let failure = outcome.err().map(|problem| format!("error: {problem}\n"));
-    log.add(failure.as_deref().unwrap_or_default().as_bytes());
+    let (error_line, exit_code) = match outcome {
+        Ok(()) => (String::new(), ExitCode::SUCCESS),
+        Err(problem) => (format!("error: {problem}\n"), ExitCode::FAILURE),
+    };
+    log.add(error_line.as_bytes());
     log.flush(LOG_FLUSH_TIMEOUT);
-    if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    exit_code
 }
 
 async fn run_node(config: Config) -> Result<(), String> {
@@ -345,15 +350,17 @@ fn build_runtime(worker_threads: usize) -> std::io::Result<tokio::runtime::Runti
     builder.enable_all().build()
 }
 
+/// Starts the thread that writes the log, and installs the global `tracing` subscriber that feeds it.
 fn start_log(settings: &LogSettings) -> Result<AsyncLog, String> {
     let filter = log_filter(&settings.filter).map_err(|error| format!("--log-filter: {error}"))?;
     let filter = enable_audit_target(filter);
+
     let file = std::env::var_os(log_file::LOG_FILE_ENV_VAR).map(PathBuf::from);
     let report_dropped = |dropped| tracing::warn!(dropped, "log lines were dropped because the log output was blocked");
-    let target = log_file::StandardError::open(file);
-    let log = target
-        .and_then(|target| AsyncLog::start(target, report_dropped))
+    let log = log_file::StandardError::open(file)
+        .and_then(|output| AsyncLog::start(output, report_dropped))
         .map_err(|error| format!("cannot set up logging: {error}"))?;
+
     let writer = log.clone();
     // A maximum level rejects disabled events with one comparison, without consulting the filter.
     let levels = filter.iter().map(|(_, level)| level).chain(filter.default_level());

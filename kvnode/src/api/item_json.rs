@@ -34,7 +34,8 @@ impl ItemWriter {
         Self { yield_at: usize::MAX, ..self }
     }
 
-    /// Appends an item. Unless `value` is empty, the item must have an empty `value` field, after its first field.
+    /// Appends an item as JSON, with `value` in base64 in its `value` field. Unless `value` is empty, that field must
+    /// serialize as an empty string, and must not be the first one, because it is found by its leading comma.
     pub(super) async fn append(&mut self, item: impl Serialize, value: &[u8]) {
         let start = self.text.len();
         serde_json::to_writer(&mut self.text, &item).expect("invariant: API bodies serialize");
@@ -45,7 +46,7 @@ impl ItemWriter {
             let closing_quote = field_start + EMPTY_VALUE.len() - 1;
             self.tail.extend_from_slice(&self.text[closing_quote..]);
             self.text.truncate(closing_quote);
-            // Only the last slice can need padding, because the others are multiples of three bytes.
+            // Base64 turns 3 bytes into 4, so a full slice yields `SLICE_BYTES` of text and needs no padding.
             for slice in value.chunks(SLICE_BYTES / 4 * 3) {
                 self.yield_if_due().await;
                 let end = self.text.len();

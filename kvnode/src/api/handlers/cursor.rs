@@ -1,6 +1,8 @@
 //! Encodes event ids, from which a watcher can resume. They are opaque to clients and valid on every node.
 //!
 //! Most events carry one, so integers are written as protobuf varints: seven bits per byte, lowest first.
+//! An id holds the ring epoch, the time up to which expiries were delivered (`ended_by`), and a position in the change
+//! feed of each node process. A process id is random, so it is written as eight bytes instead.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -58,6 +58,8 @@ pub(super) fn watched_prefix(parts: &Parts) -> Result<Bytes, ApiError> {
     Ok(parse_query(parts)?.prefix)
 }
 
+/// Reads which keys to watch (all by default) and where to start: at a cursor, with the current values
+/// (`WatchStart::Present`, the default), or with future changes only (`WatchStart::Now`).
 fn parse_query(parts: &Parts) -> Result<WatchQuery, QueryError> {
     let mut range = None;
     let mut start = WatchStart::Present;
@@ -70,7 +72,7 @@ fn parse_query(parts: &Parts) -> Result<WatchQuery, QueryError> {
             }
             "prefix" | "key" => range = Some(read_range(name, value)?),
             "cursor" => start = WatchStart::Cursor(read_cursor(name, value)?),
-            // This is `present`, which has no effect with a cursor.
+            // The only other parameter is `present`, which has no effect with a cursor.
             _ => {
                 let wants_current_values = parse_flag(name, value)?;
                 if !wants_current_values && !matches!(start, WatchStart::Cursor(_)) {
@@ -123,6 +125,7 @@ pub(super) async fn watch<S: NodeService>(
 
     let is_generated_client = parts.uri.path() == WATCH_PATH;
     let has_plus_sign = parts.uri.query().is_some_and(|query| query.contains('+'));
+    // Most URL libraries encode a space as `+`, so a generated client could watch the wrong keys without noticing.
     if has_plus_sign && is_generated_client {
         return Err(ApiError::new(INVALID_QUERY, "a + in the query could be a space or a plus sign")
             .with_hint("add plus=space if it is a space, or write %2B for a plus sign"));
@@ -136,15 +139,7 @@ pub(super) async fn watch<S: NodeService>(
         return Ok(response);
     }
 
-    // A watcher without a cursor has nothing to resume from yet. It gets the id `NOWHERE`, with which an early
-    // reconnect starts over with a `reset` event.
-    let id = match query.start {
-        WatchStart::Cursor(_) => String::new(),
-        _ => format!("id: {}\n", cursor::encode(&WatchCursor::NOWHERE)),
-    };
-    let hint = if has_plus_sign { format!(": {}\n", plus_sign::HINT) } else { String::new() };
-    let preamble = Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"));
-
+    let preamble = render_preamble(&query.start, has_plus_sign);
     let mut authorization = WatchAuthorization::new(&api.shared.access, &parts.headers, query.prefix.clone());
     let Some(watch_slot) = session.watches.enter(1) else {
         api.shared.metrics.shed(AdmissionRefusal::Watchers.name());
@@ -177,6 +172,18 @@ pub(super) async fn watch<S: NodeService>(
     Ok(response)
 }
 
+/// Renders the first lines of a stream: the reconnect delay, an initial id, and a hint if the query has a `+`.
+fn render_preamble(start: &WatchStart, has_plus_sign: bool) -> Bytes {
+    // A watcher without a cursor has nothing to resume from yet. It gets the id `NOWHERE`, with which an early
+    // reconnect starts over with a `reset` event.
+    let id = match start {
+        WatchStart::Cursor(_) => String::new(),
+        _ => format!("id: {}\n", cursor::encode(&WatchCursor::NOWHERE)),
+    };
+    let hint = if has_plus_sign { format!(": {}\n", plus_sign::HINT) } else { String::new() };
+    Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"))
+}
+
 fn watch_error(error: &WatchError) -> ApiError {
     match error {
         WatchError::NoRing => {
@@ -198,7 +205,7 @@ struct WatchAuthorization {
     /// The watch request's headers, reduced to `Authorization`.
     headers: HeaderMap,
     prefix: Bytes,
-    checked: Option<Arc<Tokens>>,
+    last_checked_tokens: Option<Arc<Tokens>>,
     terms: Terms,
     generation: u64,
 }
@@ -214,13 +221,14 @@ impl WatchAuthorization {
             access: access.clone(),
             headers: token_headers,
             prefix,
-            checked: None,
+            last_checked_tokens: None,
             terms: Terms::default(),
             generation: access.generation(),
         }
     }
 
-    /// Whether the client may still watch.
+    /// Whether the client may still watch. The token is looked up once in each reloaded token set, and its expiry is
+    /// kept in `terms` for the calls in between.
     fn is_still_valid(&mut self) -> bool {
         // The generation changes when a CA is no longer trusted, which ends all open connections.
         if self.generation != self.access.generation() {
@@ -228,13 +236,13 @@ impl WatchAuthorization {
         }
 
         let tokens = self.access.tokens();
-        let is_same_token_set = self.checked.as_ref().map(Arc::as_ptr) == tokens.as_ref().map(Arc::as_ptr);
+        let is_same_token_set = self.last_checked_tokens.as_ref().map(Arc::as_ptr) == tokens.as_ref().map(Arc::as_ptr);
         if is_same_token_set {
             return !auth::is_expired(self.terms);
         }
 
         // This token set has not been checked yet. The token may be gone from it, or have another prefix or expiry.
-        self.checked = tokens;
+        self.last_checked_tokens = tokens;
         let authorized = self.access.authorize(Role::Read, &self.headers, |tokens, position| {
             self.terms = tokens.terms()[position];
             tokens.entries()[position].prefix().is_none_or(|scope| self.prefix.starts_with(&scope))
@@ -260,8 +268,9 @@ impl AsRef<[u8]> for RenderedChange {
     }
 }
 
-/// Renders a change that only this watcher has, and lets other requests run meanwhile. A shared change is rendered in
-/// one step instead, because its other watchers would repeat the work.
+/// Passes a notice on. If it is a change that no other watcher holds, its event is first rendered and cached in
+/// `change.text`, while other requests run. A shared change is rendered later without yielding, because its other
+/// watchers would repeat the work meanwhile.
 async fn render_unshared_change(notice: WatchNotice) -> WatchNotice {
     if let WatchNotice::Changed { change, .. } = &notice
         && Arc::strong_count(change) == 1
@@ -282,32 +291,37 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
     };
 
     let text = match notice {
+        // The id `NOWHERE` causes another reset if the client reconnects before it has received all values.
         WatchNotice::Reset => format!("id: {}\n{}", cursor::encode(&WatchCursor::NOWHERE), empty_event("reset")).into(),
         WatchNotice::Complete => empty_event("complete").into(),
         // A line that starts with a colon is a comment, which serves as a heartbeat.
         WatchNotice::Quiet(None) => Bytes::from_static(b":\n\n"),
         WatchNotice::Quiet(Some(cursor)) => format!(":\nid: {}\n\n", cursor::encode(&cursor)).into(),
-        WatchNotice::Changed { change, cursor } => {
-            let name = event_name(&change);
-            let mut head = cursor.map(|cursor| format!("id: {}\n", cursor::encode(&cursor))).unwrap_or_default();
-            let mut shared = Bytes::from_owner(RenderedChange(change));
-
-            // Watchers share one rendering without `type`, so the field is spliced in after its opening brace.
-            if has_type {
-                let start = format!("event: {name}\ndata: {{");
-                shared = shared.slice(start.len()..);
-                head = format!("{head}{start}{},", type_field(name));
-            }
-
-            // Joining the chunks copies the shared text, which is only worthwhile for a small event with a head.
-            if head.is_empty() || shared.len() > MAX_COPIED_EVENT_BYTES {
-                return [head.into(), shared];
-            }
-            [head.as_bytes(), &shared].concat().into()
-        }
+        WatchNotice::Changed { change, cursor } => return change_chunks(change, cursor.as_deref(), has_type),
     };
 
     [text, Bytes::new()]
+}
+
+/// Returns the event of a change as two chunks: this watcher's own text, and the text that all watchers share. The own
+/// text has the cursor as the event's id and, with `has_type`, the `type` field.
+fn change_chunks(change: Arc<WatchedChange>, cursor: Option<&WatchCursor>, has_type: bool) -> [Bytes; 2] {
+    let name = event_name(&change);
+    let mut own_text = cursor.map(|cursor| format!("id: {}\n", cursor::encode(cursor))).unwrap_or_default();
+    let mut shared_text = Bytes::from_owner(RenderedChange(change));
+
+    // The shared text lacks `type`, so its opening moves to the own text, where the field is appended.
+    if has_type {
+        let opening = format!("event: {name}\ndata: {{");
+        shared_text = shared_text.slice(opening.len()..);
+        own_text = format!("{own_text}{opening}{},", type_field(name));
+    }
+
+    // Joining the chunks copies the shared text, which is only worthwhile for a small event.
+    if own_text.is_empty() || shared_text.len() > MAX_COPIED_EVENT_BYTES {
+        return [own_text.into(), shared_text];
+    }
+    [[own_text.as_bytes(), &shared_text].concat().into(), Bytes::new()]
 }
 
 fn type_field(name: &str) -> String {

@@ -18,10 +18,12 @@ pub fn cursors(data: &[u8]) -> bool {
         assert!(page.is_empty() || is_within, "a cursor points outside its prefix");
         assert!(page.start.as_slice() >= data, "a page starts before its cursor");
     }
+
     let text = std::str::from_utf8(data).ok();
     let mut accepted = false;
-    for watch in text.into_iter().chain([encoded.as_str()]).filter_map(cursor::parse) {
-        assert_eq!(cursor::parse(&cursor::encode(&watch)), Some(watch));
+    let event_ids = text.into_iter().chain([encoded.as_str()]);
+    for watch_cursor in event_ids.filter_map(cursor::parse) {
+        assert_eq!(cursor::parse(&cursor::encode(&watch_cursor)), Some(watch_cursor));
         accepted = true;
     }
     if text.is_some() {

@@ -50,7 +50,8 @@ impl RequestIds {
 /// Headers that must not be repeated, because two values would be ambiguous.
 static SINGLE_VALUE_HEADERS: [HeaderName; 3] = [header::HOST, header::AUTHORIZATION, header::CONTENT_TYPE];
 
-/// Validates the headers. The correlation ids are returned even if the request is refused.
+/// Validates the headers. The correlation ids are returned even if the request is refused. `action` is `None` if
+/// the method and path match no route.
 pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds, Result<(), ApiError>) {
     let mut ids = RequestIds::default();
     let mut counts = [0; SINGLE_VALUE_HEADERS.len()];
@@ -81,7 +82,7 @@ pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds,
         outcome = outcome.and(checked);
     }
 
-    // Only HTTP/2 gets here: the HTTP/1.1 parser stops reading at this limit.
+    // Only an HTTP/2 request can exceed the limit here, because the HTTP/1.1 parser stops reading at it.
     if length > MAX_HEAD_BYTES {
         outcome = Err(ApiError::new(
             HEAD_TOO_LARGE,
@@ -178,7 +179,8 @@ fn check_content_encoding(action: Option<ApiAction>, value: &HeaderValue) -> Res
     ))
 }
 
-/// Checks conditional headers on routes other than a single key. Those have no ETag, so no list of ETags can match.
+/// Rejects a condition that the route cannot meet, because only single keys have ETags: any condition on a batch or an
+/// admin request, and an `If-Match` with ETags elsewhere.
 fn check_conditional_header(action: Option<ApiAction>, name: &HeaderName, value: &HeaderValue) -> Result<(), ApiError> {
     match action {
         Some(action) if action.is_post() => Err(ApiError::new(
@@ -186,6 +188,7 @@ fn check_conditional_header(action: Option<ApiAction>, name: &HeaderName, value:
             format!("the header {name} is not allowed here, because the request is not for a single key"),
         )
         .with_hint("put the condition on each operation of the batch; nothing was changed")),
+        // The handlers of single keys evaluate conditions themselves, and an unknown route (`None`) is refused anyway.
         Some(ApiAction::Get | ApiAction::Write | ApiAction::Delete) | None => Ok(()),
         Some(_) if name == header::IF_MATCH && value.as_bytes() != b"*" => {
             Err(ApiError::new(PRECONDITION_FAILED, "if-match is not supported here: only keys have ETags"))

@@ -33,11 +33,14 @@ impl IdempotencyKey {
             return Err(ApiError::new(INVALID_HEADER, "idempotency-key is empty or has several values")
                 .with_hint("send one new UUID for each write, and the same one in all its attempts"));
         }
+
+        // The time of the first attempt comes from `Kv-Issued`, or else from the value if that is a version 7 UUID.
         let issued = match headers.get(KV_ISSUED) {
             Some(time) => Some(Issued::parse(time.to_str().unwrap_or_default())?),
             None => uuid_v7_seconds(text).map(|seconds| Issued { seconds, source: TimeSource::Uuid }),
         };
-        Ok(Some(Self { id: derive_id(OperationId(0), text), issued }))
+        let hash_seed = OperationId(0);
+        Ok(Some(Self { id: derive_id(hash_seed, text), issued }))
     }
 
     /// Reads the header of a request for one key, and hashes what the request does into its id. The caller adds the
@@ -51,10 +54,11 @@ impl IdempotencyKey {
         }
         let Some(key) = Self::parse(&parts.headers)? else { return Ok(None) };
         let header = |name| parts.headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
+        let increment = query.by.unwrap_or(1);
         let hashed_parts = [
             parts.method.as_str().as_bytes(),
             &query.ttl.unwrap_or_default().as_millis().to_be_bytes(),
-            &query.by.unwrap_or(1).to_be_bytes(),
+            &increment.to_be_bytes(),
             header(header::IF_MATCH),
             header(header::IF_NONE_MATCH),
             header(header::CONTENT_TYPE),

@@ -96,6 +96,7 @@ fn released_kvctl_needs_history(parts: &Parts, parameters: &[(&str, &str)]) -> b
     let is_backup = parameters.contains(&("form", "records")) && parameters.iter().any(|(name, _)| *name == "limit");
     let is_tfstate = match parameters {
         [("prefix", prefix), ("limit", "1000")] | [("prefix", prefix), ("limit", "1000"), ("cursor", _)] => {
+            // Unlike most HTTP clients, those releases send no `User-Agent`.
             prefix.starts_with(KEY_PREFIX) && !parts.headers.contains_key(USER_AGENT)
         }
         _ => false,

@@ -97,6 +97,8 @@ pub(super) fn check(
     Ok(Some(u32::try_from(issued.seconds).unwrap_or(u32::MAX)))
 }
 
+/// Refuses an issue time that is too far from `now`, in seconds since 1970. The error's outcome is unknown, because an
+/// earlier attempt of the same write may have been applied.
 fn check_range(Issued { seconds, source }: Issued, now: u64) -> Result<(), ApiError> {
     let (subject, max_ahead) = match source {
         TimeSource::Header => ("kv-issued", MAX_AHEAD_SECONDS),
@@ -116,6 +118,7 @@ fn check_range(Issued { seconds, source }: Issued, now: u64) -> Result<(), ApiEr
     };
     let mut hint =
         format!("this attempt changed nothing; if every attempt got this error, {fix}, and otherwise read the key");
+    // An old UUID may be the id of a job that was queued long ago. With a prefix, it is no longer read as a time.
     if source == TimeSource::Uuid && seconds < now {
         hint += "; to use the id of a job, send it as job-ID, whose retries are recognized for 60 s";
     }

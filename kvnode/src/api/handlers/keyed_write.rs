@@ -1,6 +1,7 @@
 //! Applies a put or a delete that has an `Idempotency-Key` and no condition.
 //!
-//! Only votes recognize a retry, so such a write is an update, and shares a proposal with the others on its key.
+//! Replicas recognize a retry only if the write goes through consensus. It is therefore sent as an atomic update, like
+//! an increment. Release 0.5.0 used conditional writes instead, and its nodes may still be in the cluster.
 
 use protocol::key::Key;
 use protocol::record::{Content, Value};
@@ -44,6 +45,7 @@ impl KeyedWrite {
                 return Ok(AppliedWrite { receipt, etag, expires_at: verdict.expires_at });
             }
         }
+
         Box::pin(self.apply_as_release_0_5(api, key, options)).await
     }
 
@@ -59,8 +61,8 @@ impl KeyedWrite {
             None => Content::Tombstone,
         };
         UpdateWrite {
-            // A node of release 0.5.0 first tries this write under the same id, so a retry is recognized whichever
-            // release receives it. The sequence number 0 means that there is no session.
+            // The id is used unchanged, as in release 0.5.0, so a retry is recognized whichever release receives it.
+            // The sequence 0 means that the client does not number its updates.
             name: self.id.map(|id| UpdateId { slot: id.0, sequence: 0 }),
             issued: self.issued,
             condition: None,

@@ -78,23 +78,25 @@ pub(super) async fn get<S: NodeService>(
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::GET)?;
 
-    let admitted_by = query.admission_deadline(started);
-    api.shared.reserve(ticket, api.shared.limits.max_value_bytes, admitted_by).await?;
-    api.shared.start_operation(ticket, RequestCost::Read, started, admitted_by).await?;
+    let admission_deadline = query.admission_deadline(started);
+    api.shared.reserve(ticket, api.shared.limits.max_value_bytes, admission_deadline).await?;
+    api.shared.start_operation(ticket, RequestCost::Read, started, admission_deadline).await?;
 
     let options = operation_options(&query, started);
     if query.explain {
         return Box::pin(explain(api, parts, key, options)).await;
     }
     let got = api.node.get(key, options).await.map_err(|failed| record_failure(api, Operation::Get, &failed))?;
-    // The value was read even if the response leaves it out.
+    // The token is charged for the value that was read, even if the response leaves it out (HEAD, 304).
     ticket.note_response(got.value.as_ref().map_or(0, |(_, value)| value.bytes.len()));
     read_response(got, query.consistency, &parts.headers).map_err(|refused| match refused.kind() {
+        // The client may have meant the `+` as a space.
         KEY_ABSENT if parts.uri.path().contains('+') => refused.with_hint(plus_sign::HINT),
         _ => refused,
     })
 }
 
+/// Builds the response to a read: the value, 304 if the client has it, or an error if it is absent or fails `If-Match`.
 fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap) -> Result<HttpResponse, ApiError> {
     let Some((stamp, value)) = got.value else {
         return Err(
@@ -118,20 +120,25 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
     if unchanged {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     } else {
-        // Content types are validated on write, but a node of another release may have been less strict.
-        let (content_type, coding) = value.content_type.as_deref().map_or(("", None), media::split);
-        let stored = HeaderValue::from_str(content_type).ok().filter(|stored| !stored.is_empty());
-        response.headers_mut().insert(header::CONTENT_TYPE, stored.unwrap_or(OCTET_STREAM));
-        response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, NO_SNIFFING);
-        response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, SANDBOX);
-        if let Some(coding) = coding.and_then(|text| HeaderValue::from_str(text).ok()) {
-            response.headers_mut().insert(header::CONTENT_ENCODING, coding);
-        }
+        add_content_headers(response.headers_mut(), value.content_type.as_deref());
     }
 
     response.headers_mut().insert(header::CACHE_CONTROL, ALWAYS_REVALIDATE);
     add_version_headers(&mut response, etag, got.epoch.0, consistency);
     Ok(response)
+}
+
+/// Adds the content type and encoding that were stored with a value, and keeps browsers from running the value.
+fn add_content_headers(headers: &mut HeaderMap, stored_media_type: Option<&str>) {
+    let (content_type, coding) = stored_media_type.map_or(("", None), media::split);
+    // Content types are validated on write, but a node of another release may have been less strict.
+    let valid_type = HeaderValue::from_str(content_type).ok().filter(|value| !value.is_empty());
+    headers.insert(header::CONTENT_TYPE, valid_type.unwrap_or(OCTET_STREAM));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, NO_SNIFFING);
+    headers.insert(header::CONTENT_SECURITY_POLICY, SANDBOX);
+    if let Some(coding) = coding.and_then(|text| HeaderValue::from_str(text).ok()) {
+        headers.insert(header::CONTENT_ENCODING, coding);
+    }
 }
 
 /// How a PUT writes, as its query and headers decide.
@@ -177,6 +184,7 @@ pub(super) async fn put<S: NodeService>(
     let kind = PutKind::parse(parts, &query)?;
     let content_type = media::from_headers(&parts.headers)?;
 
+    // With an idempotency key, an earlier attempt may have taken effect, so a refusal must not claim "not applied".
     let mark_unknown_if_retry =
         |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     let max_bytes = api.shared.limits.max_value_bytes;
@@ -214,7 +222,7 @@ pub(super) async fn put<S: NodeService>(
     Ok(write_response(applied, status, query.consistency))
 }
 
-/// Writes a value without a vote. With a TTL, the node also returns the expiry time that it chose.
+/// Writes a value unconditionally, without consensus. With a TTL, the node also returns the expiry time that it chose.
 async fn put_plain<S: NodeService>(
     api: &Api<S>,
     key: Key,
@@ -230,7 +238,8 @@ async fn put_plain<S: NodeService>(
     Ok(AppliedWrite::new(receipt, expires_at))
 }
 
-/// Gives an update its id, and checks its issue time. Call it after all waits for admission.
+/// Builds an update, with the id by which replicas recognize its retries if the client sent an idempotency key. It
+/// checks the time of the first attempt (`issued`) against the clock, so call it after all waits for admission.
 pub(super) fn prepare_update<S: NodeService>(
     api: &Api<S>,
     headers: conditional::UpdateHeaders,
@@ -251,8 +260,8 @@ pub(super) fn prepare_update<S: NodeService>(
         update_id = Some(UpdateId { slot: operation_id.0, sequence: 0 });
         issued = standard_key.issued;
     }
-    // The kind is mixed into the id, so that a key that is reused for another kind of update does not return the
-    // earlier result.
+    // `slot` is the hash of the idempotency key. The kind is mixed into it, so that reusing that key for another kind
+    // of update does not return the earlier result.
     let update_id = update_id.map(|id| UpdateId { slot: id.slot ^ kind_tag, ..id });
 
     let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
@@ -306,6 +315,7 @@ pub(super) async fn delete<S: NodeService>(
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
     let condition = conditional::parse_write_headers(parts, &query)?;
 
+    // With an idempotency key, an earlier attempt may have taken effect, so a refusal must not claim "not applied".
     let mark_unknown_if_retry =
         |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     api.shared
@@ -337,6 +347,8 @@ fn write_response(applied: AppliedWrite, status: StatusCode, consistency: Consis
     response
 }
 
+/// Adds the ETag, its sortable form `Kv-Version`, and the ring epoch. `Kv-Consistency` is added only as a warning that
+/// the response has weaker guarantees than a quorum gives.
 fn add_version_headers(response: &mut HttpResponse, etag: String, epoch: u64, consistency: Consistency) {
     let headers = response.headers_mut();
     if let Some(version) = version::of_etag(&etag) {
@@ -367,6 +379,7 @@ fn explain_document(key: String, explained: KeyExplanation) -> ExplainDocument {
         node: replica.name.to_string(),
         zone: replica.zone.to_string(),
         answered: replica.latency.is_some(),
+        // The zero stamp means that the key was never written on this replica.
         etag: replica.stamp.filter(|stamp| *stamp != Stamp::ZERO).map(format_etag),
         tombstone: replica.tombstone,
         latency_micros: replica.latency.map(|latency| u64::try_from(latency.as_micros()).unwrap_or(u64::MAX)),

@@ -72,7 +72,8 @@ pub(super) async fn list<S: NodeService>(
         consistency: requested.consistency,
         deadline: started + requested.timeout,
     };
-    if requested.is_empty() {
+    let is_range_empty = requested.is_empty();
+    if is_range_empty {
         let empty = encode_listing(&shape, WalkResult::default(), fields, requested.has_plus_sign).await;
         return Ok(with_cluster_id(api, empty));
     }
@@ -80,14 +81,14 @@ pub(super) async fn list<S: NodeService>(
     let max_value_bytes = if with_values { api.shared.limits.max_value_bytes } else { 0 };
     let item_bytes = RESERVED_BYTES_PER_KEY + RESERVED_BYTES_PER_VALUE_BYTE * max_value_bytes;
     // Waiting for admission may take half of the timeout, which leaves the rest for reading.
-    let admitted_by = started + requested.timeout / 2;
-    api.shared.reserve(ticket, (query.limit * item_bytes).min(MAX_RESPONSE_MEMORY_BYTES), admitted_by).await?;
-    api.shared.start_operation(ticket, RequestCost::Bulk, started, admitted_by).await?;
+    let admission_deadline = started + requested.timeout / 2;
+    api.shared.reserve(ticket, (query.limit * item_bytes).min(MAX_RESPONSE_MEMORY_BYTES), admission_deadline).await?;
+    api.shared.start_operation(ticket, RequestCost::Bulk, started, admission_deadline).await?;
 
     // The token is charged for the bytes read, because a count, or a listing of sizes or prefixes, reads much more than
     // its response shows.
     let read_bytes = AtomicUsize::new(0);
-    let read = |query| {
+    let read_visible_page = |query| {
         api.node.list(query).map_ok(|mut page| {
             let bytes = page.items.iter().map(|(_, record)| WORK_PER_KEY + record.value_bytes()).sum();
             read_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -97,9 +98,9 @@ pub(super) async fn list<S: NodeService>(
     };
 
     let found = match &shape {
-        ListingShape::Keys => walk::list_keys(read, query).await,
-        ListingShape::Delimited(delimiter) => walk::list_with_delimiter(read, query, delimiter).await,
-        ListingShape::Count => walk::count(read, query).await,
+        ListingShape::Keys => walk::list_keys(read_visible_page, query).await,
+        ListingShape::Delimited(delimiter) => walk::list_with_delimiter(read_visible_page, query, delimiter).await,
+        ListingShape::Count => walk::count(read_visible_page, query).await,
     };
     ticket.note_response(read_bytes.load(Ordering::Relaxed));
     let found = found.map_err(|failed| outcome::record_failure(api, Operation::List, &failed))?;
@@ -142,15 +143,14 @@ pub(super) struct Listing {
     hint: Option<String>,
 }
 
-/// Builds the response. `has_plus` is set if a bound contained a `+`, which may explain an empty result.
+/// Builds the response from as many found items as fit. `has_plus` means that `prefix`, `start` or `end` contained a
+/// `+`. The client may have meant a space, so an empty result then gets a hint.
 async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> HttpResponse {
     let WalkResult { mut items, mut prefixes, count, next, .. } = found;
     let is_empty = items.is_empty() && prefixes.is_empty() && count == 0;
     let hint = if is_empty && has_plus { Some(plus_sign::HINT.to_owned()) } else { None };
 
     let first_omitted = fit_page(&mut items, fields);
-    let estimated_bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
-    let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
     if let Some(first_omitted) = &first_omitted {
         // The next page starts at the first key that did not fit, and would repeat the prefixes after it.
         prefixes.retain(|prefix| prefix[..] < first_omitted[..]);
@@ -163,6 +163,10 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
         ListingShape::Count => listing.count = Some(count),
         ListingShape::Delimited(_) => listing.prefixes = Some(prefixes.into_iter().map(encode_prefix).collect()),
     }
+
+    // The items are encoded one by one into the place of the empty `listing.items`.
+    let estimated_bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
+    let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
     json_with_items(&listing, items, estimated_bytes).await
 }
 

@@ -91,10 +91,12 @@ fn push_hex(text: &mut Vec<u8>, number: u64) {
     text.extend_from_slice(&digits[leading_zero_digits..]);
 }
 
-/// Formats a stamp as the ETag `"time-writer-rmw"`, including the quotes.
+/// Formats a stamp as the ETag `"time-writer-rmw"`, in hexadecimal and with the quotes. `rmw` counts the
+/// read-modify-writes since the last plain write.
 pub(super) fn format_etag(stamp: Stamp) -> String {
+    const ETAG_CAPACITY_BYTES: usize = 48;
     // The digits are written by hand, because `format!` would take a tenth of the time of a listing.
-    let mut etag = Vec::with_capacity(48);
+    let mut etag = Vec::with_capacity(ETAG_CAPACITY_BYTES);
     for (separator, number) in [(b'"', stamp.time), (b'-', stamp.writer), (b'-', stamp.rmw.into())] {
         etag.push(separator);
         push_hex(&mut etag, number);
@@ -131,7 +133,8 @@ pub(super) fn reused_key_error() -> ApiError {
         .with_hint("this attempt changed nothing; give each write a new idempotency key, such as a UUID")
 }
 
-/// Returns the ETag of an applied update, or the error of a rejected one.
+/// Returns the ETag of an applied update, or the error of a rejected one. `if_match` is the request's header, which
+/// only serves to point out a weak ETag in the error.
 pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>) -> Result<String, ApiError> {
     let UpdateResult { ending: status, stamp, step, .. } = verdict;
     // Updates of one key are applied in batches, of which only the final value is stored. An intermediate value gets
@@ -154,6 +157,7 @@ pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>
         }
         UpdateStatus::Overflow => ApiError::new(OVERFLOW, "the sum does not fit a signed 64-bit integer")
             .with_hint("use a smaller increment, or put a new value"),
+        // A reused idempotency key has no status of its own. It is encoded as one special `Forgotten` result.
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => reused_key_error(),
         UpdateStatus::Forgotten => {
             ApiError::new(FORGOTTEN, "the replicas do not know whether this update was already applied")

@@ -44,7 +44,8 @@ pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Http
     let wants_quorum_check = excluded != Some("quorum");
     if wants_quorum_check && !has_quorum_check {
         let quorum = quorum::check(&api.node.view());
-        if verbose || quorum.failure.is_some() {
+        let is_worth_listing = verbose || quorum.failure.is_some();
+        if is_worth_listing {
             checks.push(quorum);
         }
     }

@@ -51,7 +51,8 @@ pub(super) async fn change<S: NodeService>(
     let epoch_before = api.node.view().epoch;
     let dry_run = change.dry_run;
     let changed = with_ring_timeout(api.node.change_ring(change)).await?;
-    if !dry_run && changed.epoch > epoch_before {
+    let has_started_epoch = !dry_run && changed.epoch > epoch_before;
+    if has_started_epoch {
         record_caller_in_history(api, parts, epoch_before).await;
     }
     Ok(json(StatusCode::OK, &ring_change_response(changed)))
@@ -72,16 +73,16 @@ pub(super) async fn force_recovery<S: NodeService>(
     let bytes = body::read(body, MAX_ADMIN_BYTES).await?;
     let request: RecoveryRequest = body::parse_json(&bytes)?;
     let mut errors = Vec::new();
-    let lost = parse_node_names("lost", &request.lost, &mut errors);
+    let named_nodes = parse_node_names("lost", &request.lost, &mut errors);
     if !errors.is_empty() {
         return Err(ApiError::new(INVALID_BODY, errors.join("; ")));
     }
 
     // A request that names no node is a dry run.
-    let forced = !lost.is_empty();
+    let forced = !named_nodes.is_empty();
     let epoch_before = api.node.view().epoch;
     audit::describe(parts, || if forced { format!("lost {}", request.lost.join(",")) } else { "dry run".to_owned() });
-    let confirmed_lost = if forced { Some(lost) } else { None };
+    let confirmed_lost = if forced { Some(named_nodes) } else { None };
     let RecoveryOutcome { epoch, lost, partitions, at_risk, without_copy } =
         with_ring_timeout(api.node.force_recovery(confirmed_lost)).await?;
     if forced {
@@ -139,6 +140,7 @@ fn describe_change(change: &RingChange) -> String {
         .filter(|(_, names)| !names.is_empty())
         .map(|(verb, names)| format!("{verb} {}", names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(",")));
     let mut clauses: Vec<String> = lists.collect();
+    // A request that names no node concerns the change that is already under way.
     if clauses.is_empty() {
         clauses.push(if change.abort { "abort" } else { "resume" }.to_owned());
     }

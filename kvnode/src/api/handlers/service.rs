@@ -88,6 +88,7 @@ impl<S: NodeService> Api<S> {
         Some(relay::encode_response(self.respond(request, &session).await).await)
     }
 
+    /// Routes, validates and dispatches a request. It then adds the common response headers and records the metrics.
     async fn respond_to(&self, mut parts: Parts, body: RequestBody<'_>, session: &ConnectionSession) -> HttpResponse {
         let started = clock::monotonic_now();
         let is_head = parts.method == Method::HEAD;
@@ -149,8 +150,9 @@ impl<S: NodeService> Api<S> {
         session: &ConnectionSession,
         replica_header: &mut Option<HeaderValue>,
     ) -> Result<HttpResponse, ApiError> {
-        let is_lease = is_lease_request(action, &parts, body.size_hint().upper());
-        let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
+        // A request that renews or releases a lock gets priority over the token's other requests.
+        let is_lock_upkeep = is_lease_request(action, &parts, body.size_hint().upper());
+        let mut caller = self.authorize_caller(action, &mut parts, is_lock_upkeep, session)?;
         *replica_header = super::locate::replica_header(&self.node, action, &parts);
         // This gate has no limit. It only counts the key requests in flight.
         let _in_flight = if action.is_on_keys() { self.shared.requests.enter(1) } else { None };
@@ -176,7 +178,8 @@ impl<S: NodeService> Api<S> {
         }
     }
 
-    /// Requires a token with the role. Without a required role, or with authentication off, nothing is restricted.
+    /// Requires a token with the role. Without a required role, or with authentication off, the caller gets the
+    /// anonymous account with the admin role, so that nothing is restricted.
     fn authenticate(&self, required_role: Option<Role>, parts: &Parts) -> Result<TokenGrant, ApiError> {
         let accounts = &self.shared.accounts;
         let anonymous =
@@ -195,13 +198,13 @@ impl<S: NodeService> Api<S> {
         Ok(grant.unwrap_or_else(anonymous))
     }
 
-    /// Checks the token's role and prefix, and its limits on connections and rate. `is_lease` marks the renewal or
-    /// release of a lock, which has an account of its own so that the token's other requests cannot starve it.
+    /// Checks the token's role and prefix, and its limits on connections and rate. `is_lock_upkeep` marks the renewal
+    /// or release of a lock, which has an account of its own so that the token's other requests cannot starve it.
     fn authorize_caller(
         &self,
         action: ApiAction,
         parts: &mut Parts,
-        is_lease: bool,
+        is_lock_upkeep: bool,
         session: &ConnectionSession,
     ) -> Result<Caller, ApiError> {
         let is_open_metrics = action == ApiAction::Metrics && self.shared.access.metrics_are_open();
@@ -215,31 +218,35 @@ impl<S: NodeService> Api<S> {
 
         // A retry may repeat a write that took effect, so its refusal must not claim "not applied".
         let role = grant.role;
-        self.apply_token_limits(action, required_role, grant, is_lease, session).map_err(|refused| {
+        self.apply_token_limits(action, required_role, grant, is_lock_upkeep, session).map_err(|refused| {
             conditional::adjust_overload_outcome(may_have_idempotency_key(action, role, parts), refused)
         })
     }
 
+    /// Enforces the token's share of connections and its rate, and chooses the account that pays for the request.
+    ///
+    /// The renewal or release of a lock (`is_lock_upkeep`) is paid by a separate account and passes both limits, unless
+    /// such requests exceed their own rate. `required_role` is `None` on a public route, which claims no connection.
     fn apply_token_limits(
         &self,
         action: ApiAction,
         required_role: Option<Role>,
         grant: TokenGrant,
-        is_lease: bool,
+        is_lock_upkeep: bool,
         session: &ConnectionSession,
     ) -> Result<Caller, ApiError> {
         let TokenGrant { account, role, rate, .. } = grant;
         // Views and admin requests of operators and monitoring must get through to an overloaded node.
         let is_exempt = !action.is_on_keys() && matches!(role, Role::Admin | Role::Metrics);
-        let lease_account = if is_lease { account.admit_lease(rate, clock::monotonic_now()) } else { None };
+        let lock_account = if is_lock_upkeep { account.admit_lease(rate, clock::monotonic_now()) } else { None };
 
-        // A connection beyond the token's share ends after this response, but may still renew or release a lease.
+        // A connection beyond the token's share ends after this response, but may still renew or release a lock.
         let exceeds_connection_share = required_role.is_some() && !session.connection.claim(&account);
         if exceeds_connection_share && !is_exempt {
             session.end();
         }
-        if is_exempt || lease_account.is_some() {
-            return Ok(Caller { ticket: AdmissionTicket::new(lease_account.unwrap_or(account)), rate, is_exempt });
+        if is_exempt || lock_account.is_some() {
+            return Ok(Caller { ticket: AdmissionTicket::new(lock_account.unwrap_or(account)), rate, is_exempt });
         }
 
         if exceeds_connection_share {
@@ -276,7 +283,7 @@ impl<S: NodeService> Api<S> {
             };
 
             drop(response);
-            // While it waits, the request still uses memory for its head and its task.
+            // While it waits, the request is not an operation in flight, and holds only memory for its head and task.
             ticket.finish();
             ticket.hold(REQUEST_OVERHEAD_BYTES);
             if !outbox.wait_for_room(length, started + UNREAD_TIMEOUT).await {

@@ -169,18 +169,18 @@ impl ApiState {
         ApiError::overloaded("responses that the client has not read fill the memory of this connection")
     }
 
-    /// Returns the metrics of admission control.
+    /// Returns the metrics of admission control and of each token, the dropped log lines and the certificate's expiry.
     pub(super) fn samples(&self) -> Vec<MetricSample> {
         let to_f64 = |count: usize| as_f64(count as u64);
-        let (used, budget) = self.capacity.memory();
+        let (used_bytes, budget_bytes) = self.capacity.memory();
         let transfers = self.capacity.transfer_bytes();
         let window = self.capacity.window().unwrap_or_default();
 
         let mut samples = vec![
             MetricSample::gauge("inflight_requests", "Operations in flight", to_f64(self.capacity.requests())),
             MetricSample::gauge("connections", "Open client connections", to_f64(self.connections.count())),
-            MetricSample::gauge("request_memory_bytes", "Bytes of request data held or reserved", to_f64(used)),
-            MetricSample::gauge("request_memory_limit_bytes", "The budget for request data", to_f64(budget)),
+            MetricSample::gauge("request_memory_bytes", "Bytes of request data held or reserved", to_f64(used_bytes)),
+            MetricSample::gauge("request_memory_limit_bytes", "The budget for request data", to_f64(budget_bytes)),
             MetricSample::gauge("transfer_memory_bytes", "Bytes of that budget that transfers hold", to_f64(transfers)),
             MetricSample::gauge(
                 "pacing_window",

@@ -58,7 +58,7 @@ pub(super) async fn respond<S: NodeService>(
     session: &ConnectionSession,
 ) -> Result<HttpResponse, ApiError> {
     let key = state_key_from_path(parts)?;
-    let id = lock_id_of(parts, action)?;
+    let lock_id = lock_id_of(parts, action)?;
     if action == StateAction::Delete {
         audit::describe_key(parts, key.as_bytes());
     }
@@ -72,23 +72,15 @@ pub(super) async fn respond<S: NodeService>(
     api.shared.reserve(&mut ticket, working_memory(api), default_deadline()).await?;
     let response = match action {
         StateAction::Read => read(api, key, &mut ticket).await,
-        StateAction::Write => write(api, key, id, parts, body, &mut ticket).await,
-        StateAction::Delete => delete(api, key, id, &mut ticket).await,
+        StateAction::Write => write(api, key, lock_id, parts, body, &mut ticket).await,
+        StateAction::Delete => delete(api, key, lock_id, &mut ticket).await,
         StateAction::Lock => {
             let lock = parse_lock(&body::read(body, MAX_INFO_BYTES).await?)?;
             apply(api, key, TerraformChange::Lock(lock), &mut ticket).await
         }
         StateAction::Unlock => {
             let info = body::read(body, MAX_INFO_BYTES).await?;
-            let lock = if info.is_empty() { None } else { Some(parse_lock(&info)?) };
-            // The lock's holder repeats its whole lock info, including `Who`. A force-unlock sends nothing (Terraform)
-            // or only the id (OpenTofu).
-            let who = lock.as_ref().and_then(|lock| lock.info["Who"].as_str());
-            let is_forced = who.is_none_or(str::is_empty);
-            if is_forced {
-                audit::mark_forced_unlock(parts, key.as_bytes());
-            }
-            let change = lock.map_or(TerraformChange::ForceUnlock, |lock| TerraformChange::Unlock(lock.id));
+            let change = parse_and_audit_unlock(&info, parts, &key)?;
             apply(api, key, change, &mut ticket).await
         }
     }?;
@@ -137,17 +129,17 @@ async fn read<S: NodeService>(api: &Api<S>, key: Key, ticket: &mut AdmissionTick
 async fn write<S: NodeService>(
     api: &Api<S>,
     key: Key,
-    id: Option<String>,
+    lock_id: Option<String>,
     parts: &Parts,
     body: RequestBody<'_>,
     ticket: &mut AdmissionTicket,
 ) -> Result<HttpResponse, ApiError> {
     let max_compressed_bytes = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
-    // An oversized body counts as no work, because `upload::receive` refuses it unread.
+    // The token is charged for the body's size. An oversized body counts as 0, because it is refused unread below.
     ticket.add_work(body::expected_length(body, MAX_STATE_BYTES).unwrap_or(0));
     let written = async {
         let state = upload::receive(body, &parts.headers, max_compressed_bytes).await?;
-        apply(api, key, TerraformChange::Write { id, state }, ticket).await
+        apply(api, key, TerraformChange::Write { id: lock_id, state }, ticket).await
     };
     // Terraform shows its user only the status code, so the reason is logged for the operator.
     written.await.inspect_err(|refused| {
@@ -220,37 +212,27 @@ async fn try_apply<S: NodeService>(
     // A large write takes part of the ticket's reserved memory with it. The reservation is therefore topped up here,
     // after any earlier attempt, and again after the old state is saved.
     api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
-    let (stamp, stored) = match load(api, key).await? {
+    let (old_stamp, old_state) = match load(api, key).await? {
         Some((stamp, value)) => (Some(stamp), StoredState::parse(&value)?),
         None => (None, StoredState::default()),
     };
 
-    let holder = stored.header.lock.as_ref().map(|lock| lock.id.clone());
-    let verdict = rules::decide(stored.clone(), change)?;
-    if matches!(change, TerraformChange::ForceUnlock)
-        && let Some(id) = holder
-    {
-        // A retry must not release a lock that another client has acquired since.
-        *change = TerraformChange::Unlock(id);
-    }
-
     let success = || Some(with_content_type(StatusCode::OK, "text/plain", Bytes::new()));
-    let mut new_state = match verdict {
+    let mut new_state = match decide_and_pin_unlock(&old_state, change)? {
         TerraformDecision::Done => return Ok(success()),
         TerraformDecision::Held(lock) => return Ok(Some(json(StatusCode::LOCKED, &lock.info))),
         TerraformDecision::Remove => None,
         TerraformDecision::Store(new_state) => Some(new_state),
     };
 
-    // The old state is saved first, so that it is durable in the history before it is replaced.
-    let mut history = None;
-    if rules::needs_version(&stored, new_state.as_ref()) {
-        history = StateHistory::open(api, key, &stored.header).await;
-    }
+    // The old state is saved before it is replaced. There are two exceptions: `open` returns `None` if the name is too
+    // long to have versions, and without `old_stamp` the key did not exist, so there is nothing to save.
+    let must_save = rules::needs_version(&old_state, new_state.as_ref());
+    let mut history = if must_save { StateHistory::open(api, key, &old_state.header).await } else { None };
     if let Some(history) = &mut history
-        && let Some(stamp) = stamp
+        && let Some(old_stamp) = old_stamp
     {
-        let Some(number) = history.save(api, stamp, stored, ticket).await? else { return Ok(None) };
+        let Some(number) = history.save(api, old_stamp, old_state, ticket).await? else { return Ok(None) };
         if let Some(new_state) = &mut new_state {
             new_state.header.runs.newest_version = Some(number);
             new_state.header.runs.has_saved_version = true;
@@ -258,8 +240,9 @@ async fn try_apply<S: NodeService>(
         api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
     }
 
-    let condition = stamp.map_or(CasCondition::Absent, |stamp| CasCondition::OneOf(vec![stamp]));
-    if !write_if(api, key, condition, new_state, api.shared.limits.max_value_bytes, ticket).await? {
+    let if_unchanged = old_stamp.map_or(CasCondition::Absent, |stamp| CasCondition::OneOf(vec![stamp]));
+    let is_written = write_if(api, key, if_unchanged, new_state, api.shared.limits.max_value_bytes, ticket).await?;
+    if !is_written {
         return Ok(None);
     }
 
@@ -267,6 +250,18 @@ async fn try_apply<S: NodeService>(
         history.prune(api).await;
     }
     Ok(success())
+}
+
+/// Decides what `change` does to the state. It also turns a force-unlock into an unlock of the current lock, so that a
+/// retry cannot release a lock that another client has acquired since.
+fn decide_and_pin_unlock(state: &StoredState, change: &mut TerraformChange) -> Result<TerraformDecision, ApiError> {
+    let decision = rules::decide(state.clone(), change)?;
+    if matches!(change, TerraformChange::ForceUnlock)
+        && let Some(lock) = &state.header.lock
+    {
+        *change = TerraformChange::Unlock(lock.id.clone());
+    }
+    Ok(decision)
 }
 
 /// The key of the state that a path names.
@@ -288,6 +283,18 @@ fn lock_id_of(parts: &Parts, action: StateAction) -> Result<Option<String>, ApiE
     let encoded = query.strip_prefix("ID=").ok_or_else(invalid)?;
     let id = key_text::decode(encoded.as_bytes()).map_err(|_| invalid())?;
     String::from_utf8(id.into_owned()).map(Some).map_err(|_| invalid())
+}
+
+/// Parses the body of an unlock, and marks a forced one for the audit log. The lock's holder repeats its whole lock
+/// info, including `Who`. A force-unlock sends nothing (Terraform) or only the id (OpenTofu).
+fn parse_and_audit_unlock(body: &[u8], parts: &Parts, key: &Key) -> Result<TerraformChange, ApiError> {
+    let lock = if body.is_empty() { None } else { Some(parse_lock(body)?) };
+    let who = lock.as_ref().and_then(|lock| lock.info["Who"].as_str());
+    let is_forced = who.is_none_or(str::is_empty);
+    if is_forced {
+        audit::mark_forced_unlock(parts, key.as_bytes());
+    }
+    Ok(lock.map_or(TerraformChange::ForceUnlock, |lock| TerraformChange::Unlock(lock.id)))
 }
 
 fn parse_lock(body: &[u8]) -> Result<Lock, ApiError> {

@@ -51,8 +51,11 @@ pub(super) async fn post<S: NodeService>(
     })?;
 
     let now = clock::monotonic_now();
-    let started = api.shared.start_operation(ticket, RequestCost::Write, now, query.admission_deadline(now)).await;
-    started.map_err(|refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused))?;
+    let admitted = api.shared.start_operation(ticket, RequestCost::Write, now, query.admission_deadline(now)).await;
+    // The refusal of a possible retry reports an unknown outcome, because an earlier attempt may have taken effect.
+    let may_be_retry = || idempotency_key::is_in(&parts.headers);
+    admitted.map_err(|refused| conditional::adjust_overload_outcome(may_be_retry(), refused))?;
+
     let write = kv::prepare_update(api, headers, effect, query.ttl)?;
     kv::execute_update(api, parts, key, write, kv::operation_options(&query, now)).await
 }

@@ -83,6 +83,7 @@ pub fn serve<S: NodeService>(
     });
 }
 
+/// Serves a connection in a task of its own. If the node has no room for it, the stream is dropped, which closes it.
 fn admit<S: NodeService>(
     stream: TcpStream,
     from: SocketAddr,
@@ -201,7 +202,7 @@ where
         }
     }
 
-    // The node is stopping.
+    // The node is stopping, so the next response is the connection's last.
     handler.activity.end_with_next();
     let deadline = clock::monotonic_now() + limits.drain_timeout;
     // HTTP/1.1 can announce the close only in a response, so a recently active client gets a moment to send one more

@@ -102,8 +102,9 @@ async fn ping_until_failure(mut pings: PingPong) -> ConnectionError {
     }
 }
 
-/// Waits for the response to a request and sends it. The request is dropped if the client resets the stream. Sends `100
-/// Continue` once the `wants_body` flag shows that the handler wants the body.
+/// Waits for the response to a request and sends it. The request is dropped if the client resets the stream.
+///
+/// `wants_body` is `Some` if the client expects `100 Continue`. The flag is set when the handler waits for the body.
 async fn send_response<F>(
     handling: F,
     wants_body: Option<Arc<AtomicBool>>,

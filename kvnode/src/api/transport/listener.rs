@@ -54,7 +54,8 @@ fn error_with_address(address: SocketAddr, error: &io::Error) -> io::Error {
 }
 
 /// Passes each connection to `admit` until `closing` resolves, and then drains the backlog. Clients in the backlog are
-/// already connected, and would see a broken connection if the port closed first.
+/// already connected, and would see a broken connection if the port closed first. `results` records whether accepting
+/// currently works.
 pub(super) async fn accept(
     listener: TcpListener,
     closing: impl Future<Output = ()>,
@@ -71,7 +72,7 @@ pub(super) async fn accept(
                     admit(stream, from);
                 }
                 Err(error) => {
-                    // An aborted connection is the client's doing.
+                    // A connection that the client aborted is not a failure of this node.
                     if error.kind() != io::ErrorKind::ConnectionAborted {
                         results.record_failure(format!("it cannot accept connections: {error}"));
                     }
@@ -82,7 +83,8 @@ pub(super) async fn accept(
         }
     }
 
-    // Ask the kernel directly, because tokio may not have noticed the latest connections yet.
+    // The backlog is drained through the non-blocking std listener, because tokio may not have noticed the latest
+    // connections yet. A failed conversion has closed the socket, so nothing is left to drain.
     let Ok(listener) = listener.into_std() else { return };
     loop {
         match listener.accept().and_then(|(stream, from)| Ok((into_tokio(stream)?, from))) {

@@ -53,6 +53,7 @@ impl ListingShape {
                 if !(1..=Key::MAX_BYTES).contains(&bytes.len()) {
                     return Err(invalid_value(name, value, "1 to 1024 bytes long"));
                 }
+                // The delimiter is searched for only in the part of a key after the listing's prefix.
                 let prefix_len = parse_bytes("prefix", value_of("prefix").unwrap_or_default())?.len();
                 shape = Self::Delimited(Delimiter { bytes, prefix_len });
             } else if name == "count" && parse_flag(name, value)? {

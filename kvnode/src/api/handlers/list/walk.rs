@@ -20,8 +20,8 @@ use crate::runtime::clock;
 /// The number of keys read for each entry that a page is expected to yield. They cost less than another round trip.
 const KEYS_PER_ENTRY: usize = 16;
 /// The number of keys between two pauses. A node that needs no peer would otherwise block its event loop throughout.
-const KEYS_PER_TURN: usize = 8192;
-/// The fixed cost of reading a page, counted in keys towards [`KEYS_PER_TURN`].
+const KEYS_BETWEEN_PAUSES: usize = 8192;
+/// The fixed cost of reading a page, counted in keys towards [`KEYS_BETWEEN_PAUSES`].
 const PAGE_OVERHEAD_KEYS: usize = 4 * KEYS_PER_ENTRY;
 /// The smallest page worth a round trip, if it is read without values.
 const MIN_PAGE_KEYS: usize = 2 * KEYS_PER_ENTRY;
@@ -51,33 +51,38 @@ impl From<ListResult> for WalkResult {
 /// Reads the successive pages of one listing.
 struct PageReader<R> {
     read: R,
-    ends_at: Instant,
+    soft_deadline: Instant,
     is_first: bool,
-    keys_in_turn: usize,
+    keys_since_pause: usize,
 }
 
 impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<ListResult, FailedOperation>>> PageReader<R> {
     fn new(read: R, deadline: Instant) -> Self {
         let now = clock::monotonic_now();
-        Self { read, ends_at: now + deadline.saturating_duration_since(now) / 2, is_first: true, keys_in_turn: 0 }
+        Self {
+            read,
+            soft_deadline: now + deadline.saturating_duration_since(now) / 2,
+            is_first: true,
+            keys_since_pause: 0,
+        }
     }
 
-    /// Reads the next page. Returns `None` if time is up or the read fails, but the walk has made progress and can
-    /// return a partial result with a cursor. That is never the case for the first page.
+    /// Reads the next page. `has_progress` means that the walk could return a partial result with a new cursor. In that
+    /// case a failed read or the soft deadline gives `None`, which ends the walk, except on the first page.
     async fn next(&mut self, query: ListQuery, has_progress: bool) -> Result<Option<ListResult>, FailedOperation> {
         let is_first = std::mem::take(&mut self.is_first);
         let may_stop_early = has_progress && !is_first;
 
         // A walk that needs no peer would block the event loop, so it pauses now and then.
-        if self.keys_in_turn >= KEYS_PER_TURN {
-            self.keys_in_turn = 0;
+        if self.keys_since_pause >= KEYS_BETWEEN_PAUSES {
+            self.keys_since_pause = 0;
             clock::sleep(PAUSE).await;
         }
-        if may_stop_early && clock::monotonic_now() >= self.ends_at {
+        if may_stop_early && clock::monotonic_now() >= self.soft_deadline {
             return Ok(None);
         }
 
-        self.keys_in_turn += query.limit + PAGE_OVERHEAD_KEYS;
+        self.keys_since_pause += query.limit + PAGE_OVERHEAD_KEYS;
         match (self.read)(query).await {
             Err(_) if may_stop_early => Ok(None),
             page => page.map(Some),
@@ -99,7 +104,7 @@ where
     let first_page = pages.next_or_stop(query.clone()).await?;
     let mut found = first_page.map(WalkResult::from).unwrap_or_default();
     let mut value_bytes: usize = found.items.iter().map(|(_, record)| record.value_bytes()).sum();
-    let mut detached = 0;
+    let mut detached_items = 0;
 
     // A further page must fit into the request's reserved memory, so it is read only while few values are held.
     while found.items.len() < query.limit
@@ -107,8 +112,8 @@ where
         && let Some(start) = found.next.clone()
     {
         // The last page's items are copied out of their peer message, so that it is freed before the next arrives.
-        found.items[detached..].iter_mut().for_each(detach_from_message);
-        detached = found.items.len();
+        found.items[detached_items..].iter_mut().for_each(detach_from_message);
+        detached_items = found.items.len();
 
         let room = query.limit - found.items.len();
         // Keys without values cost less than another round trip, so such a page may exceed the limit.
@@ -219,15 +224,13 @@ impl<'a> DelimiterWalk<'a> {
 
     /// Adds a page's plain keys and common prefixes to the result, and decides where the next page starts.
     ///
-    /// Pages are scanned without values. If the client wants values, each run of plain keys is then read again with
-    /// them, up to `reread_until`.
+    /// Pages are scanned without values. If the client wants values, each run of plain keys (those under no common
+    /// prefix) is then read again with them. `reread_until` is set if this page is such a reread, and is the run's end.
     fn add_page(&mut self, page: ListResult) {
         let reread_until = self.reread_until.take();
-        let values = if self.query.with_values && reread_until.is_none() {
-            ScannedValues::Missing
-        } else {
-            ScannedValues::AsRequested
-        };
+        let lacks_values = self.query.with_values && reread_until.is_none();
+        let values = if lacks_values { ScannedValues::Missing } else { ScannedValues::AsRequested };
+        // After a complete reread, the scan resumes at the end of the run.
         self.found.next = page.next.or(reread_until);
         self.found.epoch = page.epoch.0;
 

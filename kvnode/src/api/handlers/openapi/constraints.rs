@@ -1,7 +1,7 @@
-//! Tightens the derived schemas of request bodies: it constrains node names and forbids unknown fields in batch
-//! operations.
+//! Corrects the derived schemas: it constrains node names and numbers, forbids unknown fields in batch operations, and
+//! adds the `version` field of results.
 //!
-//! Generated clients can then catch such mistakes before sending a request.
+//! Generated clients can then catch mistakes before sending a request.
 
 use utoipa::Modify;
 use utoipa::openapi::schema::{AdditionalProperties, ArrayItems, ObjectBuilder, Schema, Type};

@@ -96,6 +96,7 @@ fn complete_responses(operation: &mut Operation, name: &str) {
     let is_on_one_key = name.ends_with("Key");
     let is_data_operation = operation.tags.iter().flatten().any(|tag| tag == "data");
     for (status, response) in &mut operation.responses.responses {
+        // A reference points to the error response that all operations share, which stays as it is.
         let RefOr::T(response) = response else { continue };
         let is_success = status.starts_with('2');
         if is_on_one_key && response.headers.contains_key("etag") {

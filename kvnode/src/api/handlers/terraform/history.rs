@@ -1,11 +1,11 @@
 //! Keeps the earlier versions of a Terraform state, each under a key of its own.
 //!
-//! The first write of a run that replaces a state saves it under the next free number, and so does a delete. The change
-//! then replaces exactly the value that it read. So a state is durable in the history before it is gone.
+//! A run is one Terraform command, from lock to unlock. Before a run first replaces a state, and before a delete, the
+//! old state is saved under the next free number. So a state is durable in the history before it is gone.
 //!
-//! A run that cannot save its state loses track of resources, so only the state's key and one version's key must be
-//! available. A number whose key cannot be written is skipped, and the listing of versions may fail. The listing shows
-//! the versions that the state's header does not know: after a delete, a restore, or a write through release 0.4.0.
+//! Terraform loses track of resources if it cannot write its state, so saving tolerates failures: it skips a number
+//! whose key cannot be written, and works without a listing of the versions. The state's header also records the newest
+//! number, but that can be missing or outdated after a delete, a restore, or a write through release 0.4.0.
 
 use bytes::Bytes;
 use kvnode_api::terraform::{Header, MAX_VALUE_BYTES, VERSION_MARKER, split_version_key, version_key};
@@ -43,7 +43,9 @@ pub(super) struct StateHistory<'a> {
 }
 
 impl<'a> StateHistory<'a> {
-    /// Finds the newest version. Returns none if the name is so long that its key has no room for a version number.
+    /// Lists the saved versions and finds the newest number, which is 0 if there are none. If no quorum can list them,
+    /// the number comes from the header, or else from single replicas. Returns `None` if the state's name is so long
+    /// that its key has no room for a version number.
     pub(super) async fn open<S: NodeService>(api: &Api<S>, state_key: &'a Key, header: &Header) -> Option<Self> {
         if Key::parse(version_key(state_key.as_bytes(), 1)).is_err() {
             tracing::warn!("the name of a Terraform state is too long to keep its history; use at most 995 bytes");
@@ -76,14 +78,16 @@ impl<'a> StateHistory<'a> {
     ) -> Result<Option<u64>, ApiError> {
         // A saved version keeps who wrote it and when, but not the lock or the rest of the header.
         let version = StoredState { header: Header { written: state.header.written, ..Header::default() }, ..state };
-        if self.newest > 0 && has_content(api, &self.key_of(self.newest)?, &version).await {
+        let has_versions = self.newest > 0;
+        if has_versions && has_content(api, &self.key_of(self.newest)?, &version).await {
             return Ok(Some(self.newest));
         }
 
         let mut failures = Vec::new();
         for number in self.newest + 1..=self.newest + MAX_NUMBERS {
             // A request that stalled with an outdated state must not save it after the versions that followed it.
-            if load(api, self.state_key).await?.is_none_or(|(current, _)| current != stamp) {
+            let current_stamp = load(api, self.state_key).await?.map(|(current, _)| current);
+            if current_stamp != Some(stamp) {
                 return Ok(None);
             }
 
@@ -110,7 +114,7 @@ impl<'a> StateHistory<'a> {
         Err(failures.pop().unwrap_or_else(no_free_number))
     }
 
-    /// Deletes the versions that are no longer kept. After a failure, the next run deletes the rest.
+    /// Deletes all but the newest [`KEPT_VERSIONS`]. It stops silently at a failure: the next run deletes the rest.
     pub(super) async fn prune<S: NodeService>(self, api: &Api<S>) {
         let options = quorum_options();
         let surplus = self.listed.len().saturating_sub(KEPT_VERSIONS);
@@ -150,6 +154,7 @@ async fn list_versions<S: NodeService>(api: &Api<S>, state_key: &Key, consistenc
         let deadline = default_deadline();
         let query = ListQuery { start, end: end.clone(), limit: PAGE_KEYS, with_values: false, consistency, deadline };
         let page = api.node.list(query).await.ok()?;
+        // The range can also hold the keys of another state, whose name begins like a version key of this one.
         let versions = page.items.iter().filter_map(|(key, _)| split_version_key(key.as_bytes()));
         numbers.extend(versions.filter(|(owner, _)| *owner == state).map(|(_, number)| number));
         match page.next {

@@ -50,7 +50,7 @@ pub(super) enum TerraformDecision {
 pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Result<TerraformDecision, ApiError> {
     // The lock is taken out of the header here, so an arm that stores the state and keeps the lock puts it back.
     match (change, stored.header.lock.take()) {
-        // An attempt that was stuck in a paused node can arrive after its run has ended. Nobody would release its lock.
+        // An attempt that was stuck in a paused node can arrive after its run has ended. Its lock would stay forever.
         (TerraformChange::Lock(lock), None) if has_ended(&stored.header, lock) => {
             let refused = ApiError::new(LOCK_NOT_HELD, "the lock with this ID has already been released");
             return Err(refused.with_hint("give each run a new ID, or a new time in Created"));
@@ -61,9 +61,9 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
         }
         (TerraformChange::Lock(lock), Some(held)) if lock.id == held.id => return Ok(TerraformDecision::Done),
         (TerraformChange::Unlock(_) | TerraformChange::ForceUnlock, None) => return Ok(TerraformDecision::Done),
-        (TerraformChange::ForceUnlock, Some(held)) => record_end(&mut stored.header, &held),
+        (TerraformChange::ForceUnlock, Some(held)) => record_ended_run(&mut stored.header, &held),
         (TerraformChange::Unlock(id), Some(held)) if *id == held.id => {
-            record_end(&mut stored.header, &held);
+            record_ended_run(&mut stored.header, &held);
             // The most recent ids are kept, so that the next arm recognises a repeated unlock.
             stored.header.released.insert(0, held.id);
             stored.header.released.truncate(MAX_RELEASED_LOCK_IDS);
@@ -134,7 +134,7 @@ fn fingerprint(lock: &Lock) -> Option<u64> {
     digest.first_chunk().copied().map(u64::from_be_bytes)
 }
 
-fn record_end(header: &mut Header, lock: &Lock) {
+fn record_ended_run(header: &mut Header, lock: &Lock) {
     if let Some(fingerprint) = fingerprint(lock) {
         header.runs.ended.insert(0, fingerprint);
         header.runs.ended.truncate(MAX_ENDED_RUNS);
@@ -145,8 +145,8 @@ fn has_ended(header: &Header, lock: &Lock) -> bool {
     fingerprint(lock).is_some_and(|fingerprint| header.runs.ended.contains(&fingerprint))
 }
 
-fn lock_not_held_error(has_id: bool, held: Option<Lock>) -> ApiError {
-    let (detail, hint) = match (held, has_id) {
+fn lock_not_held_error(request_has_lock_id: bool, held: Option<Lock>) -> ApiError {
+    let (detail, hint) = match (held, request_has_lock_id) {
         (Some(held), _) => (format!("the state is locked by {}", held.id), "wait for that run to finish"),
         (None, true) => ("the lock was released or force-unlocked".to_owned(), "lock the state again"),
         (None, false) => (

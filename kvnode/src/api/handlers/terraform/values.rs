@@ -28,7 +28,7 @@ pub(super) async fn load<S: NodeService>(api: &Api<S>, key: &Key) -> Result<Opti
     Ok(got.value.map(|(stamp, value)| (stamp, value.bytes)))
 }
 
-/// Writes a value of at most `max` bytes, or deletes the key. Returns whether the condition held.
+/// Writes `stored` as a value of at most `max` bytes; `None` deletes the key. Returns whether the condition held.
 pub(super) async fn write_if<S: NodeService>(
     api: &Api<S>,
     key: &Key,
