@@ -53,7 +53,8 @@ pub fn assess_with_details(
     assess_with_failures(facts, measured, credentials, &BTreeMap::new())
 }
 
-/// Like [`assess_with_details`], with the failures that each node has found in its own work, by its id.
+/// Collects all conditions and derives the cluster's verdict. The three maps are keyed by node id: they hold the
+/// slowness that each node has measured, its credentials, and the failures of its own work.
 #[doc(hidden)]
 #[must_use]
 pub fn assess_with_failures(
@@ -72,16 +73,17 @@ pub fn assess_with_failures(
     let request_failures = failures::request_conditions(facts, failures);
     let has_failing_requests = !request_failures.is_empty();
     let has_write_quorums = availability.unwritable == 0;
-    let failing = if has_write_quorums { without_repeats(request_failures, &conditions) } else { Vec::new() };
-    conditions.extend_from_slice(&failing);
+    let unexplained_failures =
+        if has_write_quorums { without_repeats(request_failures, &conditions) } else { Vec::new() };
+    conditions.extend_from_slice(&unexplained_failures);
 
     conditions.extend(work::conditions(facts));
     conditions.extend(failures::gc_condition(facts, failures));
     conditions.extend(zones::shared_zone_condition(facts));
     let credentials = credentials::RingCredentials::new(facts, credentials);
     conditions.extend(credentials.conditions());
-    let slow = without_repeats(slowness::conditions(facts, measured), &conditions);
-    conditions.extend_from_slice(&slow);
+    let slow_conditions = without_repeats(slowness::conditions(facts, measured), &conditions);
+    conditions.extend_from_slice(&slow_conditions);
     conditions
         .sort_by(|left, right| (left.severity, left.kind, &left.node).cmp(&(right.severity, right.kind, &right.node)));
 
@@ -103,6 +105,7 @@ pub fn assess_with_failures(
         Verdict::Healthy
     };
 
+    let label_overrides: &LabelOverrides<'_> = &[(&slow_conditions, "slow"), (&unexplained_failures, "failing")];
     let mut health = HealthDocument {
         verdict,
         summary: String::new(),
@@ -113,7 +116,7 @@ pub fn assess_with_failures(
         availability,
         next_failure,
         transfers: work::transfers(facts),
-        nodes: node_documents(facts, &conditions, &[(&slow, "slow"), (&failing, "failing")]),
+        nodes: node_documents(facts, &conditions, label_overrides),
         conditions,
         events: Vec::new(),
     };
@@ -128,6 +131,7 @@ fn without_repeats(mut conditions: Vec<Condition>, worse: &[Condition]) -> Vec<C
 }
 
 /// Returns the warnings and their effect on reads and writes, one clause each. Empty for a healthy cluster.
+/// If a degraded cluster would stop writes after one more node failure, the last clause says so.
 #[must_use]
 pub fn reasons(health: &HealthDocument) -> Vec<String> {
     if health.verdict == Verdict::Healthy {
@@ -135,7 +139,7 @@ pub fn reasons(health: &HealthDocument) -> Vec<String> {
     }
     let warnings = health.conditions.iter().filter(|condition| condition.severity == Severity::Warning);
     let mut reasons: Vec<String> = warnings.map(|condition| condition.summary.clone()).collect();
-    // A single surplus warning stays, because counting it would take a clause too.
+    // One warning over the limit is kept, because "1 more warnings" would not shorten the list.
     if reasons.len() > MAX_WARNINGS_IN_SUMMARY + 1 {
         let more = reasons.drain(MAX_WARNINGS_IN_SUMMARY..).count();
         reasons.push(format!("{more} more warnings"));
@@ -164,7 +168,8 @@ fn summary(health: &HealthDocument) -> String {
 /// Conditions that share their kind with others, and the status that they give a node instead of that kind's.
 type LabelOverrides<'a> = [(&'a [Condition], &'static str)];
 
-/// Builds one entry per node name. A node that came back without its data replaces the entry of its old id.
+/// Builds one entry per node name. A node that came back without its data has a new id. Its entry shows the
+/// new process, with the ring membership of the old id. `overrides` gives the status labels of special conditions.
 fn node_documents(facts: &Facts, conditions: &[Condition], overrides: &LabelOverrides<'_>) -> Vec<NodeHealth> {
     let document = |listed_member: &Member| {
         let member = facts.restarted_without_data(listed_member).unwrap_or(listed_member);

@@ -105,7 +105,10 @@ fn operation_to_line(operation: &Operation) -> Line {
         RecordedKind::Swap { new, .. } => (Op::Swap, new),
     };
     let expected = if let RecordedKind::Swap { expected, .. } = operation.kind { expected } else { None };
-    let ends = if let RecordedKind::PutUntil { fades, ends, .. } = operation.kind { Some((fades, ends)) } else { None };
+    let expiry_window = match operation.kind {
+        RecordedKind::PutUntil { fades: earliest, ends: latest, .. } => Some((earliest, latest)),
+        _ => None,
+    };
 
     let (outcome, found) = match operation.completion {
         Completion::Ok { .. } => (Outcome::Ok, None),
@@ -120,7 +123,7 @@ fn operation_to_line(operation: &Operation) -> Line {
         op,
         value: value.map(|id| id.0),
         expected: expected.map(|id| id.0),
-        ends,
+        ends: expiry_window,
         invoked: operation.invoked_at,
         outcome,
         completed: operation.completed_at(),
@@ -181,9 +184,12 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
     let kind = match (line.op, line.value.map(ValueId)) {
         (Op::Get, observed) => RecordedKind::Get { observed },
         (Op::Swap, new) => RecordedKind::Swap { expected, new },
-        (Op::Put, Some(value)) => {
-            line.ends.map_or(RecordedKind::Put { value }, |(fades, ends)| RecordedKind::PutUntil { value, fades, ends })
-        }
+        (Op::Put, Some(value)) => match line.ends {
+            Some((earliest_expiry, latest_expiry)) => {
+                RecordedKind::PutUntil { value, fades: earliest_expiry, ends: latest_expiry }
+            }
+            None => RecordedKind::Put { value },
+        },
         (Op::Put, None) => return Err("a put needs a value"),
         (Op::Delete, None) => RecordedKind::Delete,
         (Op::Delete, Some(_)) => return Err("a delete has no value"),

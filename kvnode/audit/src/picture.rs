@@ -42,14 +42,14 @@ struct TimelineRow<'a> {
 /// Renders the violation as newline-terminated lines of text.
 #[must_use]
 pub fn render_text(violation: &Violation) -> String {
-    let (rows, width) = lay_out_rows(violation, TEXT_COLUMNS);
+    let rows = lay_out_rows(violation, TEXT_COLUMNS);
     let mut out = format!("{violation}\n");
     let (from, to) = violation.window;
     let _ =
         writeln!(out, "window {} to {} ms; * marks the operations that decide", format_millis(from), format_millis(to));
     for row in &rows {
         let mark = if row.deciding { '*' } else { ' ' };
-        let bar = render_bar(row, width);
+        let bar = render_bar(row, TEXT_COLUMNS);
         let _ = writeln!(out, "{mark} {} {bar}", label(row.operation));
     }
     out
@@ -69,7 +69,8 @@ fn render_bar(row: &TimelineRow<'_>, width: usize) -> String {
 /// Renders the violation as a complete SVG document.
 #[must_use]
 pub fn render_svg(violation: &Violation) -> String {
-    let (rows, axis_width) = lay_out_rows(violation, SVG_WIDTH);
+    let axis_width = SVG_WIDTH;
+    let rows = lay_out_rows(violation, axis_width);
     let width = SVG_LABEL_WIDTH + axis_width + SVG_RIGHT_MARGIN;
     // The title and the bottom margin take one row each.
     let height = (rows.len() + 2) * SVG_ROW_HEIGHT;
@@ -105,8 +106,8 @@ fn draw_row(out: &mut String, row: &TimelineRow<'_>, y: usize, width: usize) {
     );
 }
 
-/// Positions the operations on an axis of `columns` units. Returns the rows and the length of the axis.
-fn lay_out_rows(violation: &Violation, columns: usize) -> (Vec<TimelineRow<'_>>, usize) {
+/// Positions the operations on an axis of `columns` units. Returns one row for each, in order of invocation.
+fn lay_out_rows(violation: &Violation, columns: usize) -> Vec<TimelineRow<'_>> {
     // Each operation is paired with whether it decides the violation or is only context.
     let deciding = violation.operations.iter().map(|operation| (operation, true));
     let mut operations: Vec<_> = deciding.chain(violation.context.iter().map(|operation| (operation, false))).collect();
@@ -130,7 +131,7 @@ fn lay_out_rows(violation: &Violation, columns: usize) -> (Vec<TimelineRow<'_>>,
         let end = operation.completed_at().map(position);
         rows.push(TimelineRow { operation, deciding, start, end });
     }
-    (rows, columns)
+    rows
 }
 
 fn label(operation: &Operation) -> String {

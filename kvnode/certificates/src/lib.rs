@@ -182,7 +182,7 @@ impl CertificateAuthority {
     }
 
     /// Loads an existing CA, created by [`Self::create`] or any other tool. Of several certificates, the one
-    /// that belongs to the key is used, or the first if none does. Such a CA refuses to sign.
+    /// that belongs to the key is used. If none does, the first is loaded, and signing with it fails.
     pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, Error> {
         let key = KeyPair::from_pem(key_pem).map_err(|source| Error::Authority { what: "key", source })?;
         let matching = CertificateFacts::all(certificate_pem).find(|facts| facts.matches_key(key_pem) == Some(true));

@@ -90,6 +90,8 @@ impl Client {
         }
     }
 
+    /// Sends a write with a session's id and sequence number as its idempotency key, and retries until its outcome is
+    /// known or the time is up.
     async fn send_in_session(
         &self,
         key: &[u8],

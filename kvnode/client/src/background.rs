@@ -68,7 +68,7 @@ impl Client {
         let has_choice_of_nodes = self.endpoints.len() > 1 || matches!(self.order, EndpointOrder::Random(_));
         let may_discover_nodes = has_choice_of_nodes && self.may_use_any_node;
         if may_discover_nodes && self.table().begin_refresh(clock::monotonic_now()) {
-            // With the issue time of the caller's write, these requests would count as attempts of that write.
+            // `issue_time` counts the attempts of the caller's write, and these requests are not part of that write.
             let client = Self { timeout: REFRESH_TIMEOUT, issue_time: None, ..self.clone() };
             tokio::runtime::Handle::current().spawn(async move {
                 client.read_nodes().await;
@@ -87,8 +87,8 @@ impl Client {
 
         let Ok(response) = self.send(&ApiCall::read("/v1/nodes")).await else { return };
         if matches!(response.status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
-            // This client has no access to the list. Unless an earlier list named a configured endpoint, an empty one
-            // makes the table assume a load balancer, so the client stops asking.
+            // The list is not accessible. An empty list makes the table assume a load balancer, which stops these
+            // requests. A table that already knows that it reaches the nodes directly stays as it is.
             self.table().set_nodes(Vec::new());
         } else if let Ok(document) = response.json::<NodesDocument>() {
             let nodes = document.nodes.iter().map(|node| (format!("https://{}", node.api), node.in_ring));

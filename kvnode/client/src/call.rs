@@ -87,10 +87,11 @@ pub(super) struct BufferedResponse {
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
     /// The outcome to report if this response cannot be understood.
-    pub(super) outcome_if_bad: Outcome,
+    pub(super) outcome_if_unusable: Outcome,
 }
 
 impl BufferedResponse {
+    /// Reads the body that follows `head`, which is the status and headers of a response or the error of the attempt.
     pub(super) async fn read(
         endpoint: &str,
         head: Result<reqwest::Response, AttemptError>,
@@ -111,8 +112,8 @@ impl BufferedResponse {
         }
 
         let endpoint = endpoint.to_owned();
-        let outcome_if_bad = call.outcome_if_lost();
-        Ok(Self { endpoint, status, headers, body: body.freeze(), outcome_if_bad })
+        let outcome_if_unusable = call.outcome_if_lost();
+        Ok(Self { endpoint, status, headers, body: body.freeze(), outcome_if_unusable })
     }
 }
 

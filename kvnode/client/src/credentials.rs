@@ -155,11 +155,14 @@ impl CredentialState {
     fn reload_certificates(&mut self, mode: ReloadMode) {
         let Some(files) = &mut self.files else { return };
         let content = match files.trust.file() {
-            Some(ca_file) => read_again(ca_file),
-            // The client trusts only the system's roots.
-            None => Some(Vec::new()),
+            Some(ca_file) => {
+                let Some(content) = read_again(ca_file) else { return };
+                content
+            }
+            // There is no CA file, because the client trusts only the system's roots.
+            None => Vec::new(),
         };
-        let Some(content) = content else { return };
+
         // `to_pem` may read the system's roots, which are many files. A periodic reload therefore stops here unless
         // the CA file has changed.
         if mode == ReloadMode::IfDue && content == files.ca_content {

@@ -121,8 +121,8 @@ impl EndpointTable {
             EndpointOrder::Random(seed) => endpoints.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
         }
 
-        // The client prefers its configured nodes to discovered ones. Once one of them is outside the ring, it prefers
-        // the ring's members instead.
+        // The configured nodes are favoured while all of them are in the ring, and otherwise the ring's members are.
+        // The sort is stable, so the order above breaks ties.
         let are_configured_in_ring = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
         let favoured = if are_configured_in_ring { &self.configured } else { &self.members };
         endpoints.sort_by_cached_key(|endpoint| {
@@ -199,6 +199,7 @@ impl EndpointTable {
         (4 * self.latency).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
     }
 
+    /// Marks the endpoint as working, and updates the average latency and the newest known ring epoch.
     pub(super) fn record_response(&mut self, endpoint: &Endpoint, latency: Duration, epoch: u64) {
         self.health.insert(endpoint.clone(), EndpointHealth::Responded);
 
@@ -254,7 +255,8 @@ impl EndpointTable {
     }
 
     /// Updates the ring's members from a list of each node's URL and whether it is in the ring. The list also shows
-    /// whether this client is behind a load balancer, in which case it stores no members.
+    /// whether this client is behind a load balancer, in which case it stores no members. A list without ring members
+    /// leaves the known ones in place.
     pub(super) fn set_nodes(&mut self, nodes: Vec<(String, bool)>) {
         // A client that was configured with a node's own address reaches the nodes without a load balancer.
         let lists_configured_endpoint = nodes.iter().any(|(url, _)| self.configured.contains(url));
@@ -263,6 +265,7 @@ impl EndpointTable {
 
         let members: Vec<_> = nodes.into_iter().filter(|(_, is_in_ring)| *is_in_ring).map(|(url, _)| url).collect();
         if is_direct && !members.is_empty() {
+            // The health records of discovered nodes that have left the ring are no longer needed.
             self.health
                 .retain(|endpoint, _| members.contains(&endpoint.url) || self.configured.contains(&endpoint.url));
             self.members = members;

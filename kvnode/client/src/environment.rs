@@ -62,6 +62,7 @@ impl Config {
 }
 
 impl Context {
+    /// Builds a context from the variables that `lookup` returns. kvctl's selected context supplies the missing values.
     fn from_variables(lookup: impl Fn(&str) -> Option<OsString>) -> Result<Self, EnvironmentError> {
         let path = |name: &str| lookup(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let endpoints = parse_endpoint_list(&lookup("KVCTL_ENDPOINT").unwrap_or_default().to_string_lossy());
@@ -74,20 +75,22 @@ impl Context {
             }
             (Some(ca_file), Some(token_file)) if !endpoints.is_empty() => Context { endpoints, ca_file, token_file },
             (ca_file, token_file) => {
-                let base = selected_context(path)?;
+                let selected = selected_context(path)?;
 
                 // The system's roots accept any public host, so the context's token could leak to a foreign endpoint.
-                let is_foreign = |text: &String| !base.endpoints.iter().any(|own| own == text.trim_end_matches('/'));
-                let trusts_system = !matches!(Trust::parse(&base.ca_file), Trust::File(_));
-                if trusts_system && token_file.is_none() && endpoints.iter().any(is_foreign) {
+                let is_known = |url: &String| selected.endpoints.iter().any(|known| known == url.trim_end_matches('/'));
+                let has_foreign_endpoint = !endpoints.iter().all(is_known);
+                let trusts_system_roots = !matches!(Trust::parse(&selected.ca_file), Trust::File(_));
+                let uses_context_token = token_file.is_none();
+                if trusts_system_roots && uses_context_token && has_foreign_endpoint {
                     let message = "the context trusts the system's roots, so other endpoints need KVCTL_TOKEN_FILE";
                     return Err(EnvironmentError::Incomplete(message.to_owned()));
                 }
 
                 Context {
-                    endpoints: if endpoints.is_empty() { base.endpoints } else { endpoints },
-                    ca_file: ca_file.unwrap_or(base.ca_file),
-                    token_file: token_file.unwrap_or(base.token_file),
+                    endpoints: if endpoints.is_empty() { selected.endpoints } else { endpoints },
+                    ca_file: ca_file.unwrap_or(selected.ca_file),
+                    token_file: token_file.unwrap_or(selected.token_file),
                 }
             }
         };
@@ -119,8 +122,8 @@ fn selected_context(variable: impl Fn(&str) -> Option<PathBuf>) -> Result<Contex
         .filter(|path| path.is_absolute())
         .or_else(|| Some(variable("HOME")?.join(".local/share")));
     let state_dir = variable("KVCTL_STATE_DIR").or(data_home.map(|home| home.join("kvctl")));
-    let file = state_dir.map(|dir| dir.join("contexts.json"));
-    let file = file.filter(|file| file.exists()).ok_or_else(|| missing("no cluster is selected"))?;
+    let expected_file = state_dir.map(|dir| dir.join("contexts.json"));
+    let file = expected_file.filter(|file| file.exists()).ok_or_else(|| missing("no cluster is selected"))?;
 
     let parsed = serde_json::from_slice::<Contexts>(&read(&file)?);
     let mut saved = parsed.map_err(|error| EnvironmentError::File { path: file, reason: error.to_string() })?;

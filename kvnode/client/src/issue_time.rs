@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Sends cheap requests until a node responds. The client thereby learns the cluster's time, and which endpoints
-    /// are silent.
+    /// are silent. Unless this client is sending a write with an issue time, a load balancer's response is enough.
     pub(super) async fn find_node(&self, deadline: Instant) -> Result<(), Error> {
         // The copy has no issue time, so that these requests do not count as attempts of the caller's write.
         let client = Self { issue_time: None, ..self.clone() };

@@ -17,6 +17,7 @@ use crate::clock;
 
 /// The interval at which a waiter renews its ticket and checks without its watch, in case the watched node hangs.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const MIN_TTL: Duration = Duration::from_secs(1);
 /// The pause after a temporary failure.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -60,14 +61,14 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<Lock>, Error> {
         let value = Bytes::copy_from_slice(holder);
-        let ttl = ttl.max(Duration::from_secs(1));
+        let ttl = ttl.max(MIN_TTL);
         loop {
             let write = self.named_write(name, &Precondition::Absent, Some(value.clone()), &options_with_ttl(ttl))?;
             let sent = clock::monotonic_now();
 
             // If this future is dropped or fails, dropping the lock frees whatever the write may have taken.
             let mut lock = Lock::unacquired(self, name, value.clone(), ttl).release_on_drop();
-            let (write, _) = lock.pending_write.insert((write, sent));
+            let (write, _sent) = lock.pending_write.insert((write, sent));
             let result = lock.client.retry_until_decided(write, attempt_timeout_for_ttl(ttl), deadline).await;
             // A write of unknown outcome stays pending, so that the cleanup can learn its ETag and delete the key.
             let is_outcome_unknown = result.as_ref().is_err_and(|error| error.outcome() == Outcome::Unknown);
@@ -76,9 +77,10 @@ impl Client {
             }
 
             let response = result?;
-            let token = response.version();
+            // A refused write need not have a version, so the error counts only once the write has succeeded.
+            let fencing_token = response.version();
             let Changed::Done(receipt) = parse_conditional_result(response)? else { return Ok(None) };
-            lock.token = token?;
+            lock.token = fencing_token?;
             lock.etag = receipt.etag;
             lock.lease_start = Some(sent);
 
@@ -103,7 +105,8 @@ impl Client {
         timeout: Duration,
     ) -> Result<Option<Lock>, Error> {
         let started = clock::monotonic_now();
-        // Half of the time is left for the attempt on the lock, whose error is the one to report.
+        // A queue that cannot be read in half of the time counts as empty. The attempt on the lock gets the other half,
+        // and reports the error if the cluster is unavailable.
         let has_waiters =
             clock::until(started + timeout / 2, Ticket::new(self, name).has_waiters()).await.unwrap_or(false);
         if has_waiters {
@@ -122,15 +125,16 @@ impl Client {
         }
     }
 
-    /// The part of [`Client::lock`] that follows [`Client::try_lock_in_turn`].
+    /// Joins the lock's queue of waiters with a ticket, and takes the lock once no earlier ticket is left.
+    /// [`Client::lock`] calls this if [`Client::try_lock_in_turn`] did not get the lock.
     #[doc(hidden)]
     pub async fn queue_for_lock(&self, name: &[u8], holder: &[u8], ttl: Duration) -> Result<Lock, Error> {
         let mut ticket = Ticket::new(self, name);
         let mut watch = KeyWatch::new(self, name);
         let mut queue_has_moved = false;
         loop {
-            let ahead = ticket.find_ahead(queue_has_moved).await;
-            if ahead.is_none() {
+            let blocking_key = ticket.find_ahead(queue_has_moved).await;
+            if blocking_key.is_none() {
                 match self.try_lock(name, holder, ttl).await {
                     Ok(Some(mut lock)) => {
                         lock.leaving_queue = ticket.leave();
@@ -146,7 +150,7 @@ impl Client {
             }
 
             // Wait until the earlier ticket or the lock is gone, or it is time to renew this ticket.
-            let key = ahead.as_deref().unwrap_or(name);
+            let key = blocking_key.as_deref().unwrap_or(name);
             if watch.key != key {
                 watch = KeyWatch::new(self, key);
             }
@@ -326,6 +330,7 @@ impl Lock {
         let mut lock = self.release_on_drop();
         async move {
             let released = lock.delete().await;
+            // The caller gets the result, so `drop` does not repeat a failed delete. The key then expires.
             lock.releases_on_drop = false;
 
             // A background task may still be deleting this holder's ticket from the queue of waiters. If the program

@@ -158,10 +158,10 @@ impl Client {
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
         let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
 
-        // The header says whether to list the saved versions of Terraform states, which are left out by default. A
-        // listing of records, as backup tools make, sends no default and lets the node decide.
-        let default = if query.form == Some(Form::Records) { None } else { Some(false) };
-        if let Some(includes_history) = self.lists_history.or(default) {
+        // The header says whether to list the saved versions of Terraform states. Unless the caller has chosen, an
+        // ordinary listing excludes them, while a listing of records, as for a backup, leaves the choice to the node.
+        let default_choice = if query.form == Some(Form::Records) { None } else { Some(false) };
+        if let Some(includes_history) = self.lists_history.or(default_choice) {
             call.headers.push((kvnode_api::headers::KV_HISTORY, includes_history.to_string()));
         }
 

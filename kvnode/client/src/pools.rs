@@ -79,7 +79,7 @@ impl Pools {
     }
 
     /// Creates the pool of an endpoint. It bypasses DNS if the endpoint or the client's config has an address for the
-    /// host.
+    /// host. If the config lists the host several times, the last entry wins.
     fn build(&self, endpoint: &Endpoint) -> reqwest::Result<reqwest::Client> {
         let mut builder = reqwest::Client::builder();
         if let Some(host) = host_name(&endpoint.url)

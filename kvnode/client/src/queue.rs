@@ -1,7 +1,8 @@
 //! The queue of a lock's waiters, which the Python client shares (`docs/adr/0031-clients-hedge-and-queue.md`).
 //!
 //! A waiter draws a number from a counter, keeps a ticket key alive, and watches the nearest ticket before its own. The
-//! queue decides only who tries next. The lock's own key excludes other holders, so a waiter just tries if it fails.
+//! queue decides only who tries next. The lock's own key excludes other holders, so if a request to the queue fails,
+//! the waiter can safely try the lock out of turn.
 
 use std::time::{Duration, Instant};
 
@@ -65,7 +66,8 @@ impl Ticket {
     }
 
     /// Joins the queue or stays in it. Returns the ticket or lock to wait for, or `None` to try the lock.
-    /// A failed request also gives `None`, because trying the lock out of turn is safe.
+    /// A failed request also gives `None`, because trying the lock out of turn is safe. `queue_has_moved` means that
+    /// the caller's watch saw the previously awaited key disappear.
     pub(super) async fn find_ahead(&mut self, queue_has_moved: bool) -> Option<Vec<u8>> {
         if self.number == NOT_QUEUED {
             let drawn =
@@ -81,18 +83,20 @@ impl Ticket {
         if self.is_first {
             return None;
         }
-        // Unless the watch saw the queue move, it is enough to check that the known ticket is still there.
-        if !queue_has_moved
-            && let Some(ahead) = self.ahead
-            && self.read(&[self.key(ahead)]).await?.iter().any(|result| value_equals(result, ahead))
-        {
-            return Some(self.key(ahead));
+
+        // One read of the known ticket ahead usually saves searching all earlier tickets.
+        if !queue_has_moved && let Some(ahead) = self.ahead {
+            let results = self.read(&[self.key(ahead)]).await?;
+            let is_still_queued = results.iter().any(|result| value_equals(result, ahead));
+            if is_still_queued {
+                return Some(self.key(ahead));
+            }
         }
         self.find_key_to_wait_for().await
     }
 
     /// Returns the key to wait for: the nearest earlier ticket, or else the lock if it is held. Returns `None` if there
-    /// is neither, or the read fails.
+    /// is neither, or the read fails. It also updates this waiter's record of its place in the queue.
     async fn find_key_to_wait_for(&mut self) -> Option<Vec<u8>> {
         // One batch reads the lock, the counter and the preceding tickets, nearest first.
         let earlier = (1..self.number).rev().take(LOOK_BACK);
@@ -120,7 +124,7 @@ impl Ticket {
         }
     }
 
-    /// Leaves the queue in the background.
+    /// Deletes this waiter's ticket in a background task, and returns that task if one was started.
     pub(super) fn leave(&mut self) -> Option<JoinHandle<()>> {
         let number = std::mem::replace(&mut self.number, NOT_QUEUED);
         if number == NOT_QUEUED {
@@ -130,15 +134,17 @@ impl Ticket {
         let client = self.client.clone();
         let key = self.key(number);
         let counter = self.counter.clone();
-        // The first waiter also deletes the counter, provided that its ETag shows that no other waiter has joined.
+
+        // A waiter that leaves the queue empty also deletes the counter. That waiter is the first one, and the
+        // counter's unchanged ETag proves that it is also the last.
         let counter_etag = self.counter_etag.take();
-        let if_nobody_joined = if self.is_first { counter_etag.map(Precondition::Is) } else { None };
+        let if_still_last = if self.is_first { counter_etag.map(Precondition::Is) } else { None };
 
         self.client.spawn_cleanup(async move {
             send_ticket_change(&client, delete_call(&key, Options::default())).await;
-            if let Some(if_nobody_joined) = if_nobody_joined {
+            if let Some(if_still_last) = if_still_last {
                 let _expires_anyway =
-                    client.compare_and_set(&counter, &if_nobody_joined, None, &PutOptions::default()).await;
+                    client.compare_and_set(&counter, &if_still_last, None, &PutOptions::default()).await;
             }
         })
     }

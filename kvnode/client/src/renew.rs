@@ -55,13 +55,13 @@ impl Client {
         let response = self.send(&call).await?;
         let endpoint = response.endpoint.clone();
         let missing_result = response.bad_response_error("the response has no result".to_owned());
-        let result = response.json::<BatchResponse>()?.results.pop();
+        let Some(result) = response.json::<BatchResponse>()?.results.pop() else { return Err(missing_result) };
 
-        match result.map(|result| (result.status, result.etag, result.problem)) {
-            Some((200..=299, Some(etag), _)) => Ok(Renewed::Done { etag }),
-            Some((404, ..)) => Ok(Renewed::Absent),
-            Some((412, etag, _)) => Ok(Renewed::NotMet { etag }),
-            Some((.., Some(problem))) => Err(Error::Refused { endpoint, problem: Box::new(problem) }),
+        match (result.status, result.etag, result.problem) {
+            (200..=299, Some(etag), _) => Ok(Renewed::Done { etag }),
+            (404, ..) => Ok(Renewed::Absent),
+            (412, etag, _) => Ok(Renewed::NotMet { etag }),
+            (.., Some(problem)) => Err(Error::Refused { endpoint, problem: Box::new(problem) }),
             _ => Err(missing_result),
         }
     }

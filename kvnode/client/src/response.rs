@@ -42,7 +42,7 @@ impl BufferedResponse {
             Some(problem) => Error::Refused { endpoint: self.endpoint, problem: Box::new(problem) },
             None if self.unavailability_source().is_some() => {
                 let reason = format!("a load balancer or proxy returned {}", self.status);
-                Error::NoAnswer { endpoint: self.endpoint, reason, outcome: self.outcome_if_bad }
+                Error::NoAnswer { endpoint: self.endpoint, reason, outcome: self.outcome_if_unusable }
             }
             None => self.bad_response_error(format!("status {} without a problem document", self.status)),
         }
@@ -99,7 +99,7 @@ impl BufferedResponse {
     }
 
     pub(super) fn bad_response_error(&self, reason: String) -> Error {
-        Error::BadAnswer { endpoint: self.endpoint.clone(), reason, outcome: self.outcome_if_bad }
+        Error::BadAnswer { endpoint: self.endpoint.clone(), reason, outcome: self.outcome_if_unusable }
     }
 }
 

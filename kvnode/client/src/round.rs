@@ -40,7 +40,7 @@ pub(super) struct Round<'a> {
     untried: VecDeque<Endpoint>,
     /// Whether all endpoints have the same URL, which may then be tried again.
     may_reconnect: bool,
-    spare_attempts: usize,
+    reconnects_left: usize,
     hedge_delay: Duration,
     hedge_at: Option<Instant>,
     attempts: FuturesUnordered<BoxFuture<'a, (usize, ResponseHead)>>,
@@ -50,6 +50,8 @@ pub(super) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
+    /// Orders the endpoints and chooses the hedge delay. A bulk call, such as a listing or a large value, gets its own
+    /// delay and fewer reconnects, because even a healthy node may take long over it.
     pub(super) fn new(client: &'a Client, target: &'a str, call: &'a ApiCall, deadline: Instant) -> Self {
         let key = client.key_to_locate(call);
         let untried = VecDeque::from(client.table().ordered_for(client.order, key));
@@ -72,7 +74,7 @@ impl<'a> Round<'a> {
             deadline,
             untried,
             may_reconnect,
-            spare_attempts: if call.is_bulk() { BULK_SPARE_ATTEMPTS } else { SPARE_ATTEMPTS },
+            reconnects_left: if call.is_bulk() { BULK_SPARE_ATTEMPTS } else { SPARE_ATTEMPTS },
             hedge_delay,
             hedge_at: None,
             attempts: FuturesUnordered::new(),
@@ -152,8 +154,8 @@ impl<'a> Round<'a> {
             // The next hedge waits longer: a second silent node suggests an overload, which more attempts make worse.
             self.hedge_delay *= HEDGE_DELAY_GROWTH;
             self.launch(endpoint);
-        } else if self.may_reconnect && self.spare_attempts > 0 {
-            self.spare_attempts -= 1;
+        } else if self.may_reconnect && self.reconnects_left > 0 {
+            self.reconnects_left -= 1;
             self.launch(self.replacement_for(&silent));
         }
     }
@@ -239,11 +241,13 @@ impl Client {
             return Err(AttemptError::NotSent("the deadline had already passed".to_owned()));
         }
 
-        // The attempt counts as sent from here on, because this future may be dropped at any time.
-        let issued = self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
+        // All attempts of a write carry the same issue time, so that nodes apply it at most once. This attempt is
+        // counted before it is sent, because the future may be dropped at any time.
+        let issue_seconds =
+            self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
         let asks_for_replica = self.key_to_locate(call).is_some();
         let sending = self.credentials.send(self.pool, &call.method, endpoint, target, |request| {
-            complete_request(request, call, issued, asks_for_replica)
+            complete_request(request, call, issue_seconds, asks_for_replica)
         });
 
         match clock::until(deadline, sending).await {
@@ -261,10 +265,12 @@ impl Client {
     }
 }
 
+/// Adds the headers and the body of `call`. `issue_seconds` is the cluster's time when a write was first sent, if it is
+/// known. With `asks_for_replica`, the node is asked to name a replica of the key in its response.
 fn complete_request(
     mut request: reqwest::RequestBuilder,
     call: &ApiCall,
-    issued: Option<u64>,
+    issue_seconds: Option<u64>,
     asks_for_replica: bool,
 ) -> reqwest::RequestBuilder {
     if asks_for_replica {
@@ -273,11 +279,14 @@ fn complete_request(
     if let Some(content_type) = &call.content_type {
         request = request.header(header::CONTENT_TYPE, content_type);
     }
-    if let Some(issued) = issued {
-        request = request.header(KV_ISSUED, issued);
+    if let Some(issue_seconds) = issue_seconds {
+        request = request.header(KV_ISSUED, issue_seconds);
     }
-    // Nodes reject a session without an issue time.
-    for (name, value) in call.headers.iter().filter(|(name, _)| issued.is_some() || *name != KV_SESSION) {
+    for (name, value) in &call.headers {
+        // Nodes reject a session without an issue time.
+        if *name == KV_SESSION && issue_seconds.is_none() {
+            continue;
+        }
         request = request.header(name, value);
     }
     if let Some(body) = &call.body {

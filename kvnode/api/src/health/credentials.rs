@@ -180,6 +180,8 @@ impl<'a> RingCredentials<'a> {
             let action = "get a new one from its issuer and replace the files; kvctl cluster up copies them to hosts";
             expiry_warning(CredentialTopic::API_EXPIRY, &summary_end, advice(action, &[]), self.now)
         });
+
+        // Both conditions have the same topic, so the more serious one wins.
         let keyrings = self.disjoint_keyrings().or_else(|| self.difference(CredentialTopic::KEYRINGS, KEYRING));
         let token_lists = self.difference(CredentialTopic::TOKEN_LISTS, TOKENS);
         let others =
@@ -193,9 +195,11 @@ impl<'a> RingCredentials<'a> {
         reports.filter_map(|(member, report)| Some((member.name.as_str(), *report.validities.get(name)?))).collect()
     }
 
+    /// Collects the validity of each node's certificate and of the CA that expires first. The load balancer's
+    /// certificate is left out, because only kvctl knows it.
     fn issued_certificates(&self) -> IssuedCertificates<'a> {
         let mut nodes = self.validities(CERTIFICATE);
-        // Release 0.3.0 reports only the expiry of the node's certificate.
+        // A node that still runs release 0.3.0 is missing from `nodes`, because it reports only the expiry time.
         for member in self.facts.members.iter().filter(|member| member.in_ring()) {
             if let Some(not_after) = member.report().and_then(|report| report.certificate_end_seconds)
                 && nodes.iter().all(|(name, _)| *name != member.name)
@@ -218,7 +222,8 @@ impl<'a> RingCredentials<'a> {
         Some(CredentialTopic::REFUSED.condition(Severity::Warning, &summary_end, cause, advice, self.now))
     }
 
-    /// A node without a common key cannot send a report, so only the refusal of its connections shows the cause.
+    /// Warns of ring members that share no keyring key with a peer. Such a node cannot send a report, so it is found in
+    /// the reports of the peers that refuse its connections.
     fn disjoint_keyrings(&self) -> Option<Condition> {
         let is_refused = |member: &&Member| {
             self.reports.iter().any(|(_, report)| report.peers_without_common_key.contains(&member.id))
@@ -259,18 +264,19 @@ impl<'a> RingCredentials<'a> {
     fn token_expiry(&self) -> Option<Condition> {
         // One node's token list stands for all, because lists that differ have a condition of their own.
         let tokens = self.reports.iter().map(|(_, report)| &report.token_expiries).find(|it| !it.is_empty())?;
-        let notice_end = self.now.unsigned_abs() + EXPIRY_NOTICE;
+        let soon = self.now.unsigned_abs() + EXPIRY_NOTICE;
         let mut expiring: Vec<(u64, &String)> = Vec::new();
         for (name, expiry) in tokens {
             if let Some(at) = *expiry
-                && at <= notice_end
+                && at <= soon
             {
                 expiring.push((at, name));
             }
         }
 
         // Tokens that still work come first, so that long-expired ones do not hide them.
-        expiring.sort_unstable_by_key(|(at, name)| (at.cast_signed() < self.now, *at, *name));
+        let has_expired = |at: u64| at.cast_signed() < self.now;
+        expiring.sort_unstable_by_key(|&(at, name)| (has_expired(at), at, name));
         let (at, name) = expiring.first()?;
 
         let commands = token_rotation_commands(expiring.iter().map(|(_, name)| name.as_str()), tokens);

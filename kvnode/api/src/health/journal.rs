@@ -29,7 +29,9 @@ impl Journal {
             let key = (condition.kind, condition.node.clone(), CredentialTopic::of(condition));
             match previous_starts.remove(&key) {
                 Some(since) => condition.since = since,
-                None if is_event(condition.kind) => begun.push((condition.severity, condition.summary.clone())),
+                None if is_start_recorded(condition.kind) => {
+                    begun.push((condition.severity, condition.summary.clone()));
+                }
                 None => {}
             }
             self.condition_starts.insert(key, condition.since.clone());
@@ -75,6 +77,7 @@ impl Journal {
         }
     }
 
+    /// Remembers when each node's process started, and returns an event text for each node whose start has changed.
     fn detect_restarts(&mut self, health: &HealthDocument) -> Vec<String> {
         self.process_starts.retain(|name, _| health.nodes.iter().any(|node| node.name == *name));
 
@@ -91,12 +94,12 @@ impl Journal {
 }
 
 /// Whether the start of this condition is recorded. Ring changes are not, because the ring history has them.
-fn is_event(kind: ConditionKind) -> bool {
+fn is_start_recorded(kind: ConditionKind) -> bool {
     !matches!(kind, ConditionKind::NoRing | ConditionKind::Moving | ConditionKind::MoveAborted)
 }
 
 /// Returns the event text for a condition that has cleared. Returns `None` if its node is unreachable or gone, since
-/// that only hides the condition.
+/// that only hides the condition, and for the kinds whose end is not recorded.
 fn cleared_event_text(kind: ConditionKind, name: &str, health: &HealthDocument) -> Option<String> {
     let is_away = |kind| matches!(kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);
     let mut node_conditions = health.conditions.iter().filter(|condition| condition.node.as_deref() == Some(name));

@@ -88,11 +88,13 @@ fn node_down_condition(facts: &Facts, member: &Member) -> Condition {
     Condition { since, ..facts.warning(ConditionKind::NodeDown, Some(member), texts, restart_advice(member)) }
 }
 
+/// Returns a warning if a member that is not known to be down fails to respond, to serve, or to reach its peers.
 fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
     let name = &member.name;
     let observer = &facts.observer;
-    let is_cut_off = |other: &&Member| other.report().is_some_and(|report| report.disconnected.contains(&member.id));
-    let cut_off = format_names(facts.members.iter().filter(|other| other.in_ring()).filter(is_cut_off));
+    let has_lost_connection =
+        |other: &&Member| other.report().is_some_and(|report| report.disconnected.contains(&member.id));
+    let cut_off_peers = format_names(facts.members.iter().filter(|other| other.in_ring()).filter(has_lost_connection));
 
     let remedy;
     let texts = if !member.is_reachable() {
@@ -104,9 +106,9 @@ fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
     } else if !member.serves() {
         remedy = advice(format!("wait for {name} to start"), &[]);
         (format!("{name} is starting"), "it has no ring yet, or its id is not confirmed".to_owned())
-    } else if !cut_off.is_empty() {
-        remedy = advice(format!("check the network and the certificates between {name} and {cut_off}"), &[]);
-        (format!("{cut_off} cannot reach {name}"), "there is no peer connection, or gossip is blocked".to_owned())
+    } else if !cut_off_peers.is_empty() {
+        remedy = advice(format!("check the network and the certificates between {name} and {cut_off_peers}"), &[]);
+        (format!("{cut_off_peers} cannot reach {name}"), "there is no peer connection, or gossip is blocked".to_owned())
     } else if member.state == NodeState::Suspect {
         remedy = advice(format!("check the load of {name}, and that UDP reaches its gossip port"), &[]);
         (format!("{name} is suspect"), "it responds to requests but misses gossip probes".to_owned())
@@ -126,10 +128,11 @@ fn needs_forced_recovery(facts: &Facts, lost_index: usize) -> bool {
     })
 }
 
+/// Warns that the member at `lost_index` lost its data. `restarted` is the same node under its new id.
 fn data_lost_condition(facts: &Facts, lost_index: usize, restarted: &Member) -> Condition {
     let name = &restarted.name;
-    let quarantine = restarted.report().and_then(|report| report.quarantine.clone());
-    let cause = quarantine.unwrap_or_else(|| "it started with an empty data directory".to_owned());
+    let quarantine_reason = restarted.report().and_then(|report| report.quarantine.clone());
+    let cause = quarantine_reason.unwrap_or_else(|| "it started with an empty data directory".to_owned());
     let advice = if needs_forced_recovery(facts, lost_index) {
         let action = "too few replicas are left for a rebuild: restore the lost disks, or accept the loss of writes";
         advice(action, &["kvctl ring force-recover"])

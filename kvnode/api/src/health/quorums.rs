@@ -72,7 +72,8 @@ pub struct Remainder {
     pub quorum: usize,
 }
 
-/// Returns the remaining replicas of each partition that depends on one of the `stopped` members.
+/// Returns the remaining replicas of each partition that depends on one of the `stopped` members. They are split
+/// into those that accept writes (`left`) and those that are unusable already (`missing`).
 #[must_use]
 pub fn without(facts: &Facts, stopped: &[usize]) -> Vec<Remainder> {
     let serves = |member: &usize| facts.members.get(*member).is_some_and(Member::serves);
@@ -177,7 +178,8 @@ fn assess_next_failure(
     NextFailure { summary, node_stops_reads, node_stops_writes, zone_stops_reads }
 }
 
-/// Returns the failure domain whose loss would leave the most partitions without a quorum, and their number.
+/// Returns the failure domain (node or zone) whose loss would cost the most partitions their quorum, and their number.
+/// Partitions that already lack a quorum do not count. Returns `("", 0)` if any one domain may fail.
 fn worst_failure_domain<'a>(
     partitions: &[Vec<ReplicaMembers<'a>>],
     quorum: usize,

@@ -30,6 +30,8 @@ pub(super) fn conditions(facts: &Facts, measured: &BTreeMap<String, Slowness>) -
     let members_reporting = |is_slow: &dyn Fn(&Slowness) -> bool| -> Vec<&Member> {
         running().filter(|member| measured.get(&member.id).is_some_and(is_slow)).collect()
     };
+
+    // If most disks are slow, the load or shared storage is the likely cause, so no single node is blamed.
     let mut conditions = Vec::new();
     let slow_disks = members_reporting(&|slowness| slowness.disk);
     let are_most_disks_slow = slow_disks.len() > 1 && slow_disks.len() * 2 > running().count();

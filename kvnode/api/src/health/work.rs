@@ -51,6 +51,7 @@ impl IncomingTransfer<'_> {
         }
     }
 
+    /// Returns the progress in partitions. `done` is `None` without a report, and a stalled transfer has no estimate.
     fn progress(&self, facts: &Facts) -> Transfer {
         let report = self.report();
         let stalled = self.idle_seconds(facts) >= STALL_SECONDS;
@@ -75,6 +76,7 @@ impl IncomingTransfer<'_> {
         }
         let has_copied_everything = self.report().is_some_and(|transfer| transfer.pending.is_empty());
         if has_copied_everything {
+            // Only the ring change that ends the transfer is left, and a majority must vote for it.
             let advice = advice("start the nodes that are down", &["kvctl cluster up"]);
             return ("a majority of the voters to record its end".to_owned(), advice);
         }
@@ -84,30 +86,32 @@ impl IncomingTransfer<'_> {
 
         // The receiver is fine, so the cause lies with the nodes that it copies from.
         let holders = self.partitions.iter().filter_map(|partition| facts.assignment.get(*partition)).flatten();
-        let missing: Vec<&Member> =
+        let unavailable_sources: Vec<&Member> =
             holders.filter_map(|holder| facts.members.get(*holder)).filter(|holder| !holder.serves()).collect();
-        match missing.first() {
+        match unavailable_sources.first() {
             Some(first) if facts.restarted_without_data(first).is_some() => {
                 let advice =
                     advice("restore the lost disks, or accept the loss of writes", &["kvctl ring force-recover"]);
-                (format!("the lost data of {}", format_names(missing)), advice)
+                (format!("the lost data of {}", format_names(unavailable_sources)), advice)
             }
-            Some(first) => {
-                (format!("the replicas on {}", format_names(missing.iter().copied())), restart_advice(first))
-            }
+            Some(first) => (
+                format!("the replicas on {}", format_names(unavailable_sources.iter().copied())),
+                restart_advice(first),
+            ),
             None => ("pages that the other replicas fail to send".to_owned(), read_log_advice(member)),
         }
     }
 
     fn stall_condition(&self, facts: &Facts) -> Option<Condition> {
-        let idle = self.idle_seconds(facts);
-        if idle < STALL_SECONDS {
+        let idle_seconds = self.idle_seconds(facts);
+        if idle_seconds < STALL_SECONDS {
             return None;
         }
 
-        let work = if self.rebuild { "the rebuild of" } else { "the move to" };
+        let name = &self.member.name;
+        let work = if self.rebuild { format!("the rebuild of {name}") } else { format!("the move to {name}") };
         let (awaited, advice) = self.blocker(facts);
-        Some(stalled_condition(facts, self.member, (&format!("{work} {}", self.member.name), &awaited), idle, advice))
+        Some(stalled_condition(facts, self.member, (&work, &awaited), idle_seconds, advice))
     }
 
     fn rebuilding_condition(&self, facts: &Facts) -> Option<Condition> {
@@ -116,8 +120,8 @@ impl IncomingTransfer<'_> {
         }
 
         let name = &self.member.name;
-        let quarantine = self.member.report().and_then(|report| report.quarantine.clone());
-        let cause = quarantine.unwrap_or_else(|| "it lost its data".to_owned());
+        let quarantine_reason = self.member.report().and_then(|report| report.quarantine.clone());
+        let cause = quarantine_reason.unwrap_or_else(|| "it lost its data".to_owned());
         let texts = (format!("{name} is being rebuilt"), cause);
         let advice = advice(format!("keep the other nodes up until {name} has its data again"), &[]);
         let since = facts.timestamp_at(facts.changed_micros);
@@ -153,12 +157,12 @@ fn stalled_condition(
     facts: &Facts,
     member: &Member,
     (work, awaited): (&str, &str),
-    idle: u64,
+    idle_seconds: u64,
     advice: Advice,
 ) -> Condition {
-    let texts = (format!("{work} is stalled and waits for {awaited}"), format!("no progress for {idle} s"));
+    let texts = (format!("{work} is stalled and waits for {awaited}"), format!("no progress for {idle_seconds} s"));
     Condition {
-        since: facts.timestamp_seconds_ago(idle),
+        since: facts.timestamp_seconds_ago(idle_seconds),
         ..facts.warning(ConditionKind::Stalled, Some(member), texts, advice)
     }
 }
@@ -191,9 +195,9 @@ fn stalled_handoff_condition(facts: &Facts, member: &Member) -> Option<Condition
     Some(stalled_condition(facts, member, (&work, &awaited), backlog.idle_seconds, advice))
 }
 
-/// Returns advice on undoing the addition of a node that went down before it held any data. The commands in `first` are
-/// listed before the undo command.
-fn undo_addition_advice(facts: &Facts, receiver: usize, first: &[&str]) -> Option<Advice> {
+/// Returns advice on undoing the addition of `receiver`, if it went down before it held any data. Returns `None` if
+/// several nodes are leaving, since it is then unknown which of them `receiver` was to replace.
+fn undo_addition_advice(facts: &Facts, receiver: usize, preceding_commands: &[&str]) -> Option<Advice> {
     let member = facts.members.get(receiver)?;
     let holds_no_data = facts.partitions_of(receiver).next().is_none();
     let is_failed_addition = member.in_ring() && !member.leaving && member.is_down() && holds_no_data;
@@ -209,9 +213,13 @@ fn undo_addition_advice(facts: &Facts, receiver: usize, first: &[&str]) -> Optio
         [] => format!("kvctl node decommission {name}"),
         _ => return None,
     };
-    Some(advice(format!("if {name} will not come back, undo the change"), &[first, &[&undo_command]].concat()))
+    let mut commands = preceding_commands.to_vec();
+    commands.push(&undo_command);
+    Some(advice(format!("if {name} will not come back, undo the change"), &commands))
 }
 
+/// Returns a notice for a running or aborted rebalance. After an abort, the advice is to resume it, unless a newly
+/// added node is down and its addition can be undone.
 fn rebalance_condition(facts: &Facts) -> Option<Condition> {
     if !facts.aborted && facts.moves.is_empty() {
         return None;

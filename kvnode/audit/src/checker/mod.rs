@@ -148,6 +148,7 @@ fn check_key(key: &str, operations: &[&Operation]) -> Result<(), CheckFailure> {
     }
 }
 
+/// Checks a key that has conditional writes (swaps) or TTLs. `steps` are its `operations`, reduced for the search.
 fn check_timed_key(key: &str, operations: &[&Operation], steps: Vec<RegisterStep>) -> Result<(), CheckFailure> {
     let expiry_windows = timed::expiry_windows_of(operations);
 
@@ -316,8 +317,14 @@ fn explain_violation(key: &str, operations: &[&Operation], minimal_steps: &[Regi
     build_violation(key, operations, &chosen, reason)
 }
 
-/// Builds a violation from the `chosen` operations, with the overlapping ones as context.
-fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reason: ViolationKind) -> Violation {
+/// Builds a violation from the operations at `deciding_indices`, which contradict each other. Those that overlap them
+/// in time are added as context, except for failed reads, which reveal nothing.
+fn build_violation(
+    key: &str,
+    operations: &[&Operation],
+    deciding_indices: &[usize],
+    reason: ViolationKind,
+) -> Violation {
     let select_sorted = |keep: &dyn Fn(usize, &Operation) -> bool| {
         let kept = operations.iter().enumerate().filter(|(index, operation)| keep(*index, operation));
         let mut kept: Vec<Operation> = kept.map(|(_, operation)| (*operation).clone()).collect();
@@ -325,7 +332,7 @@ fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reaso
         kept
     };
 
-    let deciding = select_sorted(&|index, _| chosen.contains(&index));
+    let deciding = select_sorted(&|index, _| deciding_indices.contains(&index));
     let start = deciding.iter().map(|operation| operation.invoked_at).min().unwrap_or_default();
     let times = deciding.iter().flat_map(|operation| [Some(operation.invoked_at), operation.completed_at()]);
     let end = times.flatten().max().unwrap_or(start);
@@ -336,7 +343,7 @@ fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reaso
     let overlaps_window =
         |operation: &Operation| operation.invoked_at <= end && operation.completed_at().is_none_or(|at| at >= start);
     let mut context = select_sorted(&|index, operation| {
-        !chosen.contains(&index) && !is_failed_read(operation) && overlaps_window(operation)
+        !deciding_indices.contains(&index) && !is_failed_read(operation) && overlaps_window(operation)
     });
     // Keep the latest, because operations near the end of the window are most likely to be relevant.
     context.drain(..context.len().saturating_sub(MAX_CONTEXT));
@@ -345,29 +352,37 @@ fn build_violation(key: &str, operations: &[&Operation], chosen: &[usize], reaso
 
 /// Classifies a violation by the steps that remain after shrinking the key's `operations`.
 fn classify_violation(minimal_steps: &[RegisterStep], operations: &[&Operation]) -> ViolationKind {
-    let read = minimal_steps.iter().find(|step| step.effect.observed_value().is_some());
-    match (minimal_steps, read) {
-        ([_], Some(read)) => {
-            let value = read.effect.observed_value();
-            let Some(put_index) = operations.iter().position(|operation| operation.kind.written() == value) else {
-                return ViolationKind::NeverWritten;
-            };
-            if read.observes_expired_value() {
-                return ViolationKind::ReadAfterItsEnd;
-            }
-            match operations[put_index].completion {
-                Completion::NotApplied { .. } | Completion::NotMet { .. } => ViolationKind::RefusedButObserved,
-                // Shrinking dropped the put, because it began only after the read had ended.
-                _ => ViolationKind::ReadBeforeWritten,
-            }
-        }
-        // Two steps on one value remain, such as a read and its put.
-        ([first, second], Some(read)) if first.effect.value() == second.effect.value() => {
-            let is_written_later =
-                minimal_steps.iter().any(|step| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to);
-            if is_written_later { ViolationKind::ReadBeforeWritten } else { ViolationKind::NoOrder }
+    let Some(read) = minimal_steps.iter().find(|step| step.effect.observed_value().is_some()) else {
+        return ViolationKind::NoOrder;
+    };
+    let is_write_after_read =
+        |step: &RegisterStep| matches!(step.effect, RegisterEffect::Write(_)) && step.from > read.to;
+
+    match minimal_steps {
+        [_] => classify_impossible_read(read, operations),
+        [first, second]
+            if first.effect.value() == second.effect.value() && minimal_steps.iter().any(is_write_after_read) =>
+        {
+            ViolationKind::ReadBeforeWritten
         }
         _ => ViolationKind::NoOrder,
+    }
+}
+
+/// Classifies a read that is a violation by itself, by what happened to the put of the value that it saw.
+fn classify_impossible_read(read: &RegisterStep, operations: &[&Operation]) -> ViolationKind {
+    let value = read.effect.observed_value();
+    let Some(put) = operations.iter().find(|operation| operation.kind.written() == value) else {
+        return ViolationKind::NeverWritten;
+    };
+    if read.observes_expired_value() {
+        return ViolationKind::ReadAfterItsEnd;
+    }
+
+    match put.completion {
+        Completion::NotApplied { .. } | Completion::NotMet { .. } => ViolationKind::RefusedButObserved,
+        // Shrinking dropped the put, because it began only after the read had ended.
+        _ => ViolationKind::ReadBeforeWritten,
     }
 }
 

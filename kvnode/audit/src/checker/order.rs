@@ -132,38 +132,42 @@ impl<V: Copy + Ord> Frontier<V> {
     /// Adds a state unless it is redundant, and returns whether it did. Of two otherwise equal states, the one that has
     /// used only a subset of the other's writes of unknown outcome can do all that the other can, and is kept.
     fn insert(&mut self, state: &SearchState<V>, budget: &mut usize) -> bool {
-        let used_write_sets = self.0.entry((state.value, state.applied_with_response.clone())).or_default();
+        let unknown_write_sets = self.0.entry((state.value, state.applied_with_response.clone())).or_default();
         // The comparisons below take time too, so they are charged to the search's budget of visited states.
-        *budget = budget.saturating_sub(used_write_sets.len() / COMPARISONS_PER_VISIT);
-        if used_write_sets.iter().any(|used_writes| used_writes.is_subset(&state.applied_unknown)) {
+        *budget = budget.saturating_sub(unknown_write_sets.len() / COMPARISONS_PER_VISIT);
+        if unknown_write_sets.iter().any(|used_writes| used_writes.is_subset(&state.applied_unknown)) {
             return false;
         }
-        used_write_sets.retain(|used_writes| !state.applied_unknown.is_subset(used_writes));
-        used_write_sets.push(state.applied_unknown.clone());
+        unknown_write_sets.retain(|used_writes| !state.applied_unknown.is_subset(used_writes));
+        unknown_write_sets.push(state.applied_unknown.clone());
         true
     }
 
     /// Keeps the `width` states with the fewest unknown writes among otherwise equal ones. Returns whether it dropped
     /// any.
-    fn narrow(&mut self, width: usize) -> bool {
+    fn prune_to_width(&mut self, width: usize) -> bool {
         let mut has_dropped = false;
-        for used_write_sets in self.0.values_mut().filter(|used_write_sets| used_write_sets.len() > width) {
-            used_write_sets.sort_by_key(SlotSet::len);
-            used_write_sets.truncate(width);
+        for unknown_write_sets in self.0.values_mut().filter(|unknown_write_sets| unknown_write_sets.len() > width) {
+            unknown_write_sets.sort_by_key(SlotSet::len);
+            unknown_write_sets.truncate(width);
             has_dropped = true;
         }
         has_dropped
     }
 
+    /// Returns one state for each stored set of applied writes of unknown outcome.
     fn into_states(self) -> Vec<SearchState<V>> {
-        let states = self.0.into_iter().flat_map(|((value, answered), used_write_sets)| {
-            used_write_sets.into_iter().map(move |applied_unknown| SearchState {
-                value,
-                applied_with_response: answered.clone(),
-                applied_unknown,
-            })
-        });
-        states.collect()
+        let mut states = Vec::new();
+        for ((value, applied_with_response), unknown_write_sets) in self.0 {
+            for applied_unknown in unknown_write_sets {
+                states.push(SearchState {
+                    value,
+                    applied_with_response: applied_with_response.clone(),
+                    applied_unknown,
+                });
+            }
+        }
+        states
     }
 }
 
@@ -210,13 +214,14 @@ impl<F> OrderSearch<'_, F> {
         }
     }
 
-    /// Returns all states in which call `index` has taken effect, possibly after other open calls. Returns `None` if
-    /// the budget runs out.
+    /// Returns the states in which call `index` has taken effect, possibly after other open calls. Returns `None` if
+    /// the budget runs out. Of states that differ only in their writes of unknown outcome, at most `width` are kept.
     fn force_call<V: Copy + Ord>(&mut self, index: usize, states: Vec<SearchState<V>>) -> Option<Vec<SearchState<V>>>
     where
         F: Fn(usize, V) -> Option<V>,
     {
-        // Each open call has a slot. A call without one ends before it begins, so it can never take effect.
+        // A call gets a slot, by which states refer to it, when it is invoked. If it has none, its response precedes
+        // its invocation, and no state explains that.
         let Some(forced_slot) = self.slots.iter().position(|slot| *slot == Some(index)) else {
             return Some(Vec::new());
         };
@@ -227,7 +232,7 @@ impl<F> OrderSearch<'_, F> {
         let mut queue = VecDeque::from(states);
         while let Some(mut state) = queue.pop_front() {
             self.budget = self.budget.checked_sub(1)?;
-            let writes = self.apply_reads(&mut state);
+            let writes = self.apply_reads_and_list_writes(&mut state);
             if state.applied_with_response.contains(forced_slot) {
                 // The slot is freed below, and the next call in it must not appear to have taken effect.
                 state.applied_with_response.remove(forced_slot);
@@ -246,7 +251,7 @@ impl<F> OrderSearch<'_, F> {
         }
 
         self.slots[forced_slot] = None;
-        let has_dropped_states = reached.narrow(self.width);
+        let has_dropped_states = reached.prune_to_width(self.width);
         if has_dropped_states {
             self.is_exhaustive = false;
         }
@@ -255,7 +260,7 @@ impl<F> OrderSearch<'_, F> {
 
     /// Lets every possible read take effect, since delaying a read gains nothing. Returns the possible writes: the
     /// slot, whether it gets a response, and the value that it leaves.
-    fn apply_reads<V: Copy>(&self, state: &mut SearchState<V>) -> Vec<(usize, bool, V)>
+    fn apply_reads_and_list_writes<V: Copy>(&self, state: &mut SearchState<V>) -> Vec<(usize, bool, V)>
     where
         F: Fn(usize, V) -> Option<V>,
     {

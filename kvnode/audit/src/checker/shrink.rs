@@ -81,19 +81,18 @@ fn minimize_reads(steps: Vec<RegisterStep>) -> Vec<RegisterStep> {
 }
 
 /// Drops deletes that no read of absence can have observed. A read cannot observe a delete if it completed before the
-/// delete began, or if a put ran entirely between the two.
+/// delete began, or if a put ran entirely between the two. Deletes without which the history would pass are kept.
 fn without_unseen_deletes(steps: &[RegisterStep]) -> Vec<RegisterStep> {
     let absent_reads: Vec<RegisterStep> =
         steps.iter().filter(|step| step.effect == RegisterEffect::Read(None)).copied().collect();
-    let is_put = |step: &&RegisterStep| step.certain && matches!(step.effect, RegisterEffect::Write(Some(_)));
-    let puts: Vec<RegisterStep> = steps.iter().filter(is_put).copied().collect();
+    let is_completed_put = |step: &&RegisterStep| step.certain && matches!(step.effect, RegisterEffect::Write(Some(_)));
+    let puts: Vec<RegisterStep> = steps.iter().filter(is_completed_put).copied().collect();
     let is_unseen_delete = |step: &RegisterStep| {
         let has_put_between = |read: &RegisterStep| puts.iter().any(|put| step.to < put.from && put.to < read.from);
         step.effect == RegisterEffect::Write(None)
             && absent_reads.iter().all(|read| read.to < step.from || has_put_between(read))
     };
 
-    // The violation may depend on some of these deletes, so they are dropped only while the history still fails.
     let (deletes, rest): (Vec<RegisterStep>, Vec<RegisterStep>) = steps.iter().partition(|step| is_unseen_delete(step));
     let with_rest = |deletes: &[RegisterStep]| [deletes, &rest].concat();
     let needed_deletes = minimize(deletes, |candidates| is_violation(&with_rest(candidates)));

@@ -35,11 +35,11 @@ pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &Expiry
     let suffix = steps_from_time(&steps, starts[last_failing]);
     let earlier_values = values_written_before(&steps, starts[last_failing]);
 
-    let (reads, writes): (Vec<RegisterStep>, Vec<RegisterStep>) =
-        suffix.into_iter().partition(|step| !step.effect.writes());
+    let (writes, reads): (Vec<RegisterStep>, Vec<RegisterStep>) =
+        suffix.into_iter().partition(|step| step.effect.writes());
     let with_writes = |reads: &[RegisterStep]| [reads, &writes].concat();
-    let reads = minimize(reads, |reads| is_violation(&with_writes(reads), &earlier_values, expiry_windows));
-    timed::relevant_steps(&with_writes(&reads), expiry_windows)
+    let needed_reads = minimize(reads, |reads| is_violation(&with_writes(reads), &earlier_values, expiry_windows));
+    timed::relevant_steps(&with_writes(&needed_reads), expiry_windows)
 }
 
 fn values_written_before(steps: &[RegisterStep], start: u64) -> HashSet<ValueId> {
@@ -48,6 +48,7 @@ fn values_written_before(steps: &[RegisterStep], start: u64) -> HashSet<ValueId>
 }
 
 /// Returns the history from `start` on. Writes in flight become uncertain, since they may have been applied earlier.
+/// Like any write of unknown outcome, they then have no end. All other steps that began earlier are dropped.
 fn steps_from_time(steps: &[RegisterStep], start: u64) -> Vec<RegisterStep> {
     let cut = |step: &RegisterStep| {
         if step.from >= start {

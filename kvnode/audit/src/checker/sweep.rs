@@ -27,7 +27,7 @@ struct ValueCluster {
     first_end: u64,
     last_start: u64,
     /// Whether the put is known to have been applied: it was acknowledged, or a read observed it.
-    happened: bool,
+    is_put_certain: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -54,7 +54,7 @@ enum SweepEvent {
     ZoneStarts { ends_at: u64 },
 }
 
-/// Returns `None` if a value is written twice, in which case this algorithm does not apply.
+/// Decides whether the steps are linearizable. Returns `None` if a value is written twice, which needs another checker.
 pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
     let mut clusters = build_value_clusters(steps)?;
     if !add_reads(&mut clusters, steps) {
@@ -63,7 +63,8 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
 
     let mut zones = Vec::new();
     let mut items = Vec::new();
-    for cluster in clusters.into_values().filter(|cluster| cluster.happened) {
+    // A put of unknown outcome that no read observed may never have been applied, so it is left out.
+    for cluster in clusters.into_values().filter(|cluster| cluster.is_put_certain) {
         if cluster.first_end < cluster.last_start {
             zones.push((cluster.first_end, cluster.last_start));
         } else {
@@ -98,8 +99,12 @@ fn build_value_clusters(steps: &[RegisterStep]) -> Option<HashMap<ValueId, Value
     let mut clusters = HashMap::new();
     for step in steps {
         if let RegisterEffect::Write(Some(value)) = step.effect {
-            let cluster =
-                ValueCluster { put_from: step.from, first_end: step.to, last_start: step.from, happened: step.certain };
+            let cluster = ValueCluster {
+                put_from: step.from,
+                first_end: step.to,
+                last_start: step.from,
+                is_put_certain: step.certain,
+            };
             if clusters.insert(value, cluster).is_some() {
                 return None;
             }
@@ -115,7 +120,7 @@ fn add_reads(clusters: &mut HashMap<ValueId, ValueCluster>, steps: &[RegisterSte
         let Some(cluster) = clusters.get_mut(&value).filter(|cluster| cluster.put_from <= step.to) else {
             return false;
         };
-        cluster.happened = true;
+        cluster.is_put_certain = true;
         cluster.first_end = cluster.first_end.min(step.to);
         cluster.last_start = cluster.last_start.max(step.from);
     }
@@ -124,26 +129,26 @@ fn add_reads(clusters: &mut HashMap<ValueId, ValueCluster>, steps: &[RegisterSte
 
 struct Sweep {
     items: Vec<SweepItem>,
-    happened: Vec<bool>,
+    is_applied: Vec<bool>,
     absent: bool,
     in_zone: bool,
-    points: Vec<usize>,
-    reads: Vec<usize>,
+    waiting_points: Vec<usize>,
+    waiting_reads: Vec<usize>,
     /// Waiting deletes by due time; those of unknown outcome are never due and so come last.
-    deletes: BTreeSet<(u64, usize)>,
+    waiting_deletes: BTreeSet<(u64, usize)>,
 }
 
 impl Sweep {
     fn new(items: Vec<SweepItem>) -> Self {
-        let happened = vec![false; items.len()];
+        let is_applied = vec![false; items.len()];
         Self {
             items,
-            happened,
+            is_applied,
             absent: true,
             in_zone: false,
-            points: Vec::new(),
-            reads: Vec::new(),
-            deletes: BTreeSet::new(),
+            waiting_points: Vec::new(),
+            waiting_reads: Vec::new(),
+            waiting_deletes: BTreeSet::new(),
         }
     }
 
@@ -184,19 +189,19 @@ impl Sweep {
     fn apply_or_defer(&mut self, index: usize) {
         let is_outside_zone = !self.in_zone;
         match self.items[index].kind {
-            SweepItemKind::Point if is_outside_zone && !self.absent => self.happened[index] = true,
-            SweepItemKind::Point => self.points.push(index),
-            SweepItemKind::ReadAbsent if is_outside_zone && self.absent => self.happened[index] = true,
-            SweepItemKind::ReadAbsent => self.reads.push(index),
+            SweepItemKind::Point if is_outside_zone && !self.absent => self.is_applied[index] = true,
+            SweepItemKind::Point => self.waiting_points.push(index),
+            SweepItemKind::ReadAbsent if is_outside_zone && self.absent => self.is_applied[index] = true,
+            SweepItemKind::ReadAbsent => self.waiting_reads.push(index),
             SweepItemKind::Delete => {
-                self.deletes.insert((self.items[index].to, index));
+                self.waiting_deletes.insert((self.items[index].to, index));
             }
         }
     }
 
     /// Applies an item whose time span ends. Returns false if that is impossible.
     fn handle_due(&mut self, index: usize) -> bool {
-        if self.happened[index] {
+        if self.is_applied[index] {
             return true;
         }
         if self.in_zone {
@@ -206,18 +211,18 @@ impl Sweep {
             SweepItemKind::Point => self.apply_waiting_points(),
             // The read is still waiting because the key is present, so only a delete can explain it.
             SweepItemKind::ReadAbsent => return self.try_apply_earliest_delete(),
-            SweepItemKind::Delete => self.delete((self.items[index].to, index)),
+            SweepItemKind::Delete => self.apply_delete((self.items[index].to, index)),
         }
         true
     }
 
     /// Enters a zone, after applying the waiting items that would become due inside it. Returns false on a violation.
     fn start_zone(&mut self, ends_at: u64) -> bool {
-        while let Some(&first) = self.deletes.first().filter(|(due, _)| *due < ends_at) {
-            self.delete(first);
+        while let Some(&first) = self.waiting_deletes.first().filter(|(due, _)| *due < ends_at) {
+            self.apply_delete(first);
         }
         // A read of absence that cannot wait for the zone's end needs a delete before the zone.
-        let has_due_read = self.reads.iter().any(|&index| self.items[index].to < ends_at);
+        let has_due_read = self.waiting_reads.iter().any(|&index| self.items[index].to < ends_at);
         if has_due_read && !self.try_apply_earliest_delete() {
             return false;
         }
@@ -228,25 +233,25 @@ impl Sweep {
     }
 
     fn try_apply_earliest_delete(&mut self) -> bool {
-        let Some(&first) = self.deletes.first() else { return false };
-        self.delete(first);
+        let Some(&first) = self.waiting_deletes.first() else { return false };
+        self.apply_delete(first);
         true
     }
 
     /// Applies a waiting delete, with all waiting points before it and all waiting reads of absence after it.
-    fn delete(&mut self, (due, delete_index): (u64, usize)) {
-        self.deletes.remove(&(due, delete_index));
-        self.happened[delete_index] = true;
+    fn apply_delete(&mut self, (due, delete_index): (u64, usize)) {
+        self.waiting_deletes.remove(&(due, delete_index));
+        self.is_applied[delete_index] = true;
         self.apply_waiting_points();
         self.absent = true;
-        for index in self.reads.drain(..) {
-            self.happened[index] = true;
+        for index in self.waiting_reads.drain(..) {
+            self.is_applied[index] = true;
         }
     }
 
     fn apply_waiting_points(&mut self) {
-        for index in self.points.drain(..) {
-            self.happened[index] = true;
+        for index in self.waiting_points.drain(..) {
+            self.is_applied[index] = true;
             self.absent = false;
         }
     }

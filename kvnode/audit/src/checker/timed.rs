@@ -7,9 +7,12 @@
 //! - A write of unknown outcome is tracked only while an operation may still observe it.
 //! - If orders differ only in how many deletes of unknown outcome they used, the one with the fewest is kept.
 //!
-//! A value with a TTL may be read as absent from its earliest expiry time (`fades`), and must not be read after its
-//! latest (`ends`). [`clamp_to_expiry`] enforces the latest. The earliest is checked when a step is applied, which is
-//! as late as possible, so no valid order is missed.
+//! A value with a TTL may be read as absent from its earliest expiry time, and must not be read after its latest.
+//! [`clamp_to_expiry`] enforces the latest. The earliest is checked when a step is applied, which is as late as
+//! possible, so no valid order is missed.
+//!
+//! A step is an operation that takes effect in `from..=to`, and is `certain` unless its outcome is unknown. A swap is a
+//! conditional write. The observers of a value are the steps that read it or expect it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -41,7 +44,8 @@ pub(super) fn expiry_windows_of(operations: &[&Operation]) -> ExpiryWindows {
 }
 
 /// Clamps the end of each read to the latest expiry time of the value that it saw. A conditional write may take effect
-/// later, because its condition was checked earlier. A step that began after the expiry gets `to < from`.
+/// later, because its condition was checked earlier. A step that began after the expiry gets `to < from`, which
+/// [`decide`] reports as a violation.
 pub(super) fn clamp_to_expiry(steps: Vec<RegisterStep>, expiry_windows: &ExpiryWindows) -> Vec<RegisterStep> {
     let clamp = |mut step: RegisterStep| {
         let window = step.effect.observed_value().and_then(|value| expiry_windows.get(&value));
@@ -105,7 +109,8 @@ fn reduce_to_delete(step: RegisterStep, expiry_windows: &ExpiryWindows) -> Optio
     Some(RegisterStep { effect, from, ..step })
 }
 
-/// Decides whether some order explains the steps, starting from any of `initial`. Written values must be distinct.
+/// Decides whether some order explains the steps, starting from any of `initial`. Returns `Undecided` if a value
+/// is written twice or the search budget runs out.
 pub(super) fn decide(
     steps: &[RegisterStep],
     expiry_windows: &ExpiryWindows,
@@ -114,8 +119,8 @@ pub(super) fn decide(
     let steps = relevant_steps(steps, expiry_windows);
 
     let mut written = HashSet::new();
-    let puts = steps.iter().filter(|step| !matches!(step.effect, RegisterEffect::Read(_)));
-    let are_distinct = puts.filter_map(|step| step.effect.value()).all(|value| written.insert(value));
+    let writes = steps.iter().filter(|step| step.effect.writes());
+    let are_distinct = writes.filter_map(|step| step.effect.value()).all(|value| written.insert(value));
     if !are_distinct {
         return KeyVerdict::Undecided;
     }
@@ -199,12 +204,12 @@ impl<'a> TimedSearch<'a> {
         let mut observers: HashMap<ValueId, Observers> = HashMap::new();
         for step in steps {
             if let Some(value) = step.effect.observed_value() {
-                let summary = observers.entry(value).or_default();
+                let value_observers = observers.entry(value).or_default();
                 if step.certain {
-                    summary.last_invocation = summary.last_invocation.max(step.from);
-                    summary.last_response = summary.last_response.max(step.to);
+                    value_observers.last_invocation = value_observers.last_invocation.max(step.from);
+                    value_observers.last_response = value_observers.last_response.max(step.to);
                 } else {
-                    summary.has_unknown_outcome = true;
+                    value_observers.has_unknown_outcome = true;
                 }
             }
         }
@@ -236,6 +241,8 @@ impl<'a> TimedSearch<'a> {
         }
     }
 
+    /// Returns the starts and ends of the steps in time order. A write of unknown outcome gets an end only if a
+    /// completed step observes its value.
     fn events(&self) -> Vec<(u64, TimedEvent)> {
         let mut events = Vec::with_capacity(2 * self.steps.len());
         for (index, step) in self.steps.iter().enumerate() {
@@ -247,17 +254,18 @@ impl<'a> TimedSearch<'a> {
             events.push((step.from, TimedEvent::Called(index)));
             if step.certain {
                 events.push((step.to, TimedEvent::Completed(index)));
-            } else if let Some(summary) = step.effect.value().and_then(|value| self.observers.get(&value))
-                && summary.has_completed_operation()
+            } else if let Some(value_observers) = step.effect.value().and_then(|value| self.observers.get(&value))
+                && value_observers.has_completed_operation()
             {
                 // A write of unknown outcome never completes, so it is tracked until its last observer has.
-                events.push((step.from.max(summary.last_response), TimedEvent::ObserversCompleted(index)));
+                events.push((step.from.max(value_observers.last_response), TimedEvent::ObserversCompleted(index)));
             }
         }
         events.sort_unstable();
         events
     }
 
+    /// Replays the events. `states` holds the results of all orders that are valid so far, so none means a violation.
     fn run(mut self) -> KeyVerdict {
         for (at, event) in self.events() {
             self.now = at;
@@ -274,7 +282,7 @@ impl<'a> TimedSearch<'a> {
                         return KeyVerdict::Violated;
                     }
                     self.in_flight.retain(|&other| other != index);
-                    self.drop_obsolete_swaps();
+                    self.drop_obsolete_deletes();
                 }
             }
         }
@@ -293,22 +301,24 @@ impl<'a> TimedSearch<'a> {
     }
 
     /// Drops conditional deletes of unknown outcome whose expected value is gone, since they can no longer apply.
-    fn drop_obsolete_swaps(&mut self) {
+    fn drop_obsolete_deletes(&mut self) {
         let is_obsolete = |index: &usize| {
             let step = self.steps[*index];
             let RegisterEffect::Swap { expected: Some(expected), new: None } = step.effect else { return false };
-            let writes_expected =
-                |other: &RegisterStep| other.effect.value() == Some(expected) && other.effect.writes();
-            let is_held = || self.states.keys().any(|state| state.register == Some(expected));
-            let is_being_written = || self.in_flight.iter().any(|&other| writes_expected(&self.steps[other]));
-            let is_written_later = || self.steps.iter().any(|other| other.from > self.now && writes_expected(other));
-            let may_still_apply = || is_held() || is_being_written() || is_written_later();
-            !step.certain && !may_still_apply()
+            !step.certain && !self.may_hold_now_or_later(expected)
         };
         let obsolete: Vec<usize> = self.in_flight.iter().copied().filter(is_obsolete).collect();
         for index in obsolete {
             self.drop_step(index);
         }
+    }
+
+    /// Whether the register holds `value` in some state, or a running or future step writes it.
+    fn may_hold_now_or_later(&self, value: ValueId) -> bool {
+        let writes_value = |step: &RegisterStep| step.effect.value() == Some(value) && step.effect.writes();
+        self.states.keys().any(|state| state.register == Some(value))
+            || self.in_flight.iter().any(|&index| writes_value(&self.steps[index]))
+            || self.steps.iter().any(|step| step.from > self.now && writes_value(step))
     }
 
     /// Replaces the states by those in which step `index` has been applied, possibly after other steps in flight.
@@ -325,6 +335,7 @@ impl<'a> TimedSearch<'a> {
             }
         }
 
+        // A depth-first search applies one write at a time, until step `index` is applied.
         while let Some((mut state, used_deletes)) = to_visit.pop() {
             let Some(remaining) = self.budget.checked_sub(1) else { return false };
             self.budget = remaining;
@@ -374,6 +385,7 @@ impl<'a> TimedSearch<'a> {
         }
 
         let mut next = if effect.writes() { self.after_write(state, effect)? } else { state.clone() };
+        // `after_write` has already listed this step if it is a put whose value is never read.
         if let Err(position) = next.applied_steps.binary_search(&index) {
             next.applied_steps.insert(position, index);
         }
@@ -383,7 +395,7 @@ impl<'a> TimedSearch<'a> {
     /// Returns the state after a write, or `None` if a later operation still observes the current value.
     fn after_write(&self, state: &TimedState, effect: RegisterEffect) -> Option<TimedState> {
         let observers = state.register.and_then(|value| self.observers.get(&value));
-        let is_observed_later = observers.is_some_and(|summary| summary.last_invocation > self.now);
+        let is_observed_later = observers.is_some_and(|value_observers| value_observers.last_invocation > self.now);
         if is_observed_later {
             return None;
         }
@@ -403,7 +415,9 @@ impl<'a> TimedSearch<'a> {
     /// Replaces a value that will not be observed again by a canonical one, so that equivalent states merge.
     fn canonical_value(&self, register: Option<ValueId>) -> Option<ValueId> {
         let value = register?;
-        let may_still_observe = |summary: &Observers| summary.has_unknown_outcome || summary.last_response >= self.now;
+        let may_still_observe = |value_observers: &Observers| {
+            value_observers.has_unknown_outcome || value_observers.last_response >= self.now
+        };
         if self.observers.get(&value).is_some_and(may_still_observe) {
             return register;
         }
