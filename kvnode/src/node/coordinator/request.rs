@@ -95,6 +95,7 @@ impl ReadOperation {
     ) {
         let route = route.preferring(|node| coordinator.replica.is_disk_full(node));
         let mut sends = Sends::new();
+        // Unlike the first read, this one ignores the GC horizon: using it needs hedging, which a repeated read lacks.
         let machine = QuorumRead::start(route.participants(), options.consistency, &mut sends);
         let sharing = self.sharing;
         let reader = Self { machine, progress: get::ReadProgress::Pending, is_repeated: true, ..self };
