@@ -4,6 +4,8 @@
 
 use std::process::Stdio;
 
+use kvclient::types::RingChangeRequest;
+use kvclient::{Client, Config};
 use serde_json::Value;
 
 use super::lifecycle::{check_keys, write_keys};
@@ -113,6 +115,14 @@ fn aborted_rebalance_resumes() {
     // Without its receiver, the move cannot finish before the abort.
     local.kill([&local.pids()["c1"]]);
     local.succeeds("node drain c2 --accept-risk --no-wait");
+
+    let (endpoints, ca_pem, token) = local.credentials();
+    let a1 = Client::new(&Config::new(endpoints[..1].to_vec(), ca_pem, Some(token))).expect("a client");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let dry_abort = RingChangeRequest { abort: true, dry_run: true, ..RingChangeRequest::default() };
+    eventually("a1 knows the rebalance", || runtime.block_on(a1.change_ring(&dry_abort)).is_ok());
+    assert!(!runtime.block_on(a1.ring()).expect("the ring").change.expect("a rebalance").held);
+
     assert_eq!(local.json(0, "ring abort")["change"]["held"], true);
     assert!(local.run("cluster status").stdout.contains("the rebalance was aborted"));
     assert!(local.succeeds("ring show").contains("the rebalance was aborted"));

@@ -30,7 +30,9 @@ pub(in crate::node) async fn execute_ring_change(
     let author = agreement::local_epoch_author(state);
     if change.abort {
         let next = rebalance::abort(&ring, author).map_err(|error| refused(error.to_string()))?;
-        propose_epoch(state, &ring, next).await?;
+        if !change.dry_run {
+            propose_epoch(state, &ring, next).await?;
+        }
         return Ok(unchanged_outcome(state, &ring));
     }
 
