@@ -109,6 +109,7 @@ impl Witness {
         Self::of(packet, false)
     }
 
+    /// Describes a packet that is not yet traced end to end. `passes` is whether the finding's subject allows it.
     #[must_use]
     pub fn of(packet: Packet, passes: bool) -> Self {
         let protocol = match packet.protocol {

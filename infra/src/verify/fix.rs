@@ -32,6 +32,7 @@ pub struct RepairPlan {
 }
 
 /// Selects the steps of `drift` that repair these findings. `max_risk` is the highest accepted risk.
+/// Informational findings fail no check, so they are neither repaired nor listed as unrepaired.
 #[must_use]
 pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Finding>, max_risk: Risk) -> RepairPlan {
     let mut chosen = BTreeSet::new();
@@ -50,15 +51,14 @@ pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Find
     }
 
     let mut plan = drift.only(&chosen);
-    debug_assert!(
-        plan.steps
-            .iter()
-            .all(|step| drift.steps.iter().any(|planned| planned.key == step.key && planned.action == step.action)),
-        "a repair must use only the planner's steps"
-    );
+    debug_assert!(plan.steps.iter().all(|step| has_step(drift, step)), "a repair must use only the planner's steps");
     // No selected step touches unobserved or immutable resources. All other blockers still apply.
     plan.blockers.retain(|blocker| !matches!(blocker, Blocker::Unseen(_) | Blocker::Fixed { .. }));
     RepairPlan { plan, left: unrepaired }
+}
+
+fn has_step(plan: &Plan, step: &PlanStep) -> bool {
+    plan.steps.iter().any(|planned| planned.key == step.key && planned.action == step.action)
 }
 
 /// Returns one `check/item` entry per item of each finding in which forbidden traffic passes. A finding that merely
@@ -99,19 +99,7 @@ fn select_repair_steps(drift: &Plan, finding: &Finding, max_risk: Risk) -> Resul
 fn add_dependent_steps(drift: &Plan, chosen: &mut BTreeSet<StepId>) {
     // An added step may have dependents of its own, so the search repeats until it finds none.
     loop {
-        let is_not_deletion = |index: &StepId| !matches!(drift.steps[*index].action, StepAction::Delete { .. });
-        let keys: BTreeSet<&ResourceKey> = chosen.iter().map(|index| &drift.steps[*index].key).collect();
-        let follows_from_chosen = |index: &StepId| {
-            let step = &drift.steps[*index];
-            let is_for_chosen_resource = keys.contains(&step.key);
-            let waits_for_chosen_step =
-                step.after.iter().any(|prerequisite| chosen.contains(prerequisite) && is_not_deletion(prerequisite));
-            is_for_chosen_resource || (is_not_deletion(index) && waits_for_chosen_step)
-        };
-        let dependents: Vec<StepId> = (0..drift.steps.len())
-            .filter(|index| !chosen.contains(index))
-            .filter(|index| follows_from_chosen(index))
-            .collect();
+        let dependents = direct_dependents(drift, chosen);
         if dependents.is_empty() {
             return;
         }
@@ -119,21 +107,26 @@ fn add_dependent_steps(drift: &Plan, chosen: &mut BTreeSet<StepId>) {
     }
 }
 
+/// Returns the unchosen steps that concern the same resource as a chosen step, or that wait for one. Waiting counts
+/// only if neither step is a deletion.
+fn direct_dependents(drift: &Plan, chosen: &BTreeSet<StepId>) -> Vec<StepId> {
+    let is_not_deletion = |index: &StepId| !matches!(drift.steps[*index].action, StepAction::Delete { .. });
+    let chosen_keys: BTreeSet<&ResourceKey> = chosen.iter().map(|index| &drift.steps[*index].key).collect();
+    let follows_from_chosen = |index: &StepId| {
+        let step = &drift.steps[*index];
+        let is_for_chosen_resource = chosen_keys.contains(&step.key);
+        let waits_for_chosen_step =
+            step.after.iter().any(|prerequisite| chosen.contains(prerequisite) && is_not_deletion(prerequisite));
+        is_for_chosen_resource || (is_not_deletion(index) && waits_for_chosen_step)
+    };
+
+    (0..drift.steps.len()).filter(|index| !chosen.contains(index)).filter(|index| follows_from_chosen(index)).collect()
+}
+
 /// Returns the creations and updates in the same group, ACL or route table as a chosen deletion. The deleted rule may
 /// be carrying the traffic of a missing one.
 fn sibling_creations(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId> {
-    let keys: BTreeMap<&str, &ResourceKey> = drift.ids.iter().map(|(key, id)| (id.as_str(), key)).collect();
-    let parents: BTreeSet<ResourceKey> = chosen
-        .iter()
-        .filter_map(|index| match &drift.steps[*index].action {
-            StepAction::Delete { found } => found.spec.rule_container(),
-            _ => None,
-        })
-        .filter_map(|parent| match parent {
-            Reference::Id(id) => keys.get(id.as_str()).map(|key| (*key).clone()),
-            Reference::Key(key) => Some(key.clone()),
-        })
-        .collect();
+    let parents = containers_of_deleted_rules(drift, chosen);
     let writes_sibling = |step: &PlanStep| match &step.action {
         StepAction::Create { resource } | StepAction::Update { resource, .. } => {
             resource.spec.rule_container().and_then(Reference::key).is_some_and(|parent| parents.contains(parent))
@@ -141,6 +134,22 @@ fn sibling_creations(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId
         StepAction::Await { .. } | StepAction::Delete { .. } => false,
     };
     (0..drift.steps.len()).filter(|index| writes_sibling(&drift.steps[*index])).collect()
+}
+
+/// Returns the security groups, ACLs and route tables from which the chosen steps delete a rule.
+fn containers_of_deleted_rules(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<ResourceKey> {
+    let keys_by_id: BTreeMap<&str, &ResourceKey> = drift.ids.iter().map(|(key, id)| (id.as_str(), key)).collect();
+    let mut containers = BTreeSet::new();
+    for index in chosen {
+        let StepAction::Delete { found } = &drift.steps[*index].action else { continue };
+        let key = match found.spec.rule_container() {
+            Some(Reference::Id(id)) => keys_by_id.get(id.as_str()).copied(),
+            Some(Reference::Key(key)) => Some(key),
+            None => None,
+        };
+        containers.extend(key.cloned());
+    }
+    containers
 }
 
 // Names of release 0.3.0.

@@ -152,6 +152,7 @@ fn with_observed_manager(desired: &[DesiredResource], observed: &ObservedCluster
     desired
 }
 
+/// Runs a check if all its inputs were observed. Informational findings do not fail it.
 fn run(check: &Check, context: &CheckContext<'_>) -> (CheckOutcome, Vec<Finding>) {
     let unobserved = unobserved_input_findings(check, context);
     if !unobserved.is_empty() {
@@ -165,15 +166,17 @@ fn run(check: &Check, context: &CheckContext<'_>) -> (CheckOutcome, Vec<Finding>
         return (CheckOutcome::Skipped, Vec::new());
     }
     let findings = checks::run(check, context);
-    let outcome =
-        if findings.iter().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info) {
-            CheckOutcome::Fail
-        } else if findings.iter().any(|finding| finding.status == FindingStatus::Unknown) {
-            CheckOutcome::Unknown
-        } else {
-            CheckOutcome::Pass
-        };
-    (outcome, findings)
+    (outcome_of(&findings), findings)
+}
+
+fn outcome_of(findings: &[Finding]) -> CheckOutcome {
+    if findings.iter().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info) {
+        CheckOutcome::Fail
+    } else if findings.iter().any(|finding| finding.status == FindingStatus::Unknown) {
+        CheckOutcome::Unknown
+    } else {
+        CheckOutcome::Pass
+    }
 }
 
 /// Returns an unknown finding for each input of the check that could not be observed.

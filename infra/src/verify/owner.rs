@@ -18,7 +18,7 @@ use super::layers::subnet_acls::SAMPLE_INTERNET_HOST;
 use super::snapshot::SnapshotAclEntry;
 use crate::network::{EPHEMERAL, Network};
 use crate::observed::ObservedResource;
-use crate::resource::{Direction, Reference, SHARED_TAG, Spec};
+use crate::resource::{Direction, InterfaceEndpoint, Peer, Reference, SHARED_TAG, Spec};
 
 /// The services that nodes call: for the binary, for secrets and commands, and for their volume's history.
 const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
@@ -72,6 +72,22 @@ fn untraceable(by: &str, what: String, packets: &PacketSet) -> PathResult {
         packet: packets.witness(),
         is_blocked: false,
     }))
+}
+
+/// Fails a path because the target of `route` is not known to deliver the packets.
+fn fail_at_route(route: &ResolvedRoute, packets: &PacketSet) -> PathResult {
+    match &route.target {
+        NextHop::Other(id) => {
+            untraceable(&route.id, format!("route {} leads to {id}, and kvctl cannot see further", route.id), packets)
+        }
+        NextHop::Blackhole => blocked(&route.id, format!("route {} is a blackhole", route.id), packets),
+        NextHop::InternetGateway(id) => {
+            blocked(&route.id, format!("route {} leads to {id}, but nodes have no public address", route.id), packets)
+        }
+        NextHop::NatGateway(_) | NextHop::Local => {
+            blocked(&route.id, format!("route {} leads the wrong way", route.id), packets)
+        }
+    }
 }
 
 fn to_packet_set(block: &PacketBlock) -> PacketSet {
@@ -217,6 +233,7 @@ impl OwnerVpc<'_> {
         })
     }
 
+    /// Returns an ACL's entries. One whose CIDR block cannot be parsed is left out, and so matches no packet.
     fn acl_entries(&self, acl: &Reference) -> Vec<SnapshotAclEntry> {
         let entries = self.specs().filter_map(|spec| match spec {
             Spec::NetworkAclEntry(entry) if entry.acl == *acl => Some(SnapshotAclEntry {
@@ -288,33 +305,18 @@ impl OwnerVpc<'_> {
         (id, resolved)
     }
 
-    /// Whether the subnet's routes take all packets to a target that is known to deliver them.
+    /// Fails unless the subnet's routes take all packets to a target that is known to deliver them.
     fn check_routes(&self, subnet: &str, block: &PacketBlock, delivers: fn(&NextHop) -> bool) -> PathResult {
         let (table, resolved) = self.routes(subnet);
         let mut unrouted = to_packet_set(block);
 
         for route in &resolved {
-            let taken = unrouted.intersection(&route.packets);
+            let carried = unrouted.intersection(&route.packets);
             unrouted = unrouted.difference(&route.packets);
-            if taken.is_empty() || delivers(&route.target) {
+            if carried.is_empty() || delivers(&route.target) {
                 continue;
             }
-            return match &route.target {
-                NextHop::Other(id) => untraceable(
-                    &route.id,
-                    format!("route {} leads to {id}, and kvctl cannot see further", route.id),
-                    &taken,
-                ),
-                NextHop::Blackhole => blocked(&route.id, format!("route {} is a blackhole", route.id), &taken),
-                NextHop::InternetGateway(id) => blocked(
-                    &route.id,
-                    format!("route {} leads to {id}, but nodes have no public address", route.id),
-                    &taken,
-                ),
-                NextHop::NatGateway(_) | NextHop::Local => {
-                    blocked(&route.id, format!("route {} leads the wrong way", route.id), &taken)
-                }
-            };
+            return fail_at_route(route, &carried);
         }
 
         if unrouted.is_empty() {
@@ -358,21 +360,12 @@ impl OwnerVpc<'_> {
                     let blocks: Vec<IpNet> = endpoint_routes.map(|route| route.destination).collect();
                     // A gateway endpoint serves only the subnets whose table has routes to it.
                     if !blocks.is_empty() {
-                        return self.check_acl_round_trip(
-                            subnet,
-                            Direction::Out,
-                            &tcp_block(nodes, &blocks, HTTPS_PORT),
-                        );
+                        let calls = tcp_block(nodes, &blocks, HTTPS_PORT);
+                        return self.check_acl_round_trip(subnet, Direction::Out, &calls);
                     }
                 }
                 Spec::InterfaceEndpoint(endpoint) if endpoint.private_dns && is_service(&endpoint.service) => {
-                    for endpoint_subnet in endpoint.subnets.iter().map(ToString::to_string) {
-                        self.check_internal_path(
-                            subnet,
-                            &endpoint_subnet,
-                            &tcp_block(nodes, &self.subnet_cidrs(&endpoint_subnet), HTTPS_PORT),
-                        )?;
-                    }
+                    self.check_paths_to_endpoint(subnet, nodes, endpoint)?;
                     return self.check_endpoint_groups(&found.id, endpoint, nodes);
                 }
                 _ => {}
@@ -382,41 +375,49 @@ impl OwnerVpc<'_> {
         self.check_public_service_path(subnet, nodes, service)
     }
 
+    /// Follows the nodes' HTTPS calls to each subnet of an interface endpoint.
+    fn check_paths_to_endpoint(&self, subnet: &str, nodes: &[IpNet], endpoint: &InterfaceEndpoint) -> PathResult {
+        for endpoint_subnet in endpoint.subnets.iter().map(ToString::to_string) {
+            let calls = tcp_block(nodes, &self.subnet_cidrs(&endpoint_subnet), HTTPS_PORT);
+            self.check_internal_path(subnet, &endpoint_subnet, &calls)?;
+        }
+        Ok(())
+    }
+
     /// Follows the nodes' calls to a public address of a service for which no endpoint is visible.
     fn check_public_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
         let (table, resolved) = self.routes(subnet);
         let block = tcp_block(nodes, &[IpAddr::V4(SAMPLE_INTERNET_HOST).into()], HTTPS_PORT);
-        let route = resolved.iter().find(|route| !route.packets.intersection(&to_packet_set(&block)).is_empty());
+        let packets = to_packet_set(&block);
 
-        // This account cannot see the endpoints of a VPC that is shared with it, nor those in a connected network.
+        let Some(route) = resolved.iter().find(|route| route.packets.overlaps(&packets)) else {
+            if self.may_hide_endpoint(&resolved) {
+                let problem =
+                    format!("{table} has no default route; an endpoint that this account cannot see must serve it");
+                return untraceable(&table, problem, &packets);
+            }
+            let problem = format!("{table} has no default route, and the VPC has no endpoint for {service}");
+            return blocked(&table, problem, &packets);
+        };
+
+        self.check_acl_round_trip(subnet, Direction::Out, &block)?;
+        match &route.target {
+            NextHop::NatGateway(id) => self.check_nat_path(id, &block),
+            // No other target is known to deliver the packets, so this call only describes the obstacle.
+            _ => self.check_routes(subnet, &block, |_| false),
+        }
+    }
+
+    /// Whether an endpoint may exist that this account cannot see: in a VPC shared with it, or in a connected network.
+    fn may_hide_endpoint(&self, resolved: &[ResolvedRoute]) -> bool {
         let is_vpc_endpoint = |id: &str| id.starts_with("vpce-");
         let leads_to_other_network =
             |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !is_vpc_endpoint(id));
         let is_shared_vpc = self.resources.iter().any(|found| found.tags.contains_key(SHARED_TAG));
-        let may_hide_endpoint = is_shared_vpc || resolved.iter().any(leads_to_other_network);
-
-        match route.map(|route| &route.target) {
-            None if may_hide_endpoint => untraceable(
-                &table,
-                format!("{table} has no default route; an endpoint that this account cannot see must serve it"),
-                &to_packet_set(&block),
-            ),
-            None => blocked(
-                &table,
-                format!("{table} has no default route, and the VPC has no endpoint for {service}"),
-                &to_packet_set(&block),
-            ),
-            Some(target) => {
-                self.check_acl_round_trip(subnet, Direction::Out, &block)?;
-                match target {
-                    NextHop::NatGateway(id) => self.check_nat_path(id, &block),
-                    // No other target is known to deliver the packets, so this call only describes the obstacle.
-                    _ => self.check_routes(subnet, &block, |_| false),
-                }
-            }
-        }
+        is_shared_vpc || resolved.iter().any(leads_to_other_network)
     }
 
+    /// Follows packets into the subnet of the NAT gateway `id`, and from there to an internet gateway.
     fn check_nat_path(&self, id: &str, block: &PacketBlock) -> PathResult {
         let subnet = self.resources.iter().find_map(|found| match &found.spec {
             Spec::NatGateway(gateway) if found.id == id => Some(gateway.subnet.to_string()),
@@ -433,45 +434,21 @@ impl OwnerVpc<'_> {
 
         // The gateway sends the packets on from its own subnet, and from any source port above 1023.
         let translated = PacketBlock { sources: self.subnet_cidrs(&subnet), ..block.clone() };
-        from_high_ports(&translated)
-            .iter()
-            .try_for_each(|block| self.check_acl_round_trip(&subnet, Direction::Out, block))?;
+        for outgoing in from_high_ports(&translated) {
+            self.check_acl_round_trip(&subnet, Direction::Out, &outgoing)?;
+        }
         self.check_routes(&subnet, &translated, |target| matches!(target, NextHop::InternetGateway(_)))
     }
 
     /// Whether an interface endpoint's security groups admit the nodes by address.
-    fn check_endpoint_groups(
-        &self,
-        id: &str,
-        endpoint: &crate::resource::InterfaceEndpoint,
-        nodes: &[IpNet],
-    ) -> PathResult {
-        let rules = self.specs().filter_map(|spec| match spec {
-            Spec::SecurityGroupRule(rule)
-                if rule.direction == Direction::In && endpoint.groups.contains(&rule.group) =>
-            {
-                Some(rule)
-            }
-            _ => None,
-        });
-        let https = rules.filter(|rule| {
-            ["tcp", ANY_PROTOCOL].contains(&rule.protocol.as_str())
-                && rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&i32::from(HTTPS_PORT)))
-        });
-        // A rule whose source is not a CIDR block gives `None`.
-        let blocks: Vec<Option<IpNet>> = https
-            .map(|rule| match &rule.peer {
-                crate::resource::Peer::Cidr(cidr) => cidr.parse().ok(),
-                _ => None,
-            })
-            .collect();
-
+    fn check_endpoint_groups(&self, id: &str, endpoint: &InterfaceEndpoint, nodes: &[IpNet]) -> PathResult {
+        let blocks = self.https_sources(endpoint);
         let is_admitted = |node: &IpNet| blocks.iter().flatten().any(|block| block.contains(node));
         if nodes.iter().all(is_admitted) {
             return Ok(());
         }
 
-        // A rule for a group or a prefix list may still admit them.
+        // A rule for a group or a prefix list has no block (`None`), and may still admit the nodes.
         let has_only_cidr_rules = blocks.iter().all(Option::is_some);
         let problem = format!("no security group of {id} admits their addresses on tcp/443");
         if has_only_cidr_rules {
@@ -479,6 +456,24 @@ impl OwnerVpc<'_> {
         } else {
             untraceable(id, problem, &PacketSet::none())
         }
+    }
+
+    /// Returns the source of each rule that admits HTTPS to the endpoint, or `None` where it is not a CIDR block.
+    fn https_sources(&self, endpoint: &InterfaceEndpoint) -> Vec<Option<IpNet>> {
+        let mut sources = Vec::new();
+        for spec in self.specs() {
+            let Spec::SecurityGroupRule(rule) = spec else { continue };
+            let guards_endpoint = rule.direction == Direction::In && endpoint.groups.contains(&rule.group);
+            let covers_tcp = ["tcp", ANY_PROTOCOL].contains(&rule.protocol.as_str());
+            let covers_port = rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&i32::from(HTTPS_PORT)));
+            if guards_endpoint && covers_tcp && covers_port {
+                sources.push(match &rule.peer {
+                    Peer::Cidr(cidr) => cidr.parse().ok(),
+                    _ => None,
+                });
+            }
+        }
+        sources
     }
 }
 

@@ -124,37 +124,44 @@ impl<'a> MemberComparison<'a> {
         let Self { index, prior, .. } = *self;
         let before = prior.interfaces(place);
         let after = index.interfaces(place);
-        let reach = self.tracer.reach(after, PublicMembers::Possible);
-        if reach.possible.is_empty() {
+        let new_reach = self.tracer.reach(after, PublicMembers::Possible);
+        if new_reach.possible.is_empty() {
             return;
         }
 
         let old_reach = self.prior_tracer.reach(before, PublicMembers::Possible);
-        let reached = reached_before(before, &old_reach, after, &reach);
+        let arrived_before = reached_before(before, &old_reach, after, &new_reach);
         let old_groups: Vec<&InventoryGroup> = group_ids(before).iter().filter_map(|id| prior.group(id)).collect();
         let old_rules: Vec<ParsedRule<'a>> =
             old_groups.iter().flat_map(|old| parse_rules(prior, old, Direction::In)).collect();
         let admitted_before = to_set(old_rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
 
-        for MemberGroup { group, was_attached, reach: group_reach } in self.groups_of(place, &reach) {
+        for MemberGroup { group, was_attached, reach: group_reach } in self.groups_of(place, &new_reach) {
             let rules = parse_rules(index, group, Direction::In);
             // If the member already had the group, all packets that reached it before are old. If the group is newly
             // attached, they are old only if one of the old groups also admitted them.
-            let old_packets = if was_attached { reached.clone() } else { reached.intersection(&admitted_before) };
-            let parts = self.newly_exposed_parts(place, group, &rules, &group_reach, old_packets);
-            if parts.is_empty() {
+            let old_packets =
+                if was_attached { arrived_before.clone() } else { arrived_before.intersection(&admitted_before) };
+            let exposed_rules = self.newly_exposed_parts(place, group, &rules, &group_reach, old_packets);
+            if exposed_rules.is_empty() {
                 continue;
             }
 
-            let new_exposure = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
-            let exposure = self.exposures.entry(&group.label).or_insert_with(new_exposure);
-            exposure.redaction.add(group, &exposure.rules);
+            let exposure = self.exposure_of(group, rules);
             // The old rules were subtracted, so their sensitive values could show, as in "0.0.0.0/0 except X".
             for old in &old_groups {
                 exposure.redaction.add(old, &old_rules);
             }
-            exposure.members.push(ExposedMember { place, interfaces: after.to_vec(), rules: parts });
+            exposure.members.push(ExposedMember { place, interfaces: after.to_vec(), rules: exposed_rules });
         }
+    }
+
+    /// Returns the group's exposure, which is created on first use, with the group's sensitive values marked.
+    fn exposure_of(&mut self, group: &'a InventoryGroup, rules: Vec<ParsedRule<'a>>) -> &mut GroupExposure<'a> {
+        let new_exposure = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
+        let exposure = self.exposures.entry(&group.label).or_insert_with(new_exposure);
+        exposure.redaction.add(group, &exposure.rules);
+        exposure
     }
 
     /// Returns the parts of a group's `rules` that reach the member at `place`, without the `ignored` packets.
@@ -185,12 +192,13 @@ impl<'a> MemberComparison<'a> {
         parts
     }
 
-    /// Returns the groups whose rules may apply to the member at `place` after the plan.
+    /// Returns the groups whose rules may apply to the member at `place` after the plan. `reach` holds the packets
+    /// that get as far as the member.
     fn groups_of(&self, place: &str, reach: &Reach) -> Vec<MemberGroup<'a>> {
-        let after = self.index.interfaces(place);
-        let ids = group_ids(after);
+        let interfaces = self.index.interfaces(place);
+        let ids = group_ids(interfaces);
         let old_ids = group_ids(self.prior.interfaces(place));
-        let has_known_groups = after.iter().any(|interface| interface.groups.is_some());
+        let has_known_groups = interfaces.iter().any(|interface| interface.groups.is_some());
         let member_group = |group: &'a InventoryGroup, reach: &Reach| {
             let was_attached = self.prior.counterpart(group).is_some_and(|old| old_ids.contains(&&old.id));
             MemberGroup { group, was_attached, reach: reach.clone() }
@@ -204,16 +212,22 @@ impl<'a> MemberComparison<'a> {
             let was_attached = has_known_groups && !gains_unseen_group;
             groups.push(MemberGroup { group, was_attached, reach: reach.clone() });
         } else if !has_known_groups {
-            // Any group of the plan may be among the unknown ones. A load balancer's unknown targets are mostly in
-            // another stack, so only their most dangerous ports count.
-            let forwarded = self.tracer.forwarded_reach(after, None).possible.intersection(&SERVICE_PORTS);
-            let possible = self.tracer.direct_reach(after, PublicMembers::Known).possible.union(&forwarded);
+            // Any group of the plan may be among the unknown ones.
+            let possible = self.packets_to_unknown_groups(interfaces);
             if !possible.is_empty() {
                 let reach = Reach { certain: PacketSet::none(), possible };
                 groups.extend(self.index.inventory.groups.iter().map(|group| member_group(group, &reach)));
             }
         }
         groups
+    }
+
+    /// Returns the packets that may reach interfaces whose groups are unknown. A load balancer's unknown targets are
+    /// mostly in another stack, so forwarded packets count only on administration and database ports.
+    fn packets_to_unknown_groups(&self, interfaces: &[&'a GroupMember]) -> PacketSet {
+        let from_any_listener = self.tracer.forwarded_reach(interfaces, None).possible;
+        let direct = self.tracer.direct_reach(interfaces, PublicMembers::Known).possible;
+        direct.union(&from_any_listener.intersection(&SERVICE_PORTS))
     }
 }
 

@@ -17,7 +17,7 @@ use super::opening::{Opening, find_openings, is_public};
 use super::rules::{AdmittedTraffic, ParsedRule, Redaction, RulePeer};
 use super::sets::{IpFamily, clip, describe_sources, to_rows, to_set, with_sources};
 use crate::verify::defects::ExposureDefect;
-use crate::verify::finding::{Finding, FindingTraffic, Severity, TrafficPart};
+use crate::verify::finding::{Finding, FindingTraffic, Severity, SourceLocation, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
 
 /// One security group under examination.
@@ -53,17 +53,11 @@ impl<'a> GroupReview<'a> {
         open.chain(self.own_address_findings()).chain(self.unknown_findings(&examined)).collect()
     }
 
-    /// Adds the responsible rules, their location and their packets to a finding.
+    /// Adds the responsible rules, their location and their packets (`parts`) to a finding. The finding takes the
+    /// severity of the most severe part.
     pub(super) fn with_evidence(&self, finding: Finding, rules: &[ParsedRule<'_>], parts: Vec<TrafficPart>) -> Finding {
         let rule_names: BTreeSet<&str> = rules.iter().map(|rule| rule.place).collect();
         let members: BTreeSet<&str> = self.exposed.iter().map(|member| member.place.as_str()).collect();
-
-        let locations = &self.index.inventory.locations;
-        // The finding points at an exposed member, or else at the rule with the largest block, or else at the group.
-        let widest = rules.iter().min_by_key(|rule| rule.form.remotes.iter().map(IpNet::prefix_len).min());
-        let mut candidates =
-            members.iter().copied().chain(widest.map(|rule| rule.place)).chain([self.group.label.as_str()]);
-        let location = candidates.find_map(|place| locations.get(place));
 
         let mut labels = vec![self.group.label.clone(), self.group.id.clone()];
         // A run without the Terraform source may know the group only as "the group of RULE". Waivers and baselines from
@@ -71,20 +65,32 @@ impl<'a> GroupReview<'a> {
         labels.extend(rule_names.iter().map(|place| unidentified_label(place)));
         let records = rules.iter().flat_map(|rule| self.baseline_records(rule)).collect();
         let sources = rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect();
+        let location = self.source_location(&members, rules);
+
         Finding {
             severity: parts.iter().map(|part| part.severity).max().unwrap_or(finding.severity),
             because: rule_names.into_iter().chain(members).map(str::to_owned).collect(),
-            location: location.cloned(),
+            location,
             traffic: Some(Box::new(FindingTraffic { labels, name: self.group.name.clone(), parts, records, sources })),
             ..finding
         }
+    }
+
+    /// Locates a finding at an exposed member, or else at the rule with the largest block, or else at the group.
+    fn source_location(&self, members: &BTreeSet<&str>, rules: &[ParsedRule<'_>]) -> Option<SourceLocation> {
+        let locations = &self.index.inventory.locations;
+        let widest = rules.iter().min_by_key(|rule| rule.form.remotes.iter().map(IpNet::prefix_len).min());
+        let mut candidates =
+            members.iter().copied().chain(widest.map(|rule| rule.place)).chain([self.group.label.as_str()]);
+        candidates.find_map(|place| locations.get(place)).cloned()
     }
 
     fn members(&self) -> &[&'a GroupMember] {
         if self.exposed.is_empty() { self.index.members(&self.group.id) } else { &self.exposed }
     }
 
-    /// Makes the packets to database ports critical if nothing is known to stop them before a public member.
+    /// Makes the packets to database ports critical if nothing is known to stop them before a public member. They
+    /// move to parts of their own. `public` decides whether a member with unknown addresses counts as public.
     fn raise_databases(&self, mut parts: Vec<TrafficPart>, public: PublicMembers) -> Vec<TrafficPart> {
         let mut raised = Vec::new();
         for part in parts.iter_mut().filter(|part| part.check == DATABASE.id) {
@@ -114,9 +120,9 @@ impl<'a> GroupReview<'a> {
         let rules = rules_within(opening, examined);
 
         let admitted = to_set(rules.iter().map(|rule| &rule.form));
-        let parts = self.raise_databases(opening.parts_within(&admitted), PublicMembers::Known);
-        let worst = parts.iter().max_by_key(|part| part.severity)?;
-        let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *family);
+        let open_traffic = self.raise_databases(opening.parts_within(&admitted), PublicMembers::Known);
+        let most_severe = open_traffic.iter().max_by_key(|part| part.severity)?;
+        let (witness, arrival) = self.tracer.trace(self.group, self.members(), &most_severe.packets, *family);
 
         let ports = merged_ports(&rules);
         let port_names: Vec<String> = ports.iter().map(RuleTraffic::to_string).collect();
@@ -130,14 +136,19 @@ impl<'a> GroupReview<'a> {
             services: &services,
             group: &self.group.label,
             arrival: &arrival.to_string(),
-            is_wide: has_limited_sources && worst.severity > Severity::Info,
+            is_wide: has_limited_sources && most_severe.severity > Severity::Info,
         };
 
-        let suffix = if *family == IpFamily::V4 { "" } else { "/ipv6" };
-        let item = format!("{}/{}{suffix}", self.group.label, self.redaction.ports(range.ports_label()));
+        let item = self.fingerprint_item(opening);
         let witness = if self.redaction.hides_witness(range) { None } else { witness };
         let finding = Finding { witness, ..opening.check.finding(self.group.subject(), &[item], &defect) };
-        Some(self.with_evidence(finding, &rules, parts))
+        Some(self.with_evidence(finding, &rules, open_traffic))
+    }
+
+    /// Identifies an opening in a finding's fingerprint, by its group, ports and address family.
+    fn fingerprint_item(&self, opening: &Opening<'_>) -> String {
+        let suffix = if opening.family == IpFamily::V4 { "" } else { "/ipv6" };
+        format!("{}/{}{suffix}", self.group.label, self.redaction.ports(opening.range.ports_label()))
     }
 
     fn public_sources(&self, rules: &[ParsedRule<'_>], range: &RuleTraffic) -> Vec<String> {
@@ -189,14 +200,7 @@ impl<'a> GroupReview<'a> {
             return Vec::new();
         }
 
-        // An unknown value matters only for packets that the known rules do not admit already. For a newly exposed
-        // member the path may be what is unknown, and then those packets matter too.
-        let known_rules: Vec<ParsedRule<'a>> = if self.exposed.is_empty() {
-            self.rules.iter().filter(|rule| rule.unknown.is_none()).cloned().collect()
-        } else {
-            Vec::new()
-        };
-        let known = AdmittedTraffic::of(&known_rules);
+        let known = self.already_admitted();
         let mut by_cause: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
         for rule in examined {
             if let Some(what) = &rule.unknown {
@@ -207,16 +211,29 @@ impl<'a> GroupReview<'a> {
         let worst_openings = find_openings(self.rules.iter().filter(|rule| rule.has_addresses()));
         let mut findings = Vec::new();
         for (what, rules) in by_cause {
-            let parts = self.raise_databases(worst_case_parts(&rules, &worst_openings), PublicMembers::Possible);
-            if parts.is_empty() {
+            let worst_traffic =
+                self.raise_databases(worst_case_parts(&rules, &worst_openings), PublicMembers::Possible);
+            if worst_traffic.is_empty() {
                 continue;
             }
 
-            let item = format!("{}/{what}", self.group.label);
-            let finding = RULES_ARE_KNOWN.finding(self.group.subject(), &[item], &ExposureDefect::Unknown { what });
-            findings.push(self.with_evidence(finding, &rules, parts));
+            let fingerprint_item = format!("{}/{what}", self.group.label);
+            let finding =
+                RULES_ARE_KNOWN.finding(self.group.subject(), &[fingerprint_item], &ExposureDefect::Unknown { what });
+            findings.push(self.with_evidence(finding, &rules, worst_traffic));
         }
         findings
+    }
+
+    /// Returns the traffic for which an unknown value does not matter, because known rules admit it anyway.
+    fn already_admitted(&self) -> AdmittedTraffic {
+        // For a newly exposed member the path may be what is unknown, and then all packets matter.
+        if !self.exposed.is_empty() {
+            return AdmittedTraffic::of(&[]);
+        }
+        let known_rules: Vec<ParsedRule<'a>> =
+            self.rules.iter().filter(|rule| rule.unknown.is_none()).cloned().collect();
+        AdmittedTraffic::of(&known_rules)
     }
 }
 
@@ -251,6 +268,7 @@ fn worst_case_parts(rules: &[ParsedRule<'_>], worst_openings: &[Opening<'_>]) ->
         }
     }
 
+    // The openings cover only CIDR blocks, so they lack the public addresses that the plan has yet to create.
     let from_planned_addresses = rules.iter().filter(|rule| matches!(rule.peer, RulePeer::Own { is_public: true, .. }));
     parts.extend(from_planned_addresses.map(own_address_part));
     parts

@@ -62,20 +62,21 @@ impl ForwardedPath<'_> {
     }
 }
 
-/// The paths from the internet, by the place of their target.
+/// Returns the paths from the internet, by their target's place: its AWS id or Terraform address. A listener has no
+/// path if its load balancer is internal or missing from the input.
 pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<ForwardedPath<'a>>> {
     let forwarding = &index.inventory.forwarding;
     let mut paths: BTreeMap<&str, Vec<ForwardedPath<'a>>> = BTreeMap::new();
     for listener in &forwarding.listeners {
-        let Some(place) = forwarding.places.get(&listener.balancer) else { continue };
-        let balancer = index.interfaces(place);
-        let Some(member) = balancer.first() else { continue };
-        let is_internal = member.has_public_ipv4 == Some(false);
+        let Some(balancer_place) = forwarding.places.get(&listener.balancer) else { continue };
+        let balancer = index.interfaces(balancer_place);
+        let Some(interface) = balancer.first() else { continue };
+        let is_internal = interface.has_public_ipv4 == Some(false);
         if is_internal {
             continue;
         }
 
-        let admitted = admitted_by_balancer(index, member);
+        let admitted = admitted_by_balancer(index, interface);
         for Target { place, settings } in targets_of(forwarding, listener) {
             // The path to a target that the input lacks is filed under the listener itself.
             let known_target = place.filter(|place| !index.interfaces(place).is_empty());
@@ -124,6 +125,11 @@ fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> R
         return Reach { certain: everyone.clone(), possible: everyone };
     }
 
+    admitted_by_groups(index, ids, &everyone)
+}
+
+/// Returns the part of `everyone` that the groups admit. A group that the input lacks possibly admits all of it.
+fn admitted_by_groups(index: &InventoryIndex<'_>, ids: &[String], everyone: &PacketSet) -> Reach {
     let mut certain = Vec::new();
     let mut possible = Vec::new();
     for id in ids {
@@ -132,6 +138,7 @@ fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> R
         if group.is_none() || index.is_unseen(id) {
             possible.push(everyone.clone());
         }
+
         let rules = group.map(|group| parse_rules(index, group, Direction::In)).unwrap_or_default();
         for rule in rules.iter().filter(|rule| rule.has_addresses()) {
             if rule.has_sensitive_peer {
@@ -145,8 +152,8 @@ fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> R
         }
     }
     Reach {
-        certain: PacketSet::union_of(&certain).intersection(&everyone),
-        possible: PacketSet::union_of(&possible).intersection(&everyone),
+        certain: PacketSet::union_of(&certain).intersection(everyone),
+        possible: PacketSet::union_of(&possible).intersection(everyone),
     }
 }
 
@@ -218,26 +225,36 @@ enum Admission {
 
 /// Whether a target's rule admits the load balancer in at least one of its subnets.
 fn admits_balancer(index: &InventoryIndex<'_>, path: &ForwardedPath<'_>, rule: &ParsedRule<'_>) -> Admission {
-    let of_interface = |member: &&GroupMember| {
-        let subnet = member.subnet.as_ref().and_then(|id| index.inventory.subnets.get(id)?.block);
-        let sources = &rule.form.remotes;
-        let is_single_host = |block: &IpNet| block.prefix_len() == block.max_prefix_len();
-        let is_private_range = |block: &IpNet| !is_public(block) && !is_single_host(block);
-        match (&rule.peer, subnet) {
-            // A reference to the load balancer's group also matches packets that keep the client's address.
-            (RulePeer::Group { id, .. }, _) if member.groups.iter().flatten().any(|own| own == id) => {
-                Admission::Certain
-            }
-            // The other rules match by address, and the target never sees the load balancer's address here.
-            _ if path.preserves_client_address => Admission::Refused,
-            (RulePeer::Addresses, Some(subnet)) if sources.iter().any(|block| block.contains(&subnet)) => {
-                Admission::Certain
-            }
-            // If the subnet is unknown, or the plan has yet to create the rule's block, the block may hold the subnet.
-            (RulePeer::Addresses, None) if sources.iter().any(is_private_range) => Admission::Possible,
-            (RulePeer::Own { name, is_public: false }, _) if name.ends_with(".cidr_block") => Admission::Possible,
-            _ => Admission::Refused,
+    path.balancer
+        .iter()
+        .map(|interface| admits_interface(index, path, rule, interface))
+        .max()
+        .unwrap_or(Admission::Refused)
+}
+
+/// Whether a target's rule admits `member`, the load balancer's interface in one subnet.
+fn admits_interface(
+    index: &InventoryIndex<'_>,
+    path: &ForwardedPath<'_>,
+    rule: &ParsedRule<'_>,
+    member: &GroupMember,
+) -> Admission {
+    let subnet = member.subnet.as_ref().and_then(|id| index.inventory.subnets.get(id)?.block);
+    let sources = &rule.form.remotes;
+    let is_single_host = |block: &IpNet| block.prefix_len() == block.max_prefix_len();
+    let is_private_range = |block: &IpNet| !is_public(block) && !is_single_host(block);
+
+    match (&rule.peer, subnet) {
+        // A reference to the load balancer's group also matches packets that keep the client's address.
+        (RulePeer::Group { id, .. }, _) if member.groups.iter().flatten().any(|own| own == id) => Admission::Certain,
+        // The other rules match by address, and the target never sees the load balancer's address here.
+        _ if path.preserves_client_address => Admission::Refused,
+        (RulePeer::Addresses, Some(subnet)) if sources.iter().any(|block| block.contains(&subnet)) => {
+            Admission::Certain
         }
-    };
-    path.balancer.iter().map(of_interface).max().unwrap_or(Admission::Refused)
+        // If the subnet is unknown, or the plan has yet to create the rule's block, the block may hold the subnet.
+        (RulePeer::Addresses, None) if sources.iter().any(is_private_range) => Admission::Possible,
+        (RulePeer::Own { name, is_public: false }, _) if name.ends_with(".cidr_block") => Admission::Possible,
+        _ => Admission::Refused,
+    }
 }

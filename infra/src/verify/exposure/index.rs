@@ -34,26 +34,31 @@ impl<'a> InventoryIndex<'a> {
         };
         for group in &inventory.groups {
             // A policy may name a group by any of these words, and `*` names every group.
-            for word in
-                ["*", &group.id, &group.name, &group.label].into_iter().chain(group.aliases.iter().map(String::as_str))
-            {
+            let names = ["*", &group.id, &group.name, &group.label];
+            let aliases = group.aliases.iter().map(String::as_str);
+            for word in names.into_iter().chain(aliases) {
                 index.named.entry(word).or_default().push(group);
             }
         }
         for member in &inventory.members {
-            for id in member.groups.iter().flatten() {
-                index.members.entry(id).or_default().push(member);
-            }
-            let is_anything_known = member.groups.is_some() || member.has_public_ipv4.is_some();
-            if is_anything_known {
-                index.places.entry(&member.place).or_default().push(member);
-            }
+            index.add_member(member);
         }
 
         // Each of these reads the tables that were filled before it.
         index.forwarded = forwarding::find_paths(&index);
         index.relayed = forwarding::relayed_rules(&index);
         index
+    }
+
+    /// Files a member under each of its groups, and under its place (AWS id or Terraform address).
+    fn add_member(&mut self, member: &'a GroupMember) {
+        for id in member.groups.iter().flatten() {
+            self.members.entry(id).or_default().push(member);
+        }
+        let is_anything_known = member.groups.is_some() || member.has_public_ipv4.is_some();
+        if is_anything_known {
+            self.places.entry(&member.place).or_default().push(member);
+        }
     }
 
     /// The groups with this id, name or label; all groups for `*`.

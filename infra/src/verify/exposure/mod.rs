@@ -69,7 +69,8 @@ pub fn verify_changes(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport
     run_checks(inventory, rows, ReviewScope::Changes)
 }
 
-/// Describes what the checks leave out because the inventory tolerates groups of other stacks.
+/// Describes what the checks leave out if the inventory assumes that missing groups belong to other Terraform stacks.
+/// `only_changes` means that a plan is compared with its prior state, which alone reveals newly exposed resources.
 #[doc(hidden)]
 #[must_use]
 pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> Vec<String> {
@@ -83,16 +84,12 @@ pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_change
     let mut notes = Vec::new();
     if only_changes {
         for place in exposed::exposed_through_unseen_groups(&index, &prior) {
-            let is_listener = inventory.forwarding.listeners.iter().any(|listener| listener.place == place);
-            let exposed = if is_listener { format!("the targets of {place}") } else { place };
-            notes.push(format!(
-                "the plan exposes {exposed} through security groups that it does not show, so their rules are not \
-                checked; --strict fails in this case"
-            ));
+            notes.push(unseen_exposure_note(inventory, place));
         }
     }
 
     let mut names = denied::unmatched_names(&index, rows);
+    // A group that only the prior state has is deleted by this plan, so it does not belong to another stack.
     names.retain(|name| prior.named(name).is_empty());
     if !names.is_empty() {
         notes.push(format!(
@@ -104,11 +101,22 @@ pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_change
     notes
 }
 
+fn unseen_exposure_note(inventory: &Inventory, place: String) -> String {
+    let is_listener = inventory.forwarding.listeners.iter().any(|listener| listener.place == place);
+    let exposed = if is_listener { format!("the targets of {place}") } else { place };
+    format!(
+        "the plan exposes {exposed} through security groups that it does not show, so their rules are not \
+        checked; --strict fails in this case"
+    )
+}
+
 /// Whether a waiver may accept an undetermined finding: its worst case is known, or the gap may be intended.
 pub(super) fn is_waivable_unknown(finding: &Finding) -> bool {
     finding.traffic.is_some() || (finding.id == INPUT_IS_COMPLETE.id && finding.resource.id != InputGap::Errored.name())
 }
 
+/// Reviews the inbound rules in `scope`, and the members that a plan newly exposes. `rows` is the policy's denied
+/// traffic.
 fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> VerifyReport {
     let only_changes = scope == ReviewScope::Changes;
     let mut findings = incomplete_input_findings(inventory);
@@ -117,8 +125,8 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
     let index = InventoryIndex::of(inventory);
     let prior = InventoryIndex::of(inventory.prior.as_deref().unwrap_or(&empty));
     let tracer = ArrivalTracer::of(&index);
-    let unseen = exposed::blocking_unseen_groups(&index);
-    let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unseen) } else { Vec::new() };
+    let unseen_groups = exposed::blocking_unseen_groups(&index);
+    let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unseen_groups) } else { Vec::new() };
 
     let rule_reviews = inventory.groups.iter().filter_map(|group| review_rules(&index, &prior, &tracer, group, scope));
     let exposure_reviews = exposures.into_iter().map(|exposure| review_exposure(&index, &tracer, exposure));
@@ -136,6 +144,11 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
         findings.extend(unmatched_name_findings(&index, &prior, rows, scope));
     }
 
+    build_report(findings, is_complete, rows)
+}
+
+/// Adds each check's result and the verdict to the findings. `is_complete` means that the whole input is known.
+fn build_report(findings: Vec<Finding>, is_complete: bool, rows: &[DeniedRow]) -> VerifyReport {
     let checked = |check: &Explanation| check_result(check, &findings, is_complete, rows);
     let mut report =
         VerifyReport { verdict: VerifyVerdict::Unknown, checks: ALL.iter().map(checked).collect(), findings };

@@ -267,7 +267,12 @@ impl Opening<'_> {
             return name_if_mixed(web_ports, "web or ICMP");
         }
 
-        let known = if self.check.id == ADMINISTRATION.id {
+        self.well_known_services(ports)
+    }
+
+    /// Names the administration and database services on `ports`, or only one kind if the check is about that kind.
+    fn well_known_services(&self, ports: &[RuleTraffic]) -> Vec<&'static str> {
+        let named_ports = if self.check.id == ADMINISTRATION.id {
             ADMINISTRATION_PORTS.to_vec()
         } else if self.check.id == DATABASE.id {
             DATABASE_PORTS.to_vec()
@@ -276,7 +281,8 @@ impl Opening<'_> {
         };
 
         let is_open = |port| ports.iter().any(|range| range.protocols.contains(&TCP) && range.ports.contains(&port));
-        let mut names: Vec<&str> = known.iter().filter(|(port, _)| is_open(*port)).map(|(_, name)| *name).collect();
+        let mut names: Vec<&str> =
+            named_ports.iter().filter(|(port, _)| is_open(*port)).map(|(_, name)| *name).collect();
         names.dedup();
         names
     }

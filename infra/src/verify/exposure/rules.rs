@@ -128,7 +128,7 @@ pub(super) fn parse_rules<'a>(
 }
 
 /// Parses one rule. A value that cannot be resolved is replaced by its worst case and described in `unknown`, which the
-/// caller sets if it already knows of such a value.
+/// caller sets if it already knows of such a value. `has_sensitive_peer` means that reports must hide the peer.
 fn parse_rule<'a>(
     index: &InventoryIndex<'_>,
     place: &'a str,
@@ -142,18 +142,10 @@ fn parse_rule<'a>(
     });
 
     let (peer, remotes) = match &rule.peer {
-        Peer::Cidr(text) => match (text.parse::<IpNet>(), index.inventory.own_addresses.get(text)) {
-            (Ok(block), _) => (RulePeer::Addresses, vec![block.trunc()]),
-            // The text is a Terraform reference to an address that the plan creates.
-            (_, Some(own)) => {
-                let family = if own.is_v4 { IpFamily::V4 } else { IpFamily::V6 };
-                (RulePeer::Own { name: text.clone(), is_public: own.is_public }, family.addresses())
-            }
-            _ => {
-                unknown.get_or_insert_with(|| format!("the source in {place}"));
-                (RulePeer::Addresses, all_addresses())
-            }
-        },
+        Peer::Cidr(text) => parse_cidr_peer(index, text).unwrap_or_else(|| {
+            unknown.get_or_insert_with(|| format!("the source in {place}"));
+            (RulePeer::Addresses, all_addresses())
+        }),
         Peer::PrefixList(id) => match index.inventory.prefix_lists.get(id) {
             Some(blocks) => (RulePeer::Addresses, blocks.clone()),
             // An `UnreadList` counts as certainly admitted, which would be wrong for a rule with other unknown values.
@@ -167,8 +159,8 @@ fn parse_rule<'a>(
         Peer::Group(other) => {
             let id = other.to_string();
             has_sensitive_peer |= index.group(&id).is_some_and(|group| group.has_sensitive_id);
-            let known = index.group(&id).filter(|group| !group.has_sensitive_id);
-            let label = known.map_or(&id, |group| &group.label).clone();
+            let nameable_group = index.group(&id).filter(|group| !group.has_sensitive_id);
+            let label = nameable_group.map_or(&id, |group| &group.label).clone();
             // A group is compared by its label, so all of IPv4 stands in for the addresses of its members.
             (RulePeer::Group { label, id }, IpFamily::V4.addresses())
         }
@@ -182,6 +174,16 @@ fn parse_rule<'a>(
         has_sensitive_peer,
         has_unknown_path: false,
     }
+}
+
+/// Parses a CIDR block, or a Terraform reference to an address that the plan creates, into a peer and its addresses.
+fn parse_cidr_peer(index: &InventoryIndex<'_>, text: &str) -> Option<(RulePeer, Vec<IpNet>)> {
+    if let Ok(block) = text.parse::<IpNet>() {
+        return Some((RulePeer::Addresses, vec![block.trunc()]));
+    }
+    let own = index.inventory.own_addresses.get(text)?;
+    let family = if own.is_v4 { IpFamily::V4 } else { IpFamily::V6 };
+    Some((RulePeer::Own { name: text.to_owned(), is_public: own.is_public }, family.addresses()))
 }
 
 /// The traffic that some rules certainly admit.

@@ -104,18 +104,24 @@ pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
     }
     for ((first, last), blocks) in by_protocols {
         for ports in port_pieces(blocks.iter().map(|block| &block.destination_ports)) {
-            let covering = blocks.iter().filter(|block| block.destination_ports.contains(ports.start()));
-            let sources = from_sources(covering.flat_map(|block| block.sources.iter().copied()).collect());
-            // The unrestricted sources have these ports too. They are repeated if that merges the blocks into fewer.
-            let exact = sources_of(&sources);
-            let with_unrestricted = sources_of(&sources.union(&unrestricted));
-            let remotes = if with_unrestricted.len() < exact.len() { with_unrestricted } else { exact };
+            let remotes = sources_on_port(&blocks, *ports.start(), &unrestricted);
             if !remotes.is_empty() {
                 push_merged(&mut rows, RuleTraffic { protocols: first..=last, ports, remotes });
             }
         }
     }
     rows
+}
+
+/// Returns the sources from which `blocks` admit `port`. The `unrestricted` sources reach every port, so they are
+/// included if that merges the result into fewer CIDR blocks.
+fn sources_on_port(blocks: &[PacketBlock], port: u16, unrestricted: &PacketSet) -> Vec<IpNet> {
+    let covering = blocks.iter().filter(|block| block.destination_ports.contains(&port));
+    let sources = from_sources(covering.flat_map(|block| block.sources.iter().copied()).collect());
+
+    let exact = sources_of(&sources);
+    let with_unrestricted = sources_of(&sources.union(unrestricted));
+    if with_unrestricted.len() < exact.len() { with_unrestricted } else { exact }
 }
 
 /// Appends a row, or extends the last one if it has the same sources and ends at the preceding port.

@@ -142,22 +142,10 @@ pub(crate) fn intended_flows(network: &Network) -> Vec<IntendedFlow> {
 
 /// Returns a flow for each pair of a member's subnet and a peer. `number` is the rule's index in `Network::rules()`.
 fn rule_flows(network: &Network, rule: &TrafficRule, number: usize) -> Vec<IntendedFlow> {
-    let (protocol, ports) = match rule.packets {
-        // `outbound_flows` lists the flows behind the allow-all egress rule. ICMP opens no connections.
-        ProtocolPorts::All | ProtocolPorts::Icmp(_) => return Vec::new(),
-        ProtocolPorts::Tcp(ports) => (TCP, ports),
-        ProtocolPorts::Udp(ports) => (UDP, ports),
-    };
-    let port = |number: i32| u16::try_from(number).unwrap_or(u16::MAX);
-    let ports = port(ports.from)..=port(ports.to);
-
+    let Some((protocol, ports)) = connection_ports(rule) else { return Vec::new() };
     let gossip = network.ports().gossip;
-    let peers = match rule.other {
-        RulePeer::Cidr(cidr) => split_into_endpoints(network, cidr),
-        RulePeer::Group(group) => member_endpoints(network, group),
-        // The members of a foreign group are not known here, so the whole VPC stands for them.
-        RulePeer::Foreign(_) => split_into_endpoints(network, network.vpc()),
-    };
+    let peers = peer_endpoints(network, rule);
+
     // The user's extra rules come after the built-in ones. They promise only their own direction, not the peer's side.
     let is_extra = number >= network.rules().len() - network.extra_rules().len();
     // A block that extends beyond the VPC is meant for outside peers, and includes those inside only incidentally.
@@ -189,6 +177,27 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize) -> Vec<Inten
     }
 
     flows
+}
+
+/// Returns a rule's protocol and destination ports, or `None` if the rule has no flows of its own.
+fn connection_ports(rule: &TrafficRule) -> Option<(u8, RangeInclusive<u16>)> {
+    let (protocol, ports) = match rule.packets {
+        // `outbound_flows` lists the flows behind the allow-all egress rule. ICMP opens no connections.
+        ProtocolPorts::All | ProtocolPorts::Icmp(_) => return None,
+        ProtocolPorts::Tcp(ports) => (TCP, ports),
+        ProtocolPorts::Udp(ports) => (UDP, ports),
+    };
+    let port = |number: i32| u16::try_from(number).unwrap_or(u16::MAX);
+    Some((protocol, port(ports.from)..=port(ports.to)))
+}
+
+fn peer_endpoints(network: &Network, rule: &TrafficRule) -> Vec<FlowEndpoint> {
+    match rule.other {
+        RulePeer::Cidr(cidr) => split_into_endpoints(network, cidr),
+        RulePeer::Group(group) => member_endpoints(network, group),
+        // The members of a foreign group are not known here, so the whole VPC stands for them.
+        RulePeer::Foreign(_) => split_into_endpoints(network, network.vpc()),
+    }
 }
 
 /// Returns the nodes' outbound flows to the internet and to AWS services.

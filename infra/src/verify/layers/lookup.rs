@@ -28,15 +28,13 @@ impl<'a> ResourceIndex<'a> {
         let existing =
             observed.found.iter().filter(|found| !matches!(found.condition, ResourceStatus::Deleting { .. }));
         let by_id: BTreeMap<_, _> = existing.map(|found| ((found.kind(), found.id.as_str()), found)).collect();
-        let desired_keys: BTreeSet<&ResourceKey> = desired.iter().map(|resource| &resource.key).collect();
-        let kept = plan.ids.iter().map(|(key, id)| (key, id.as_str()));
-        // The delete step of a replacement has the key of the desired resource.
-        let replaced = plan.steps.iter().filter_map(|step| match &step.action {
-            StepAction::Delete { found } if desired_keys.contains(&step.key) => Some((&step.key, found.id.as_str())),
-            _ => None,
-        });
-        let pairs = kept.chain(replaced).filter_map(|(key, id)| Some((key, *by_id.get(&(key.kind, id))?)));
-        let by_key: BTreeMap<&ResourceKey, &ObservedResource> = pairs.collect();
+
+        let mut by_key: BTreeMap<&ResourceKey, &ObservedResource> = BTreeMap::new();
+        for (key, id) in matched_ids(desired, plan) {
+            if let Some(&found) = by_id.get(&(key.kind, id)) {
+                by_key.insert(key, found);
+            }
+        }
         let keys = by_key.iter().map(|(key, found)| ((key.kind, found.id.as_str()), *key)).collect();
         Self { by_key, by_id, keys, plan }
     }
@@ -82,4 +80,16 @@ impl<'a> ResourceIndex<'a> {
     pub(crate) fn repair_step(&self, key: &ResourceKey) -> Option<&'a PlanStep> {
         self.repair_steps(key.kind).find(|step| step.key == *key)
     }
+}
+
+/// Pairs each desired key with the id of the existing resource that the plan keeps or replaces for it.
+fn matched_ids<'a>(desired: &[DesiredResource], plan: &'a Plan) -> Vec<(&'a ResourceKey, &'a str)> {
+    let desired_keys: BTreeSet<&ResourceKey> = desired.iter().map(|resource| &resource.key).collect();
+    let kept = plan.ids.iter().map(|(key, id)| (key, id.as_str()));
+    // The delete step of a replacement has the key of the desired resource.
+    let replaced = plan.steps.iter().filter_map(|step| match &step.action {
+        StepAction::Delete { found } if desired_keys.contains(&step.key) => Some((&step.key, found.id.as_str())),
+        _ => None,
+    });
+    kept.chain(replaced).collect()
 }

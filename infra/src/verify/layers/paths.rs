@@ -9,12 +9,12 @@ use ipnet::{IpNet, Ipv4Net};
 
 use super::acls::{AccessList, acl_of_subnet};
 use super::flows::{self, FlowLocation, IntendedFlow, SubnetTier, reply_block};
-use super::groups::ResolvedGroups;
+use super::groups::{AttachedGroups, ResolvedGroups};
 use super::lookup::ResourceIndex;
 use super::routes::{NextHop, ResolvedRoute, ResolvedRouteTable, packets_to, resolve_subnet_routes};
 use super::subnet_acls::familiar_witness;
 use super::subnet_routes::can_target_forward;
-use crate::network::{AwsZone, ClusterGroup, Network};
+use crate::network::{AwsZone, ClusterGroup, Network, TrafficRule};
 use crate::plan::Plan;
 use crate::resource::{DesiredResource, Direction, Kind, ResourceKey, Spec};
 use crate::verify::check::CheckContext;
@@ -177,61 +177,67 @@ impl PathEvaluator<'_> {
 
     /// Returns a blockage for each pair of a gate and a flow of which it drops some packets.
     fn gate_blockages(&self, flows: &[IntendedFlow]) -> Vec<GateBlockage> {
-        let mut required: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
-        for (number, flow) in flows.iter().enumerate() {
-            for (gate, packets) in self.gates(flow) {
-                required.entry(gate).or_default().push((number, packets));
-            }
-        }
-
         let mut blockages = Vec::new();
-        for (gate, crossing_flows) in &required {
+        for (gate, crossing_flows) in &self.flows_by_gate(flows) {
             // A gate whose subnet or group is missing is reported by another check.
             let Some(allowed) = self.evaluate_gate(gate) else { continue };
-            let all: Vec<PacketBlock> = crossing_flows.iter().map(|(_, packets)| packets.clone()).collect();
-            let passes_every_flow = PacketSet::of(&all).difference(&allowed.passes).is_empty();
+            let required: Vec<PacketBlock> = crossing_flows.iter().map(|(_, packets)| packets.clone()).collect();
+            let passes_every_flow = PacketSet::of(&required).difference(&allowed.passes).is_empty();
             if passes_every_flow {
                 continue;
             }
 
-            for (number, packets) in crossing_flows {
+            for (flow_index, packets) in crossing_flows {
                 let dropped = PacketSet::of(std::slice::from_ref(packets)).difference(&allowed.passes);
                 // There is a sample packet only if the gate drops some of this flow.
                 let Some(packet) = familiar_witness(self.network, &dropped) else { continue };
                 // The blockage is by design if the specified configuration would drop the packet too.
                 let by_design = !allowed.desired.contains(&packet);
                 let stop = FlowBlockage { layer: allowed.layer, id: allowed.id.clone(), packet, by_design };
-                let requests = failing_requests(&flows[*number], packets, dropped);
-                blockages.push(GateBlockage { flow: *number, requests, stop });
+                let requests = failing_requests(&flows[*flow_index], packets, dropped);
+                blockages.push(GateBlockage { flow: *flow_index, requests, stop });
             }
         }
         blockages
     }
 
+    /// Returns, for each gate, the index and the packets of every flow that must pass it.
+    fn flows_by_gate(&self, flows: &[IntendedFlow]) -> BTreeMap<PathGate, Vec<(usize, PacketBlock)>> {
+        let mut required: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
+        for (flow_index, flow) in flows.iter().enumerate() {
+            for (gate, packets) in self.gates(flow) {
+                required.entry(gate).or_default().push((flow_index, packets));
+            }
+        }
+        required
+    }
+
     /// Returns a blockage for each rule, by index, whose own security group blocks some of its traffic.
     fn security_group_blockages(&self) -> BTreeMap<usize, FlowBlockage> {
-        let mut stops = BTreeMap::new();
-        for unit in self.groups.units(self.desired) {
-            let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
+        let mut blockages = BTreeMap::new();
+        for attached in self.groups.units(self.desired) {
+            let ids: Vec<&str> = attached.ids.iter().map(|(_, id)| *id).collect();
             // Groups on the same interfaces block a packet together, so the first is named for all of them.
             let Some(&first_id) = ids.first() else { continue };
-            let locals = unit.local_addresses();
+            let locals = attached.local_addresses();
             for direction in [Direction::In, Direction::Out] {
                 let admitted = self.groups.admitted(&ids, direction, &locals);
-                for intended in self.groups.intended_rules(&unit.groups, direction) {
+                for intended in self.groups.intended_rules(&attached.groups, direction) {
                     let blocked = intended.form.packets(direction, &locals).difference(&admitted);
                     let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
-                    let Some(rule_index) =
-                        self.network.rules().iter().position(|rule| std::ptr::eq(rule, intended.rule))
-                    else {
-                        continue;
-                    };
+                    let Some(rule_index) = self.rule_index(intended.rule) else { continue };
                     let layer = NetworkLayer::SecurityGroup;
-                    stops.insert(rule_index, FlowBlockage { layer, id: first_id.to_owned(), packet, by_design: false });
+                    let blockage = FlowBlockage { layer, id: first_id.to_owned(), packet, by_design: false };
+                    blockages.insert(rule_index, blockage);
                 }
             }
         }
-        stops
+        blockages
+    }
+
+    /// Returns the position of a rule that is borrowed from `Network::rules()`.
+    fn rule_index(&self, rule: &TrafficRule) -> Option<usize> {
+        self.network.rules().iter().position(|listed| std::ptr::eq(listed, rule))
     }
 
     /// Returns every gate that a flow and its replies must pass, with their packets.
@@ -308,9 +314,11 @@ impl PathEvaluator<'_> {
         let translated = flow.after_nat(nat_zone);
         let acl = |direction| PathGate::NetworkAcl(SubnetTier::Public, zone, direction);
         vec![
+            // The request reaches the gateway, and leaves with the gateway as its source.
             (acl(Direction::In), flow.request.clone()),
             (acl(Direction::Out), translated.clone()),
             (PathGate::InternetRoute(SubnetTier::Public, zone), translated.clone()),
+            // The reply reaches the gateway, and returns to the original sender.
             (acl(Direction::In), reply_block(&translated)),
             (acl(Direction::Out), reply_block(&flow.request)),
             (PathGate::LocalRoute(SubnetTier::Public, zone), reply_block(&flow.request)),
@@ -387,31 +395,20 @@ impl PathEvaluator<'_> {
         Some(resolve_subnet_routes(self.snapshot, IpNet::V4(self.network.vpc()), &self.subnet(side, zone)?))
     }
 
-    /// Finds unintended traffic that reaches the groups' members.
+    /// Returns two rows for each set of groups that share interfaces: from outside and from inside the VPC. A row has
+    /// a sample packet in `passes` if unintended traffic arrives.
     fn forbidden_rows(&self) -> Vec<ReachabilityRow> {
         let mut rows = Vec::new();
         let inside = vec![IpNet::V4(self.network.vpc())];
         let outside = flows::subtract_cidrs(Ipv4Net::default(), &[self.network.vpc()]);
 
-        for unit in self.groups.units(self.desired) {
-            let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
-            let names: Vec<&str> = unit.groups.iter().map(|group| group.role()).collect();
-            let Some(group) = unit.groups.first() else { continue };
+        for attached in self.groups.units(self.desired) {
+            let names: Vec<&str> = attached.groups.iter().map(|group| group.role()).collect();
+            let Some(group) = attached.groups.first() else { continue };
 
-            let locals = unit.addresses_in_each_subnet(self.network);
-            let intended = self.groups.intended_rules(&unit.groups, Direction::In);
-            let intended: Vec<PacketSet> =
-                intended.iter().map(|row| row.form.packets(Direction::In, &locals)).collect();
-            let admitted = self.groups.admitted(&ids, Direction::In, &locals);
-            let unintended = admitted.difference(&PacketSet::union_of(&intended));
-
+            let locals = attached.addresses_in_each_subnet(self.network);
             let side = if *group == ClusterGroup::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
-            // The routes and ACLs are evaluated only if the groups admit something unintended.
-            let delivered = if unintended.is_empty() {
-                unintended
-            } else {
-                unintended.intersection(&self.deliverable_packets(side, &locals))
-            };
+            let delivered = self.unintended_arrivals(&attached, side, &locals);
 
             for (from, sources) in [("the internet", &outside), ("the network", &inside)] {
                 let from_there = PacketSet::of(&[PacketBlock::between(sources.clone(), locals.clone())]);
@@ -429,6 +426,19 @@ impl PathEvaluator<'_> {
         }
 
         rows
+    }
+
+    /// Returns the unintended packets that the groups, ACLs and routes all let through to the addresses `locals`.
+    fn unintended_arrivals(&self, attached: &AttachedGroups<'_>, side: SubnetTier, locals: &[IpNet]) -> PacketSet {
+        let ids: Vec<&str> = attached.ids.iter().map(|(_, id)| *id).collect();
+        let rules = self.groups.intended_rules(&attached.groups, Direction::In);
+        let intended: Vec<PacketSet> = rules.iter().map(|rule| rule.form.packets(Direction::In, locals)).collect();
+        let admitted = self.groups.admitted(&ids, Direction::In, locals);
+        let unintended = admitted.difference(&PacketSet::union_of(&intended));
+        if unintended.is_empty() {
+            return unintended;
+        }
+        unintended.intersection(&self.deliverable_packets(side, locals))
     }
 
     /// Returns the packets from other hosts that ACLs and routes deliver to the `receivers` in the subnets of `side`.
@@ -501,15 +511,16 @@ fn routed_packets(routing: &ResolvedRouteTable, which: impl Fn(&ResolvedRoute) -
     PacketSet::union_of(routing.routes.iter().filter(|route| which(route)).map(|route| &route.packets))
 }
 
-/// Merges flows that differ only in their zones into one row.
+/// Merges flows that differ only in their zones into one row, which shows the first of their blockages. The blockages
+/// are taken out of `stops`, whose keys are indexes into `flows`.
 fn merge_into_rows(flows: &[IntendedFlow], stops: &mut BTreeMap<usize, FlowBlockage>) -> Vec<ReachabilityRow> {
     let mut rows: Vec<ReachabilityRow> = Vec::new();
-    for (number, flow) in flows.iter().enumerate() {
+    for (flow_index, flow) in flows.iter().enumerate() {
         let from = endpoint_name(&flow.from);
         let to = endpoint_name(&flow.to);
-        let stop = stops.remove(&number);
-        let same = |row: &&mut ReachabilityRow| row.reason == flow.reason && row.from == from && row.to == to;
-        if let Some(row) = rows.iter_mut().find(same) {
+        let stop = stops.remove(&flow_index);
+        let is_same_flow = |row: &&mut ReachabilityRow| row.reason == flow.reason && row.from == from && row.to == to;
+        if let Some(row) = rows.iter_mut().find(is_same_flow) {
             if row.stop.is_none() {
                 row.stop = stop;
             }

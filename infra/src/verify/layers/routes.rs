@@ -64,7 +64,7 @@ pub(crate) fn find_table_association<'a>(snapshot: &'a Snapshot, subnet: &str) -
     })
 }
 
-/// Returns a subnet's routes. If its table was not observed, returns only the local route.
+/// Returns a subnet's routes. If its table was not observed, returns only the route for `local`, the VPC's block.
 pub(crate) fn resolve_subnet_routes(snapshot: &Snapshot, local: IpNet, subnet: &str) -> ResolvedRouteTable {
     let neighbours = snapshot.surroundings.neighbours.as_ref();
     let main = neighbours.and_then(|neighbours| neighbours.main_table.as_deref());
@@ -74,18 +74,25 @@ pub(crate) fn resolve_subnet_routes(snapshot: &Snapshot, local: IpNet, subnet: &
         return resolve_table_routes(snapshot, local, &table);
     }
 
-    // The table is not the cluster's, so its routes come from the snapshot's surroundings. They are listed there under
-    // the subnet or the table, and those of the VPC's main table separately.
-    let listed_routes = neighbours.and_then(|neighbours| {
-        let foreign_routes = neighbours.tables.get(subnet).or_else(|| neighbours.tables.get(&table));
-        let uses_main = associated.is_none() || Some(table.as_str()) == main;
-        if foreign_routes.is_none() && uses_main { Some(&neighbours.main_routes) } else { foreign_routes }
-    });
-    let targets = listed_routes.into_iter().flatten();
-    let resolved =
+    let uses_main = associated.is_none() || associated == main;
+    let targets = foreign_routes(snapshot, subnet, &table, uses_main).into_iter().flatten();
+    let parsed =
         targets.filter_map(|(destination, target)| parse_route(format!("{table}/{destination}"), destination, target));
-    let resolved = resolved.collect();
+    let resolved = parsed.collect();
     ResolvedRouteTable { table, routes: with_local_route(resolved, local) }
+}
+
+/// Returns the routes of a table that is not the cluster's, by destination. The snapshot lists them under the subnet or
+/// the table, or separately if the subnet uses the VPC's main table.
+fn foreign_routes<'a>(
+    snapshot: &'a Snapshot,
+    subnet: &str,
+    table: &str,
+    uses_main: bool,
+) -> Option<&'a BTreeMap<String, RouteTarget>> {
+    let neighbours = snapshot.surroundings.neighbours.as_ref()?;
+    let listed = neighbours.tables.get(subnet).or_else(|| neighbours.tables.get(table));
+    if listed.is_none() && uses_main { Some(&neighbours.main_routes) } else { listed }
 }
 
 /// The routes of one of the cluster's tables.

@@ -101,22 +101,28 @@ pub(crate) fn sample_subnet_address(network: &Network, side: SubnetTier, zone: &
     Ipv4Addr::from(u32::from(side.block(zone).network()).saturating_add(FIRST_NODE_ADDRESS + 1))
 }
 
-/// Returns a witness, preferably between familiar addresses: nodes, gateways and the sample internet host.
+/// Returns a sample of `packets`, preferably between familiar addresses: nodes, gateways and the sample internet host.
 pub(crate) fn familiar_witness(network: &Network, packets: &PacketSet) -> Option<Packet> {
-    let zones = network.zones().iter();
-    let gateways = zones.map(|zone| sample_subnet_address(network, SubnetTier::Public, zone));
-    let known = network.nodes().iter().map(|node| node.address).chain(gateways).chain([SAMPLE_INTERNET_HOST]);
-    let known: Vec<IpNet> = known.map(|address| host_cidr(IpAddr::V4(address))).collect();
-    // Exclude packets from a host to itself.
-    let to_others = |host: &IpNet| {
-        let others = known.iter().copied().filter(|other| other != host).collect();
-        PacketBlock::between(vec![*host], others)
-    };
-    let between = PacketSet::of(&known.iter().map(to_others).collect::<Vec<_>>());
-    packets.intersection(&between).witness().or_else(|| packets.witness())
+    let familiar = packets.intersection(&packets_between_familiar_hosts(network));
+    familiar.witness().or_else(|| packets.witness())
 }
 
-/// Returns all packets that can reach the ACL of `side` in this direction.
+/// Returns the packets from each node, gateway or sample internet host to each of the others.
+fn packets_between_familiar_hosts(network: &Network) -> PacketSet {
+    let zones = network.zones().iter();
+    let gateways = zones.map(|zone| sample_subnet_address(network, SubnetTier::Public, zone));
+    let addresses = network.nodes().iter().map(|node| node.address).chain(gateways).chain([SAMPLE_INTERNET_HOST]);
+    let hosts: Vec<IpNet> = addresses.map(|address| host_cidr(IpAddr::V4(address))).collect();
+
+    let to_others = |host: &IpNet| {
+        let others = hosts.iter().copied().filter(|other| other != host).collect();
+        PacketBlock::between(vec![*host], others)
+    };
+    PacketSet::of(&hosts.iter().map(to_others).collect::<Vec<_>>())
+}
+
+/// Returns all packets that can reach the ACL of the public or private subnets (`side`) in this direction. The subnets
+/// are specified without IPv6 blocks, so every IPv6 packet counts.
 pub(crate) fn crossing_packets(network: &Network, side: SubnetTier, direction: Direction) -> PacketSet {
     let all_ipv4 = ipnet::Ipv4Net::default();
     let all_ipv6 = IpNet::V6(ipnet::Ipv6Net::default());
@@ -124,10 +130,10 @@ pub(crate) fn crossing_packets(network: &Network, side: SubnetTier, direction: D
         .zones()
         .iter()
         .map(|zone| {
-            let own = IpAddr::V4(sample_subnet_address(network, side, zone));
+            let sample_host = IpAddr::V4(sample_subnet_address(network, side, zone));
             let mut remotes = subtract_cidrs(all_ipv4, &[side.block(zone)]);
             remotes.push(all_ipv6);
-            let locals = vec![host_cidr(own), all_ipv6];
+            let locals = vec![host_cidr(sample_host), all_ipv6];
             match direction {
                 Direction::In => PacketBlock::between(remotes, locals),
                 Direction::Out => PacketBlock::between(locals, remotes),

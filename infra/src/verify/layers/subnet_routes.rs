@@ -66,8 +66,10 @@ pub(crate) fn collect_subnet_routes<'a>(
     for (side, zone, subnet) in existing_subnets(context.network, lookup) {
         let key = ResourceKey::new(Kind::RouteTable, side.table_role(zone));
         let Some(found) = lookup.by_key(&key) else { continue };
-        let used = find_table_association(context.snapshot, &subnet.id).is_some_and(|(_, table)| table == found.id);
-        if used && !subnet_routes.iter().any(|routes| routes.key == key) {
+        let subnet_uses_table =
+            find_table_association(context.snapshot, &subnet.id).is_some_and(|(_, table)| table == found.id);
+        let is_already_listed = subnet_routes.iter().any(|routes| routes.key == key);
+        if subnet_uses_table && !is_already_listed {
             let routing = resolve_table_routes(context.snapshot, local_cidr(context, lookup), &found.id);
             subnet_routes.push(SubnetRoutes { side, zone, key, found, routing });
         }
@@ -201,11 +203,9 @@ impl RouteEvaluator<'_, '_> {
         routing.routes.iter().fold(packets_to(outside), |unrouted, resolved| unrouted.difference(&resolved.packets))
     }
 
-    /// Returns an HTTPS witness from this subnet, preferably to the sample internet host.
+    /// Picks an HTTPS packet from this subnet among `candidates`, preferably to the sample internet host.
     pub(crate) fn witness(&self, candidates: &PacketSet) -> Option<Packet> {
-        let ipv4 = IpAddr::V4(sample_subnet_address(self.context.network, self.side, self.zone));
-        let ipv6 = self.context.snapshot.surroundings.vpc_ipv6.first().map(|block| host_cidr(block.addr()));
-        let sources = vec![host_cidr(ipv4), ipv6.unwrap_or_else(|| host_cidr(IpAddr::V6(SAMPLE_IPV6_HOST)))];
+        let sources = self.sample_senders();
         let https_to = |destinations: Vec<IpNet>| PacketBlock {
             protocols: TCP..=TCP,
             destination_ports: 443..=443,
@@ -214,6 +214,13 @@ impl RouteEvaluator<'_, '_> {
         let witness_to =
             |destinations: Vec<IpNet>| PacketSet::of(&[https_to(destinations)]).intersection(candidates).witness();
         witness_to(vec![host_cidr(IpAddr::V4(SAMPLE_INTERNET_HOST))]).or_else(|| witness_to(packets::all_addresses()))
+    }
+
+    /// Returns an IPv4 and an IPv6 host that stand for this subnet. The latter is made up if the VPC has no IPv6.
+    fn sample_senders(&self) -> Vec<IpNet> {
+        let ipv4 = IpAddr::V4(sample_subnet_address(self.context.network, self.side, self.zone));
+        let ipv6 = self.context.snapshot.surroundings.vpc_ipv6.first().map(|block| host_cidr(block.addr()));
+        vec![host_cidr(ipv4), ipv6.unwrap_or_else(|| host_cidr(IpAddr::V6(SAMPLE_IPV6_HOST)))]
     }
 }
 

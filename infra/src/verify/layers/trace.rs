@@ -57,6 +57,7 @@ impl<'a> PacketTracer<'a> {
         Some(if network.vpc().contains(&address) { FlowLocation::Elsewhere } else { FlowLocation::Outside })
     }
 
+    /// Applies the sender's filters and routes. Fails with the id of what drops the packet.
     fn trace_egress(&self, from: FlowLocation, to: FlowLocation, packet: &Packet) -> TraceResult {
         // A sender outside the cluster's subnets passes none of its outbound filters.
         let Some((side, zone)) = self.subnet(from) else { return Ok(()) };
@@ -68,37 +69,49 @@ impl<'a> PacketTracer<'a> {
         self.apply_acl(side, zone, Direction::Out, packet)?;
         let route = self.route(side, zone, packet)?;
         if let Some(NextHop::NatGateway(_)) = route.map(|route| route.target) {
-            // The NAT gateway forwards the packet with its own source address.
-            let nat_zone = self.context.network.gateway_zone(zone);
-            let source = IpAddr::V4(sample_subnet_address(self.context.network, SubnetTier::Public, nat_zone));
-            let forwarded = Packet { source, ..*packet };
-            self.apply_acl(SubnetTier::Public, nat_zone, Direction::In, packet)?;
-            self.apply_acl(SubnetTier::Public, nat_zone, Direction::Out, &forwarded)?;
-            // Only the existence of a working route matters here, not its target.
-            self.route(SubnetTier::Public, nat_zone, &forwarded)?;
+            self.trace_nat_gateway(zone, packet)?;
         }
+        Ok(())
+    }
+
+    /// Follows a packet through the public subnet of the NAT gateway that serves `zone`.
+    fn trace_nat_gateway(&self, zone: &AwsZone, packet: &Packet) -> TraceResult {
+        // The NAT gateway forwards the packet with its own source address.
+        let nat_zone = self.context.network.gateway_zone(zone);
+        let source = IpAddr::V4(sample_subnet_address(self.context.network, SubnetTier::Public, nat_zone));
+        let forwarded = Packet { source, ..*packet };
+        self.apply_acl(SubnetTier::Public, nat_zone, Direction::In, packet)?;
+        self.apply_acl(SubnetTier::Public, nat_zone, Direction::Out, &forwarded)?;
+        // Only the existence of a working route matters here, not its target.
+        self.route(SubnetTier::Public, nat_zone, &forwarded)?;
         Ok(())
     }
 
     /// Applies the receiver's filters, if it is in a cluster's subnet. Fails with the id of what drops the packet.
     fn trace_ingress(&self, from: FlowLocation, to: FlowLocation, packet: &Packet) -> TraceResult {
         let Some((side, zone)) = self.subnet(to) else { return Ok(()) };
-        if from != to {
+        let crosses_subnets = from != to;
+        if crosses_subnets {
             self.apply_acl(side, zone, Direction::In, packet)?;
         }
         if from == FlowLocation::Outside {
-            // An external packet enters by the route that its reply would take. Neither a NAT gateway nor the local
-            // route lets a connection in from outside.
-            let back = Packet { source: packet.destination, destination: packet.source, ..*packet };
-            match self.route(side, zone, &back)? {
-                Some(ResolvedRoute { id, target: NextHop::NatGateway(_) | NextHop::Local, .. }) => return Err(id),
-                Some(ResolvedRoute { target: NextHop::InternetGateway(_), .. }) => {
-                    self.apply_load_balancer_scheme(packet.destination)?;
-                }
-                _ => {}
-            }
+            self.trace_vpc_entry(side, zone, packet)?;
         }
         self.apply_security_groups(packet.destination, Direction::In, packet)
+    }
+
+    /// Fails if a packet from outside the VPC has no way into the subnet.
+    fn trace_vpc_entry(&self, side: SubnetTier, zone: &AwsZone, packet: &Packet) -> TraceResult {
+        // An external packet enters by the route that its reply would take. Neither a NAT gateway nor the local
+        // route lets a connection in from outside.
+        let reply = Packet { source: packet.destination, destination: packet.source, ..*packet };
+        match self.route(side, zone, &reply)? {
+            Some(ResolvedRoute { id, target: NextHop::NatGateway(_) | NextHop::Local, .. }) => Err(id),
+            Some(ResolvedRoute { target: NextHop::InternetGateway(_), .. }) => {
+                self.apply_load_balancer_scheme(packet.destination)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Drops a packet from the internet if its destination is an internal load balancer.

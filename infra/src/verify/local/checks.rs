@@ -160,6 +160,7 @@ fn check_listening(explanation: &Explanation, machine: &LocalMachineSnapshot, so
     machine.nodes.iter().filter_map(find).collect()
 }
 
+/// Reports the sockets on a node's ports that are not known to belong to the node's process.
 fn check_socket_owners(
     explanation: &Explanation,
     machine: &LocalMachineSnapshot,
@@ -171,15 +172,16 @@ fn check_socket_owners(
             let is_bound_there =
                 |socket: &&BoundSocket| socket.is_at(*address) && socket.receives(*address, service.is_udp());
             for socket in sockets.iter().filter(is_bound_there) {
-                let holder = socket.process.as_ref().map(|(pid, _)| *pid);
-                if holder.is_some() && holder == node.pid {
+                let holder_pid = socket.process.as_ref().map(|(pid, _)| *pid);
+                let is_held_by_node = holder_pid.is_some() && holder_pid == node.pid;
+                if is_held_by_node {
                     continue;
                 }
 
                 let place = format!("{} {address}", socket.protocol());
                 let subject = format!("{}/{}", node.name, service.name());
                 // A socket whose process is not visible may still belong to the running node.
-                let defect = match holder {
+                let defect = match holder_pid {
                     None if node.pid.is_some() => MachineDefect::HolderUnknown { place: &place },
                     _ => MachineDefect::Held { node: &node.name, place: &place, socket },
                 };
@@ -192,15 +194,16 @@ fn check_socket_owners(
     findings
 }
 
+/// Reports other programs that listen on a node's address.
 fn check_foreign_listeners(
     explanation: &Explanation,
     machine: &LocalMachineSnapshot,
     sockets: &[BoundSocket],
 ) -> Vec<Finding> {
-    let desired: Vec<_> = machine.nodes.iter().flat_map(|node| &node.sockets).collect();
-    let find = |socket: &BoundSocket| {
-        let is_on_node_address = desired.iter().any(|(_, address)| socket.is_at(*address));
-        let is_on_node_port = desired.iter().any(|(service, address)| socket.receives(*address, service.is_udp()));
+    let node_sockets: Vec<_> = machine.nodes.iter().flat_map(|node| &node.sockets).collect();
+    let finding_if_foreign = |socket: &BoundSocket| {
+        let is_on_node_address = node_sockets.iter().any(|(_, address)| socket.is_at(*address));
+        let is_on_node_port = node_sockets.iter().any(|(service, address)| socket.receives(*address, service.is_udp()));
         let is_kvnode = socket.process.as_ref().is_some_and(|(_, program)| program == DAEMON_PROCESS_NAME);
         // A socket on one of a node's own ports is left to `check_socket_owners`.
         let is_foreign_listener = is_on_node_address && !is_on_node_port && !is_kvnode;
@@ -212,7 +215,7 @@ fn check_foreign_listeners(
         let witness = Some(witness(socket, socket.address.ip().to_string()));
         Some(Finding { witness, because: vec![place.clone()], ..finding(explanation, &place, &defect) })
     };
-    sockets.iter().filter_map(find).collect()
+    sockets.iter().filter_map(finding_if_foreign).collect()
 }
 
 /// Reports sockets that listen on all addresses at a port that belongs to a node.
@@ -261,6 +264,7 @@ fn all_ports_bound(node: &VerifiedNode, sockets: &[BoundSocket]) -> bool {
     unbound_addresses(node, sockets).is_empty()
 }
 
+/// Reports each of the `probes` whose outcome on a running node is wrong or missing.
 fn check_probes(
     explanation: &Explanation,
     machine: &LocalMachineSnapshot,
@@ -274,22 +278,31 @@ fn check_probes(
             let is_this_probe = |result: &&PortProbeResult| result.node == node.name && result.probe == *probe;
             let outcome = machine.dials.iter().flatten().find(is_this_probe).map(|result| &result.answer);
 
-            let node = node.name.as_str();
-            let probe = *probe;
-            // A node must serve TLS on its API port, and must refuse every other probe.
-            let must_serve = probe == PortProbe::ApiOverTls;
-            let defect = match outcome {
-                None => MachineDefect::NotProbed { node, probe },
-                Some(PortProbeOutcome::Failed(why)) => MachineDefect::ProbeFailed { node, probe, why },
-                Some(PortProbeOutcome::Refused(how)) if must_serve => MachineDefect::Refuses { node, probe, how },
-                Some(PortProbeOutcome::Served) if !must_serve => MachineDefect::Serves { node, probe },
-                Some(PortProbeOutcome::Refused(_) | PortProbeOutcome::Served) => continue,
-            };
-            findings.push(finding(explanation, &subject, &defect));
+            if let Some(defect) = probe_defect(node.name.as_str(), *probe, outcome) {
+                findings.push(finding(explanation, &subject, &defect));
+            }
         }
     }
 
     findings
+}
+
+/// Returns what is wrong with the outcome of a probe, if anything. `outcome` is `None` if the probe was not made.
+fn probe_defect<'a>(
+    node: &'a str,
+    probe: PortProbe,
+    outcome: Option<&'a PortProbeOutcome>,
+) -> Option<MachineDefect<'a>> {
+    // A node must serve TLS on its API port, and must refuse every other probe.
+    let must_serve = probe == PortProbe::ApiOverTls;
+    let defect = match outcome {
+        None => MachineDefect::NotProbed { node, probe },
+        Some(PortProbeOutcome::Failed(why)) => MachineDefect::ProbeFailed { node, probe, why },
+        Some(PortProbeOutcome::Refused(how)) if must_serve => MachineDefect::Refuses { node, probe, how },
+        Some(PortProbeOutcome::Served) if !must_serve => MachineDefect::Serves { node, probe },
+        Some(PortProbeOutcome::Refused(_) | PortProbeOutcome::Served) => return None,
+    };
+    Some(defect)
 }
 
 fn check_readiness(explanation: &Explanation, machine: &LocalMachineSnapshot, sockets: &[BoundSocket]) -> Vec<Finding> {

@@ -4,6 +4,7 @@
 //! beyond that, and is followed through the receiver's ACL and routes.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 use packets::{PacketBlock, PacketSet, TCP, all_addresses};
@@ -107,15 +108,14 @@ pub(super) fn entries(
 /// Returns the intended requests that the owner of an existing VPC blocks. Each obstacle has only one sample packet,
 /// which is widened to all traffic between the same subnets on the same port.
 fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
-    if seen.network.vpc_id().is_none() || !seen.snapshot.surroundings.was_taken(SnapshotQuery::Neighbours) {
+    let is_existing_vpc = seen.network.vpc_id().is_some();
+    let was_owner_queried = seen.snapshot.surroundings.was_taken(SnapshotQuery::Neighbours);
+    if !is_existing_vpc || !was_owner_queried {
         return PacketSet::none();
     }
 
-    let subnets: Vec<IpNet> =
-        seen.network.zones().iter().flat_map(|zone| [zone.private, zone.public]).map(IpNet::V4).collect();
-    let subnet_of =
-        |address| vec![subnets.iter().copied().find(|one| one.contains(&address)).unwrap_or(IpNet::from(address))];
-    let services = intended_ports(seen.network);
+    let subnet_of = |address| vec![widen_to_subnet(seen.network, address)];
+    let service_ports = intended_ports(seen.network);
     let mut blocks = Vec::new();
     for obstacle in find_traffic_obstacles(seen.network, &seen.snapshot.observed.found) {
         if !obstacle.is_blocked {
@@ -127,7 +127,7 @@ fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
             continue;
         };
         // The sample is either a request to one of our ports, or the reply to one.
-        let request = if services.contains(&packet.destination_port) { packet } else { packet.reply() };
+        let request = if service_ports.contains(&packet.destination_port) { packet } else { packet.reply() };
         blocks.push(PacketBlock {
             protocols: request.protocol..=request.protocol,
             destination_ports: request.destination_port..=request.destination_port,
@@ -135,6 +135,12 @@ fn blocked_by_owner(seen: ObservedNetwork<'_>) -> PacketSet {
         });
     }
     PacketSet::of(&blocks)
+}
+
+/// Returns the cluster's subnet that holds `address`, or only the address if none does.
+fn widen_to_subnet(network: &Network, address: IpAddr) -> IpNet {
+    let mut subnets = network.zones().iter().flat_map(|zone| [zone.private, zone.public]).map(IpNet::V4);
+    subnets.find(|subnet| subnet.contains(&address)).unwrap_or(IpNet::from(address))
 }
 
 fn intended_ports(network: &Network) -> BTreeSet<u16> {

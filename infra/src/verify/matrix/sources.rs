@@ -61,10 +61,10 @@ fn packets_from(addresses: &[IpNet]) -> PacketSet {
 /// Returns the sources, which share no address, from the outside inwards.
 pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Receiver<'_>]) -> Vec<Source> {
     let mut sources = Vec::new();
-    let mut taken = PacketSet::none();
-    let mut add = |mut source: Source, taken: &mut PacketSet| {
-        source.packets = source.packets.difference(taken);
-        *taken = taken.union(&source.packets);
+    let mut claimed = PacketSet::none();
+    let mut add = |mut source: Source, claimed: &mut PacketSet| {
+        source.packets = source.packets.difference(claimed);
+        *claimed = claimed.union(&source.packets);
         let is_always_listed = matches!(source.kind, SourceKind::Balancer | SourceKind::Nodes);
         if is_always_listed || !source.packets.is_empty() {
             sources.push(source);
@@ -73,23 +73,26 @@ pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[
 
     // The narrowest come first, because each source takes its addresses from the later ones.
     for source in group_sources(network, groups, receivers) {
-        add(source, &mut taken);
+        add(source, &mut claimed);
     }
     // No host has a placeholder address, so those belong to none of the blocks.
-    taken = taken.union(&packets_from(&groups.placeholder_addresses()));
+    claimed = claimed.union(&packets_from(&groups.placeholder_addresses()));
     let mut blocks = Vec::from_iter(named_blocks(network, receivers));
     blocks.sort_by_key(|block| (Reverse(block.prefix_len()), *block));
     for block in blocks {
-        add(block_source(network, block), &mut taken);
+        add(block_source(network, block), &mut claimed);
     }
 
-    // Unreadable rules have no addresses, but need a row.
-    let unread = receivers.iter().flat_map(|receiver| &receiver.rules).filter(|rule| rule.form.is_err());
-    let names: BTreeSet<String> = unread.map(|rule| peer_name(rule)).collect();
-    sources.extend(names.iter().map(|name| Source::new(name, SourceKind::Network, Vec::new())));
-
+    sources.extend(unreadable_rule_sources(receivers));
     sources.sort_by_key(|source| (source.kind, source.addresses.first().map(IpNet::prefix_len)));
     sources
+}
+
+/// Returns a source without addresses for the peer of each unreadable rule, so that the rule has a row.
+fn unreadable_rule_sources(receivers: &[Receiver<'_>]) -> Vec<Source> {
+    let unread = receivers.iter().flat_map(|receiver| &receiver.rules).filter(|rule| rule.form.is_err());
+    let names: BTreeSet<String> = unread.map(|rule| peer_name(rule)).collect();
+    names.iter().map(|name| Source::new(name, SourceKind::Network, Vec::new())).collect()
 }
 
 /// Returns the name of the row for a rule whose peer is not a known block.
@@ -142,6 +145,19 @@ fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet
         }
     }
 
+    let mut unintended = unintended_blocks(receivers);
+    // A block without a row counts towards the row around it. For IPv6 that is `::/0`, which is added only if needed.
+    if unintended.iter().any(|block| block.addr().is_ipv6()) {
+        blocks.insert(IpNet::V6(ipnet::Ipv6Net::default()));
+    }
+    // A block that is large enough to count as the internet needs no row of its own.
+    unintended.retain(|block| !blocks.contains(block) && !is_internet(&[*block], &[]));
+    blocks.extend(unintended.into_iter().take(MAX_UNINTENDED_BLOCKS));
+    blocks
+}
+
+/// Returns the source blocks of the rules that admit more than is specified.
+fn unintended_blocks(receivers: &[Receiver<'_>]) -> BTreeSet<IpNet> {
     let mut unintended = BTreeSet::new();
     for receiver in receivers {
         let rules =
@@ -152,15 +168,7 @@ fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet
             }
         }
     }
-
-    // A block without a row counts towards the row around it. For IPv6 that is `::/0`, which is added only if needed.
-    if unintended.iter().any(|block| block.addr().is_ipv6()) {
-        blocks.insert(IpNet::V6(ipnet::Ipv6Net::default()));
-    }
-    // A block that is large enough to count as the internet needs no row of its own.
-    unintended.retain(|block| !blocks.contains(block) && !is_internet(&[*block], &[]));
-    blocks.extend(unintended.into_iter().take(MAX_UNINTENDED_BLOCKS));
-    blocks
+    unintended
 }
 
 /// Names and classifies a block. A public block counts as the internet only if the cluster faces the internet: in its

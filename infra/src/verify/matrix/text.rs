@@ -67,14 +67,7 @@ impl Role {
 impl TrafficMatrix {
     /// Renders the table and its legend. The caller supplies a function that colours words.
     pub fn render_table(&self, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
-        let titles =
-            std::iter::once("FROM \\ TO".to_owned()).chain(self.roles.iter().map(|role| role.name().to_uppercase()));
-        let mut rows: Vec<Vec<Vec<Word>>> = vec![titles.map(|title| vec![Word::plain(&title)]).collect()];
-        for (index, source) in self.sources.iter().enumerate() {
-            let cells = self.roles.iter().map(|role| self.words(index, *role));
-            rows.push(std::iter::once(name_pieces(&source.name)).chain(cells).collect());
-        }
-
+        let rows = self.table_rows();
         let widths = column_widths(&rows);
         let mut lines: Vec<String> = rows.iter().flat_map(|row| row_lines(row, &widths, paint)).collect();
 
@@ -90,6 +83,18 @@ impl TrafficMatrix {
             lines.append(&mut footnotes);
         }
         lines.join("\n")
+    }
+
+    /// Returns the title row and a row for each source. A row is a list of cells, and a cell a list of words.
+    fn table_rows(&self) -> Vec<Vec<Vec<Word>>> {
+        let titles =
+            std::iter::once("FROM \\ TO".to_owned()).chain(self.roles.iter().map(|role| role.name().to_uppercase()));
+        let mut rows: Vec<Vec<Vec<Word>>> = vec![titles.map(|title| vec![Word::plain(&title)]).collect()];
+        for (index, source) in self.sources.iter().enumerate() {
+            let cells = self.roles.iter().map(|role| self.words(index, *role));
+            rows.push(std::iter::once(name_pieces(&source.name)).chain(cells).collect());
+        }
+        rows
     }
 
     /// Renders the table and its legend as Markdown.

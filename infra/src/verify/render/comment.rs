@@ -15,17 +15,7 @@ const MAX_NOTES_BYTES: usize = 3_000;
 const EXIT_FINDINGS: u8 = 10;
 
 pub(super) fn render_comment(document: &VerifyDocument, changes: &[GroupChange]) -> String {
-    // The heading stands beside the pull request's check, so unlike the verdict it follows `--fail-on`.
-    let result = match document.exit_code {
-        0 => VerifyVerdict::Pass,
-        EXIT_FINDINGS => VerifyVerdict::Fail,
-        _ => VerifyVerdict::Unknown,
-    };
-    let mut text = format!("## kvctl verify: {}\n\n{}", verdict_label(result).0, changes_summary(changes));
-    if document.exit_code == 0 && document.verdict != VerifyVerdict::Pass {
-        text.push_str(" No finding is severe enough to fail the check.");
-    }
-
+    let mut text = heading_and_summary(document, changes);
     if !document.findings.is_empty() {
         let mut findings: Vec<&Finding> = document.findings.iter().collect();
         findings.sort_by_key(|finding| finding.accepted.is_some());
@@ -34,12 +24,7 @@ pub(super) fn render_comment(document: &VerifyDocument, changes: &[GroupChange])
     }
 
     if !changes.is_empty() {
-        // No line can close the fence, because each starts with a sign.
-        let lines = changes.iter().flat_map(|change| {
-            std::iter::once(format!("@@ {} @@", replace_control_chars(&change.group))).chain(change_lines(change))
-        });
-        let (lines, omitted) = fit(lines.collect(), MAX_PART_BYTES);
-        text.push_str(&format!("\n\n```diff\n{lines}\n```{omitted}"));
+        text.push_str(&diff_section(changes));
     }
 
     if !document.notes.is_empty() {
@@ -48,6 +33,30 @@ pub(super) fn render_comment(document: &VerifyDocument, changes: &[GroupChange])
         text.push_str(&format!("\n\nNotes:\n\n{items}{omitted}"));
     }
     text
+}
+
+fn heading_and_summary(document: &VerifyDocument, changes: &[GroupChange]) -> String {
+    // The heading stands beside the pull request's check, so unlike the verdict it follows `--fail-on`.
+    let result = match document.exit_code {
+        0 => VerifyVerdict::Pass,
+        EXIT_FINDINGS => VerifyVerdict::Fail,
+        _ => VerifyVerdict::Unknown,
+    };
+    let (label, _) = verdict_label(result);
+    let mut text = format!("## kvctl verify: {label}\n\n{}", changes_summary(changes));
+    if document.exit_code == 0 && document.verdict != VerifyVerdict::Pass {
+        text.push_str(" No finding is severe enough to fail the check.");
+    }
+    text
+}
+
+fn diff_section(changes: &[GroupChange]) -> String {
+    // No line can close the code fence, because each starts with a diff marker.
+    let lines = changes.iter().flat_map(|change| {
+        std::iter::once(format!("@@ {} @@", replace_control_chars(&change.group))).chain(change_lines(change))
+    });
+    let (lines, omitted) = fit(lines.collect(), MAX_PART_BYTES);
+    format!("\n\n```diff\n{lines}\n```{omitted}")
 }
 
 /// Joins the lines that fit, and returns them with a note about the others.

@@ -49,20 +49,17 @@ fn case_outcome(document: &VerifyDocument, check: &CheckResult) -> CheckOutcome 
     }
 }
 
+/// Renders a check as a `<testcase>`, whose class is the check's id without its number. Unless the check passes, its
+/// accepted findings become the test's output.
 fn test_case(document: &VerifyDocument, check: &CheckResult) -> String {
-    let group = check.id.rsplit_once('-').map_or(check.id.as_str(), |(group, _)| group);
+    let class = check.id.rsplit_once('-').map_or(check.id.as_str(), |(class, _)| class);
     let name = escape_xml(&format!("{} {}", check.id, check.title));
-    let start_tag = format!("    <testcase classname=\"kvctl.verify.{}\" name=\"{name}\"", escape_xml(group));
+    let start_tag = format!("    <testcase classname=\"kvctl.verify.{}\" name=\"{name}\"", escape_xml(class));
+
     let accepted: Vec<&Finding> = document.findings_of(check).filter(|finding| finding.accepted.is_some()).collect();
     let mut body = match case_outcome(document, check) {
         CheckOutcome::Pass => return format!("{start_tag}/>\n"),
-        CheckOutcome::Skipped => {
-            let reason = match accepted.iter().find_map(|finding| finding.accepted.as_ref()) {
-                Some(first) => format!("accepted {}", acceptance_line(first)),
-                None => "this source has no data for the check".to_owned(),
-            };
-            format!("      <skipped message=\"{}\"/>\n", escape_xml(&reason))
-        }
+        CheckOutcome::Skipped => skipped_element(&accepted),
         CheckOutcome::Fail => findings_element(document, check, "failure"),
         CheckOutcome::Unknown => findings_element(document, check, "error"),
     };
@@ -71,6 +68,14 @@ fn test_case(document: &VerifyDocument, check: &CheckResult) -> String {
         body.push_str(&format!("      <system-out>{}</system-out>\n", escape_xml(&texts.join("\n"))));
     }
     format!("{start_tag}>\n{body}    </testcase>\n")
+}
+
+fn skipped_element(accepted: &[&Finding]) -> String {
+    let reason = match accepted.iter().find_map(|finding| finding.accepted.as_ref()) {
+        Some(first) => format!("accepted {}", acceptance_line(first)),
+        None => "this source has no data for the check".to_owned(),
+    };
+    format!("      <skipped message=\"{}\"/>\n", escape_xml(&reason))
 }
 
 /// Puts the open findings of a check in one element, because many consumers accept only one.

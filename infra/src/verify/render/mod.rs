@@ -104,7 +104,8 @@ pub struct CheckCounts {
 }
 
 impl VerifyDocument {
-    /// Wraps a report. The caller sets the exit code, because it knows the severity threshold.
+    /// Wraps a report. The caller sets the exit code, because it knows the severity threshold. `taken` is the
+    /// time of the observation in RFC 3339, and `calls` the number of API calls that it took.
     #[must_use]
     pub fn new(report: VerifyReport, cluster: String, source: ReportSource, taken: String, calls: usize) -> Self {
         let VerifyReport { verdict, checks, findings } = report;

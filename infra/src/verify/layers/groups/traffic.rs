@@ -111,42 +111,24 @@ impl RuleTraffic {
 /// Describes the protocol and ports for people, with ICMP messages by type, code and name.
 impl std::fmt::Display for RuleTraffic {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let first = *self.protocols.start();
-        let last = *self.protocols.end();
-        let is_all_protocols = (first, last) == (0, u8::MAX);
-        if first != last && !is_all_protocols {
-            return write!(f, "protocols {first}-{last}");
+        let first_protocol = *self.protocols.start();
+        let last_protocol = *self.protocols.end();
+        let is_all_protocols = (first_protocol, last_protocol) == (0, u8::MAX);
+        if first_protocol != last_protocol && !is_all_protocols {
+            return write!(f, "protocols {first_protocol}-{last_protocol}");
         }
-        let selects_icmp_messages = matches!(first, ICMP | ICMP_V6) && self.ports != (0..=u16::MAX);
+        let selects_icmp_messages = matches!(first_protocol, ICMP | ICMP_V6) && self.ports != (0..=u16::MAX);
         if !selects_icmp_messages {
             return f.write_str(&self.ports_label());
         }
 
-        f.write_str(if first == ICMP { "icmp " } else { "icmpv6 " })?;
-        // An ICMP "port" holds the message type in its high byte and the code in its low byte.
-        let [kind, code] = self.ports.start().to_be_bytes();
-        let [last_kind, last_code] = self.ports.end().to_be_bytes();
-        let has_all_codes = code == 0 && last_code == u8::MAX;
-        if kind != last_kind {
-            return if has_all_codes {
-                write!(f, "types {kind}-{last_kind}")
-            } else {
-                write!(f, "type {kind} code {code} to type {last_kind} code {last_code}")
-            };
-        }
-
-        let single_code = (code == last_code).then_some(code);
-        match single_code {
-            Some(code) => write!(f, "type {kind} code {code}")?,
-            None if has_all_codes => write!(f, "type {kind}")?,
-            None => write!(f, "type {kind} codes {code}-{last_code}")?,
-        }
-        icmp_name(first, kind, single_code).map_or(Ok(()), |name| write!(f, " ({name})"))
+        write_icmp_messages(f, first_protocol, &self.ports)
     }
 }
 
-const fn icmp_name(protocol: u8, kind: u8, code: Option<u8>) -> Option<&'static str> {
-    Some(match (protocol, kind, code) {
+/// Names a common ICMP message by its IANA type and code. `code` is `None` for a range of codes.
+const fn icmp_name(protocol: u8, icmp_type: u8, code: Option<u8>) -> Option<&'static str> {
+    Some(match (protocol, icmp_type, code) {
         (ICMP, 8, _) | (ICMP_V6, 128, _) => "ping",
         (ICMP, 0, _) | (ICMP_V6, 129, _) => "ping reply",
         (ICMP, 3, Some(4)) => "fragmentation needed",
@@ -199,6 +181,30 @@ pub(super) fn parse_ports(protocols: &RangeInclusive<u8>, ports: Option<PortRang
         }
         _ => Some(ALL),
     }
+}
+
+/// Writes a range of ICMP messages, with their common name if they have one.
+fn write_icmp_messages(f: &mut std::fmt::Formatter<'_>, protocol: u8, ports: &RangeInclusive<u16>) -> std::fmt::Result {
+    f.write_str(if protocol == ICMP { "icmp " } else { "icmpv6 " })?;
+    // An ICMP "port" holds the message type in its high byte and the code in its low byte.
+    let [first_type, code] = ports.start().to_be_bytes();
+    let [last_type, last_code] = ports.end().to_be_bytes();
+    let has_all_codes = code == 0 && last_code == u8::MAX;
+    if first_type != last_type {
+        return if has_all_codes {
+            write!(f, "types {first_type}-{last_type}")
+        } else {
+            write!(f, "type {first_type} code {code} to type {last_type} code {last_code}")
+        };
+    }
+
+    let single_code = (code == last_code).then_some(code);
+    match single_code {
+        Some(code) => write!(f, "type {first_type} code {code}")?,
+        None if has_all_codes => write!(f, "type {first_type}")?,
+        None => write!(f, "type {first_type} codes {code}-{last_code}")?,
+    }
+    icmp_name(protocol, first_type, single_code).map_or(Ok(()), |name| write!(f, " ({name})"))
 }
 
 #[cfg(test)]
