@@ -74,6 +74,16 @@ impl AwsClients {
     /// # Errors
     /// A read failed, or the parts belong to different versions of the list.
     pub async fn read_parameter(&self, name: &str) -> Result<Option<Secret>, CloudFailure> {
+        let parts = self.read_parameter_parts(name).await?;
+        if parts.is_empty() {
+            return Ok(None);
+        }
+        let joined = tokens::join_parts(&parts).map(Secret::new);
+        joined.map(Some).ok_or_else(|| incomplete_response(GET_PARAMETER, "complete token list", FailureClass::Invalid))
+    }
+
+    /// Reads the value of `name` and of each parameter that continues it. Stops at the first one that is missing.
+    async fn read_parameter_parts(&self, name: &str) -> Result<Vec<String>, CloudFailure> {
         let mut parts: Vec<String> = Vec::new();
         for index in 0..MAX_PARTS {
             let part_name = tokens::part_name(name, index);
@@ -86,11 +96,6 @@ impl AwsClients {
                 break;
             }
         }
-
-        if parts.is_empty() {
-            return Ok(None);
-        }
-        let joined = tokens::join_parts(&parts).map(Secret::new);
-        joined.map(Some).ok_or_else(|| incomplete_response(GET_PARAMETER, "complete token list", FailureClass::Invalid))
+        Ok(parts)
     }
 }

@@ -172,7 +172,7 @@ fn egress_request(
     Ok(call.ip_permissions(to_ip_permission(&rule)).set_tag_specifications(tags))
 }
 
-/// Creates the rule. EC2 rejects a duplicate.
+/// Creates the rule, makes sure that it has its description, and returns its id.
 pub(crate) async fn create(
     cx: ResourceContext<'_>,
     spec: &SecurityGroupRule,
@@ -183,18 +183,8 @@ pub(crate) async fn create(
         Direction::Out => AUTHORIZE_OUT,
     };
     let resolved_spec = resolve_references(action, spec, cx.ids)?;
-    let created_rules = match spec.direction {
-        Direction::In => {
-            let call = ingress_request(cx, spec)?.send();
-            cx.clients.call(action, CallEffect::Idempotent, call).await?.security_group_rules
-        }
-        Direction::Out => {
-            let call = egress_request(cx, spec)?.send();
-            cx.clients.call(action, CallEffect::Idempotent, call).await?.security_group_rules
-        }
-    };
 
-    let created = created_rules.unwrap_or_default().into_iter().next();
+    let created = authorize(cx, action, spec).await?;
     let id = created.as_ref().and_then(|created| created.security_group_rule_id.clone());
     // The rule exists even if its id is missing, so `Unknown` makes the engine look it up.
     let id = id.ok_or_else(|| incomplete_response(action, "rule id", FailureClass::Unknown))?;
@@ -205,6 +195,25 @@ pub(crate) async fn create(
         set_description(cx.clients, &id, &resolved_spec).await?;
     }
     Ok(id)
+}
+
+/// Adds the rule to its group, and returns the rule in EC2's response, if any. A retry is safe: EC2 rejects duplicates.
+async fn authorize(
+    cx: ResourceContext<'_>,
+    action: &str,
+    spec: &SecurityGroupRule,
+) -> Result<Option<SdkRule>, CloudFailure> {
+    let created_rules = match spec.direction {
+        Direction::In => {
+            let call = ingress_request(cx, spec)?.send();
+            cx.clients.call(action, CallEffect::Idempotent, call).await?.security_group_rules
+        }
+        Direction::Out => {
+            let call = egress_request(cx, spec)?.send();
+            cx.clients.call(action, CallEffect::Idempotent, call).await?.security_group_rules
+        }
+    };
+    Ok(created_rules.unwrap_or_default().into_iter().next())
 }
 
 /// Sets the description. The references in `rule` must be resolved.

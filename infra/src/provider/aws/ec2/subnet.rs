@@ -80,6 +80,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Subnet) -> Result<Vec<S
     Ok(subnets.into_iter().filter(is_match).filter_map(|subnet| subnet.subnet_id).collect())
 }
 
+/// Sets automatic public addresses and repairs the tags. `changes` is `None` for a subnet that was just created.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,

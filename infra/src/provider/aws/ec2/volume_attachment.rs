@@ -40,6 +40,7 @@ pub(crate) fn observed_attachments(volume: &types::Volume) -> Vec<ObservedResour
     volume.attachments().iter().filter_map(|attachment| to_observed(volume.volume_id()?, attachment)).collect()
 }
 
+/// Converts an attachment, or returns `None` if it names no instance or is already detached.
 fn to_observed(volume: &str, attachment: &types::VolumeAttachment) -> Option<ObservedResource> {
     let instance = attachment.instance_id()?;
     let spec = VolumeAttachment {
@@ -88,17 +89,20 @@ pub(crate) async fn create(
 ) -> Result<String, CloudFailure> {
     let volume = cx.resolve(ATTACH, &spec.volume)?;
     let instance = cx.resolve(ATTACH, &spec.instance)?;
-    match attach(cx.clients, volume, instance, &spec.device).await {
+    if let Err(failure) = attach(cx.clients, volume, instance, &spec.device).await {
         // An earlier attempt may have succeeded and lost its response.
-        Err(failure) if failure.class == FailureClass::InUse => {
-            match find_current_attachment(cx.clients, volume).await? {
-                Some(attached) if attached.instance_id() == Some(instance) => Ok(format_id(volume, instance)),
-                _ => Err(failure),
-            }
+        let is_already_attached =
+            failure.class == FailureClass::InUse && is_attached_to(cx.clients, volume, instance).await?;
+        if !is_already_attached {
+            return Err(failure);
         }
-        Err(failure) => Err(failure),
-        Ok(()) => Ok(format_id(volume, instance)),
     }
+    Ok(format_id(volume, instance))
+}
+
+async fn is_attached_to(clients: &AwsClients, volume: &str, instance: &str) -> Result<bool, CloudFailure> {
+    let attachment = find_current_attachment(clients, volume).await?;
+    Ok(attachment.is_some_and(|attachment| attachment.instance_id() == Some(instance)))
 }
 
 pub(crate) async fn find(cx: ResourceContext<'_>, spec: &VolumeAttachment) -> Result<Vec<String>, CloudFailure> {
@@ -150,6 +154,8 @@ fn detach_request(clients: &AwsClients, volume: &str, instance: &str) -> DetachV
     clients.ec2.detach_volume().volume_id(volume).instance_id(instance)
 }
 
+/// Starts to detach the volume. If it is not on the instance that `id` names, this fails with [`FailureClass::Gone`],
+/// which means that there is nothing to delete.
 pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFailure> {
     let (volume, instance) = parse_id(DETACH, id)?;
     let attached = find_current_attachment(clients, volume).await?;

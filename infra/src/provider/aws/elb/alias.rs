@@ -93,15 +93,13 @@ pub(crate) async fn set(
         None => false,
     };
 
-    if alias_differs
-        && let Some(previous) = &previous
-        && let Some(record) = find_owned_record(clients, balancer, previous).await?
-    {
-        change_record(clients, previous, ChangeAction::Delete, record).await?;
-    }
     if alias_differs {
+        if let Some(previous) = &previous {
+            delete_owned_record(clients, balancer, previous).await?;
+        }
         set_or_remove_alias_tag(clients, &arn, desired).await?;
     }
+
     if let Some(alias) = desired
         && !desired_record_exists
     {
@@ -109,6 +107,12 @@ pub(crate) async fn set(
         change_record(clients, alias, ChangeAction::Create, record).await?;
     }
     Ok(())
+}
+
+/// Deletes the alias's record if it exists and points to `balancer`.
+async fn delete_owned_record(clients: &AwsClients, balancer: &LoadBalancer, alias: &Alias) -> Result<(), CloudFailure> {
+    let Some(record) = find_owned_record(clients, balancer, alias).await? else { return Ok(()) };
+    change_record(clients, alias, ChangeAction::Delete, record).await
 }
 
 async fn set_or_remove_alias_tag(clients: &AwsClients, arn: &str, alias: Option<&Alias>) -> Result<(), CloudFailure> {

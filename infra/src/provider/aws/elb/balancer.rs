@@ -32,14 +32,10 @@ pub(crate) async fn observe(
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let is_owned = |found: &ObservedResource| found.cluster() == Some(scope.cluster);
-    let mut all = load_balancer::observe(clients, scope.names(Kind::LoadBalancer).into_iter()).await?;
+    let balancers = load_balancer::observe(clients, scope.names(Kind::LoadBalancer).into_iter()).await?;
     let mut children = Vec::new();
-    for balancer in all.iter().filter(|found| is_owned(found)) {
-        let listeners = listener::list(clients, &balancer.id).await?;
-        for listener in &listeners {
-            children.extend(listener_rule::list(clients, &listener.id).await?);
-        }
-        children.extend(listeners);
+    for balancer in balancers.iter().filter(|found| is_owned(found)) {
+        children.extend(list_rules_and_listeners(clients, &balancer.id).await?);
     }
     // Listeners and rules are listed without their tags. The target registrations that follow cannot have any.
     fill_in_tags(clients, &mut children).await?;
@@ -48,9 +44,20 @@ pub(crate) async fn observe(
     for group in groups.iter().filter(|found| is_owned(found)) {
         children.extend(target_registration::list(clients, &group.id).await?);
     }
-    all.extend(groups);
-    all.extend(children);
-    Ok(all)
+    Ok(balancers.into_iter().chain(groups).chain(children).collect())
+}
+
+async fn list_rules_and_listeners(
+    clients: &AwsClients,
+    balancer_arn: &str,
+) -> Result<Vec<ObservedResource>, CloudFailure> {
+    let mut children = Vec::new();
+    let listeners = listener::list(clients, balancer_arn).await?;
+    for listener in &listeners {
+        children.extend(listener_rule::list(clients, &listener.id).await?);
+    }
+    children.extend(listeners);
+    Ok(children)
 }
 
 /// Fills in the tags of each resource, and its name from the `Name` tag.

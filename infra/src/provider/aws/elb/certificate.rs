@@ -18,7 +18,7 @@ use crate::provider::aws::client::failure::CallEffect;
 use crate::provider::aws::client::rate_limit::unix_time_seconds;
 use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::aws::material::MaterialSource;
-use crate::provider::aws::operation::{ResourceContext, needs_setting};
+use crate::provider::aws::operation::{ResourceContext, needs_setting, none_if_not_found};
 use crate::provider::aws::scope::ObservationScope;
 use crate::provider::{CloudFailure, FailureClass};
 use crate::resource::{CLUSTER_TAG, Certificate, DesiredResource, Kind, ROLE_TAG, Spec, Tags};
@@ -46,20 +46,22 @@ async fn list_tagged(clients: &AwsClients, cluster: &str) -> Result<Vec<(String,
     let filter = Filters::builder().set_key_types(Some(ALL_KEY_ALGORITHMS.to_vec())).build();
     let page = |token| clients.acm.list_certificates().includes(filter.clone()).set_next_token(token).send();
     let all = clients.pages(LIST, page, |response| (response.certificate_summary_list, response.next_token)).await?;
+
     let mut tagged = Vec::new();
     for arn in all.into_iter().filter(may_belong_to_cluster).filter_map(|summary| summary.certificate_arn) {
-        let call = || clients.acm.list_tags_for_certificate().certificate_arn(&arn).send();
-        let tags = match clients.read("acm:ListTagsForCertificate", call).await {
-            Ok(response) => from_acm_tags(response.tags()),
-            // The certificate was deleted after the listing.
-            Err(failure) if failure.class == FailureClass::Gone => continue,
-            Err(failure) => return Err(failure),
-        };
+        let Some(tags) = read_tags(clients, &arn).await? else { continue };
         if tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster) {
             tagged.push((arn, tags));
         }
     }
     Ok(tagged)
+}
+
+/// Returns a certificate's tags, or `None` if it was deleted after the listing.
+async fn read_tags(clients: &AwsClients, arn: &str) -> Result<Option<Tags>, CloudFailure> {
+    let call = || clients.acm.list_tags_for_certificate().certificate_arn(arn).send();
+    let response = none_if_not_found(clients.read("acm:ListTagsForCertificate", call).await)?;
+    Ok(response.map(|response| from_acm_tags(response.tags())))
 }
 
 /// Rules out certificates by their summary, because reading the tags takes one call for each certificate.
@@ -121,12 +123,9 @@ pub(crate) async fn observe(
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let mut all = Vec::new();
     for (arn, tags) in list_tagged(clients, scope.cluster).await? {
+        // A certificate that was deleted after the listing has no detail.
         let Some(detail) = read_detail(clients, &arn).await? else { continue };
-        let role = tags.get(ROLE_TAG);
-        let desired = scope
-            .desired_of_kind(Kind::Certificate)
-            .find(|resource| Some(&resource.key.role) == role)
-            .and_then(desired_certificate);
+        let desired = desired_with_role(scope, tags.get(ROLE_TAG));
         let desired_domain = desired.map(|desired| desired.domain.as_str());
 
         let mut found = to_observed(arn, tags, &detail, desired_domain, unix_time_seconds());
@@ -142,6 +141,13 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
+fn desired_with_role<'a>(scope: &'a ObservationScope<'_>, role: Option<&String>) -> Option<&'a Certificate> {
+    scope
+        .desired_of_kind(Kind::Certificate)
+        .find(|resource| Some(&resource.key.role) == role)
+        .and_then(desired_certificate)
+}
+
 fn desired_certificate(resource: &DesiredResource) -> Option<&Certificate> {
     match &resource.spec {
         Spec::Certificate(certificate) => Some(certificate),
@@ -149,22 +155,17 @@ fn desired_certificate(resource: &DesiredResource) -> Option<&Certificate> {
     }
 }
 
+/// Converts a certificate. Its validation zone is left for `observe` to fill in.
 fn to_observed(
     arn: String,
     tags: Tags,
     detail: &CertificateDetail,
     desired_domain: Option<&str>,
-    now: i64,
+    now_unix_seconds: i64,
 ) -> ObservedResource {
-    // ACM may report any of the certificate's names as its domain. The desired domain is preferred if it is one of
-    // them, so that the plan shows no false difference.
-    let is_covered = |domain: &&str| {
-        detail.domain_name() == Some(*domain) || detail.subject_alternative_names().iter().any(|name| name == domain)
-    };
-    let domain = desired_domain.filter(is_covered).or(detail.domain_name()).unwrap_or("none");
-
+    let domain = reported_domain(detail, desired_domain);
     let is_renewed_by_acm = is_requested(detail);
-    let ends_soon = !is_renewed_by_acm && expires_soon(detail, now);
+    let ends_soon = !is_renewed_by_acm && expires_soon(detail, now_unix_seconds);
     let spec = Certificate { domain: domain.to_owned(), ends_soon, validation_zone: None };
     let name = tags.get("Name").cloned().unwrap_or_default();
 
@@ -175,6 +176,15 @@ fn to_observed(
         other => other,
     };
     ObservedResource { id: arn, name, tags, spec: Spec::Certificate(spec), condition }
+}
+
+/// Returns `desired_domain` if the certificate covers it, or else the domain that ACM reports. ACM may report any of
+/// the certificate's names, which would show as a false difference in the plan.
+fn reported_domain<'a>(detail: &'a CertificateDetail, desired_domain: Option<&'a str>) -> &'a str {
+    let is_covered = |domain: &&str| {
+        detail.domain_name() == Some(*domain) || detail.subject_alternative_names().iter().any(|name| name == domain)
+    };
+    desired_domain.filter(is_covered).or(detail.domain_name()).unwrap_or("none")
 }
 
 fn expires_soon(detail: &CertificateDetail, now: i64) -> bool {
@@ -259,6 +269,8 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Certificate) -> Result
     Ok(tagged.into_iter().filter(|(_, tags)| has_role(tags)).map(|(arn, _)| arn).collect())
 }
 
+/// Writes the DNS validation record, reimports a certificate that expires soon, and repairs the tags, each if needed.
+/// `changes` is `None` for a new certificate. `material` supplies the certificate and key to import.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -280,14 +292,18 @@ pub(crate) async fn configure(
         import(cx.clients, &spec.domain, Some(id), import_tags, material).await?;
         tags_to_write.clone_from(&cx.resource.tags);
     }
-    if tags_to_write.is_empty() {
+    add_tags(cx.clients, id, &tags_to_write).await
+}
+
+async fn add_tags(clients: &AwsClients, arn: &str, tags: &Tags) -> Result<(), CloudFailure> {
+    if tags.is_empty() {
         return Ok(());
     }
 
     let action = "acm:AddTagsToCertificate";
-    let tags_to_write = acm_tags(action, &tags_to_write)?;
-    let call = cx.clients.acm.add_tags_to_certificate().certificate_arn(id).set_tags(Some(tags_to_write)).send();
-    cx.clients.call(action, CallEffect::Idempotent, call).await.map(drop)
+    let tags = acm_tags(action, tags)?;
+    let call = clients.acm.add_tags_to_certificate().certificate_arn(arn).set_tags(Some(tags)).send();
+    clients.call(action, CallEffect::Idempotent, call).await.map(drop)
 }
 
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {

@@ -65,9 +65,10 @@ fn default_status(actions: &[Action]) -> Option<u16> {
     }
 }
 
+/// Builds the fixed response to requests that match no rule. Its status is 404 unless `status` gives another.
 fn default_action(status: Option<u16>) -> Action {
     let status = status.unwrap_or(NOT_FOUND);
-    // ELB does not support `application/problem+json`.
+    // The body is a problem document, but ELB does not support the content type `application/problem+json`.
     let response = FixedResponseActionConfig::builder()
         .status_code(status.to_string())
         .content_type("application/json")
@@ -110,25 +111,29 @@ pub(crate) async fn configure(
     // `changes` is `None` if the listener existed before kvctl tried to create it. It may have any settings and tags.
     let is_adopted = changes.is_none();
     if is_adopted || any_differs(changes, &["protocol", "tls policy", "certificate", "default status"]) {
-        let action = "elasticloadbalancing:ModifyListener";
-        let certificate = Certificate::builder().certificate_arn(cx.resolve(action, &spec.certificate)?).build();
-        let call = cx
-            .clients
-            .elb
-            .modify_listener()
-            .listener_arn(id)
-            .port(spec.port.into())
-            .protocol(ProtocolEnum::from(spec.protocol.as_str()))
-            .ssl_policy(&spec.tls_policy)
-            .certificates(certificate)
-            .default_actions(default_action(spec.default_status));
-        cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
+        overwrite_settings(cx, id, spec).await?;
     }
 
     if is_adopted {
         return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+async fn overwrite_settings(cx: ResourceContext<'_>, id: &str, spec: &Listener) -> Result<(), CloudFailure> {
+    let action = "elasticloadbalancing:ModifyListener";
+    let certificate = Certificate::builder().certificate_arn(cx.resolve(action, &spec.certificate)?).build();
+    let call = cx
+        .clients
+        .elb
+        .modify_listener()
+        .listener_arn(id)
+        .port(spec.port.into())
+        .protocol(ProtocolEnum::from(spec.protocol.as_str()))
+        .ssl_policy(&spec.tls_policy)
+        .certificates(certificate)
+        .default_actions(default_action(spec.default_status));
+    cx.clients.call(action, CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {

@@ -52,19 +52,24 @@ pub(crate) async fn observe(
     // Query each name separately, because one unknown name fails the whole call.
     for name in names {
         for balancer in find_by_name(clients, name).await? {
-            let unreadable = || incomplete_response(DESCRIBE, "readable load balancer", FailureClass::Transient);
-            let arn = balancer.load_balancer_arn().ok_or_else(unreadable)?.to_owned();
-            let mut tags_by_arn = read_tags(clients, std::slice::from_ref(&arn)).await?;
-            let tags = tags_by_arn.remove(&arn).unwrap_or_default();
-
-            // A foreign load balancer matters only as a name conflict, so its attributes are not read.
-            let is_foreign = !tags.contains_key(CLUSTER_TAG);
-            let attributes = if is_foreign { DEFAULT_ATTRIBUTES } else { fetch_attributes(clients, &arn).await? };
-            let alias = if is_foreign { None } else { alias::observe(clients, &balancer, &tags).await? };
-            all.push(to_observed(&balancer, attributes, alias, tags).ok_or_else(unreadable)?);
+            all.push(describe(clients, &balancer).await?);
         }
     }
     Ok(all)
+}
+
+/// Reads a load balancer's tags, attributes and alias, and converts it.
+async fn describe(clients: &AwsClients, balancer: &types::LoadBalancer) -> Result<ObservedResource, CloudFailure> {
+    let unreadable = || incomplete_response(DESCRIBE, "readable load balancer", FailureClass::Transient);
+    let arn = balancer.load_balancer_arn().ok_or_else(unreadable)?.to_owned();
+    let mut tags_by_arn = read_tags(clients, std::slice::from_ref(&arn)).await?;
+    let tags = tags_by_arn.remove(&arn).unwrap_or_default();
+
+    // A foreign load balancer matters only as a name conflict, so its attributes are not read.
+    let is_foreign = !tags.contains_key(CLUSTER_TAG);
+    let attributes = if is_foreign { DEFAULT_ATTRIBUTES } else { fetch_attributes(clients, &arn).await? };
+    let alias = if is_foreign { None } else { alias::observe(clients, balancer, &tags).await? };
+    to_observed(balancer, attributes, alias, tags).ok_or_else(unreadable)
 }
 
 async fn fetch_attributes(clients: &AwsClients, arn: &str) -> Result<Attributes, CloudFailure> {
@@ -157,6 +162,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &LoadBalancer) -> Resul
     filter_owned(cx.clients, cx.resource, arns).await
 }
 
+/// Writes the settings and tags that differ. `changes` is `None` for a load balancer that was just created.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -165,29 +171,15 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     let is_new = changes.is_none();
     if is_new || any_differs(changes, &["drop invalid headers", "idle timeout"]) {
-        let attribute = |key: &str, value: String| LoadBalancerAttribute::builder().key(key).value(value).build();
-        let call = cx
-            .clients
-            .elb
-            .modify_load_balancer_attributes()
-            .load_balancer_arn(id)
-            .attributes(attribute(DROP_INVALID_HEADERS, spec.drop_invalid_headers.to_string()))
-            .attributes(attribute(IDLE_TIMEOUT, spec.idle_timeout_seconds.to_string()));
-        cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await?;
+        set_attributes(cx, id, spec).await?;
     }
 
     if any_differs(changes, &["subnets"]) {
-        let action = "elasticloadbalancing:SetSubnets";
-        let subnets = resolve_all(action, spec.subnets.iter(), cx.ids)?;
-        let call = cx.clients.elb.set_subnets().load_balancer_arn(id).set_subnets(Some(subnets));
-        cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
+        set_subnets(cx, id, spec).await?;
     }
 
     if any_differs(changes, &["groups"]) {
-        let action = "elasticloadbalancing:SetSecurityGroups";
-        let groups = resolve_all(action, spec.groups.iter(), cx.ids)?;
-        let call = cx.clients.elb.set_security_groups().load_balancer_arn(id).set_security_groups(Some(groups));
-        cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
+        set_security_groups(cx, id, spec).await?;
     }
 
     // The alias is set before the tags are repaired, because only the old alias tag names the DNS record to delete.
@@ -199,6 +191,32 @@ pub(crate) async fn configure(
     }
 
     repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+async fn set_attributes(cx: ResourceContext<'_>, id: &str, spec: &LoadBalancer) -> Result<(), CloudFailure> {
+    let attribute = |key: &str, value: String| LoadBalancerAttribute::builder().key(key).value(value).build();
+    let call = cx
+        .clients
+        .elb
+        .modify_load_balancer_attributes()
+        .load_balancer_arn(id)
+        .attributes(attribute(DROP_INVALID_HEADERS, spec.drop_invalid_headers.to_string()))
+        .attributes(attribute(IDLE_TIMEOUT, spec.idle_timeout_seconds.to_string()));
+    cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await.map(drop)
+}
+
+async fn set_subnets(cx: ResourceContext<'_>, id: &str, spec: &LoadBalancer) -> Result<(), CloudFailure> {
+    let action = "elasticloadbalancing:SetSubnets";
+    let subnets = resolve_all(action, spec.subnets.iter(), cx.ids)?;
+    let call = cx.clients.elb.set_subnets().load_balancer_arn(id).set_subnets(Some(subnets));
+    cx.clients.call(action, CallEffect::Idempotent, call.send()).await.map(drop)
+}
+
+async fn set_security_groups(cx: ResourceContext<'_>, id: &str, spec: &LoadBalancer) -> Result<(), CloudFailure> {
+    let action = "elasticloadbalancing:SetSecurityGroups";
+    let groups = resolve_all(action, spec.groups.iter(), cx.ids)?;
+    let call = cx.clients.elb.set_security_groups().load_balancer_arn(id).set_security_groups(Some(groups));
+    cx.clients.call(action, CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
 async fn find_by_arn(clients: &AwsClients, id: &str) -> Result<Option<types::LoadBalancer>, CloudFailure> {

@@ -2,6 +2,8 @@
 //!
 //! Targets are instances, with HTTPS for both traffic and health checks. `target_registration` manages the members.
 
+use std::collections::BTreeSet;
+
 use aws_sdk_elasticloadbalancingv2::types::{self, Matcher, ProtocolEnum, TargetGroupAttribute, TargetTypeEnum};
 
 use super::balancer::{elb_tags, filter_owned, read_tags, repair_tags, to_i32};
@@ -39,15 +41,7 @@ pub(crate) async fn observe(
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let names = scope.names(Kind::TargetGroup);
-    let vpcs = scope.vpc_ids(clients).await?;
-    let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
-    let groups = clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await?;
-
-    let has_cluster_name =
-        |group: &types::TargetGroup| group.target_group_name().is_some_and(|name| names.contains(name));
-    let is_in_cluster_vpc = |group: &types::TargetGroup| vpcs.iter().any(|vpc| group.vpc_id() == Some(vpc));
-    let candidates: Vec<_> =
-        groups.into_iter().filter(|group| has_cluster_name(group) || is_in_cluster_vpc(group)).collect();
+    let candidates = list_by_name_or_vpc(clients, scope, &names).await?;
     let arns: Vec<String> = candidates.iter().filter_map(|group| group.target_group_arn.clone()).collect();
     let mut tags_by_arn = read_tags(clients, &arns).await?;
 
@@ -57,13 +51,31 @@ pub(crate) async fn observe(
         let arn = group.target_group_arn().ok_or_else(unreadable)?;
         let tags = tags_by_arn.remove(arn).unwrap_or_default();
         let is_owned = tags.get(CLUSTER_TAG).is_some_and(|cluster| cluster == scope.cluster);
-        if is_owned || has_cluster_name(group) {
+        if is_owned || is_named_in(group, &names) {
             // A foreign group matters only as a name conflict, so its attributes are not read.
             let delay = if is_owned { read_deregistration_delay(clients, arn).await? } else { DEFAULT_DELAY };
             all.push(to_observed(group, delay, tags).ok_or_else(unreadable)?);
         }
     }
     Ok(all)
+}
+
+/// Returns the groups that have one of `names` or are in one of the cluster's VPCs.
+async fn list_by_name_or_vpc(
+    clients: &AwsClients,
+    scope: &ObservationScope<'_>,
+    names: &BTreeSet<&str>,
+) -> Result<Vec<types::TargetGroup>, CloudFailure> {
+    let vpcs = scope.vpc_ids(clients).await?;
+    let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
+    let groups = clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await?;
+
+    let is_in_cluster_vpc = |group: &types::TargetGroup| vpcs.iter().any(|vpc| group.vpc_id() == Some(vpc));
+    Ok(groups.into_iter().filter(|group| is_named_in(group, names) || is_in_cluster_vpc(group)).collect())
+}
+
+fn is_named_in(group: &types::TargetGroup, names: &BTreeSet<&str>) -> bool {
+    group.target_group_name().is_some_and(|name| names.contains(name))
 }
 
 /// The cluster that a group is tagged with, and the ARNs of the load balancers that use it.
@@ -164,31 +176,38 @@ pub(crate) async fn configure(
     // The create call sets the health check, but cannot set the deregistration delay.
     let is_new = changes.is_none();
     if is_new || any_differs(changes, &["deregistration delay"]) {
-        let delay = spec.deregistration_delay_seconds.to_string();
-        let attribute = TargetGroupAttribute::builder().key(DELAY_ATTRIBUTE).value(delay).build();
-        let call = cx.clients.elb.modify_target_group_attributes().target_group_arn(id).attributes(attribute).send();
-        cx.clients.call("elasticloadbalancing:ModifyTargetGroupAttributes", CallEffect::Idempotent, call).await?;
+        set_deregistration_delay(cx.clients, id, spec).await?;
     }
 
     if any_differs(changes, &HEALTH_FIELDS) {
-        let call = cx
-            .clients
-            .elb
-            .modify_target_group()
-            .target_group_arn(id)
-            .health_check_protocol(to_sdk_protocol(&spec.protocol))
-            .health_check_port(TRAFFIC_PORT)
-            .health_check_path(&spec.health_path)
-            .health_check_interval_seconds(to_i32(spec.health_interval_seconds))
-            .health_check_timeout_seconds(to_i32(spec.health_timeout_seconds))
-            .healthy_threshold_count(to_i32(spec.healthy_after))
-            .unhealthy_threshold_count(to_i32(spec.unhealthy_after))
-            .matcher(Matcher::builder().http_code(HEALTHY_STATUS).build())
-            .send();
-        cx.clients.call("elasticloadbalancing:ModifyTargetGroup", CallEffect::Idempotent, call).await?;
+        set_health_check(cx.clients, id, spec).await?;
     }
 
     repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+async fn set_deregistration_delay(clients: &AwsClients, id: &str, spec: &TargetGroup) -> Result<(), CloudFailure> {
+    let delay = spec.deregistration_delay_seconds.to_string();
+    let attribute = TargetGroupAttribute::builder().key(DELAY_ATTRIBUTE).value(delay).build();
+    let call = clients.elb.modify_target_group_attributes().target_group_arn(id).attributes(attribute).send();
+    clients.call("elasticloadbalancing:ModifyTargetGroupAttributes", CallEffect::Idempotent, call).await.map(drop)
+}
+
+async fn set_health_check(clients: &AwsClients, id: &str, spec: &TargetGroup) -> Result<(), CloudFailure> {
+    let call = clients
+        .elb
+        .modify_target_group()
+        .target_group_arn(id)
+        .health_check_protocol(to_sdk_protocol(&spec.protocol))
+        .health_check_port(TRAFFIC_PORT)
+        .health_check_path(&spec.health_path)
+        .health_check_interval_seconds(to_i32(spec.health_interval_seconds))
+        .health_check_timeout_seconds(to_i32(spec.health_timeout_seconds))
+        .healthy_threshold_count(to_i32(spec.healthy_after))
+        .unhealthy_threshold_count(to_i32(spec.unhealthy_after))
+        .matcher(Matcher::builder().http_code(HEALTHY_STATUS).build())
+        .send();
+    clients.call("elasticloadbalancing:ModifyTargetGroup", CallEffect::Idempotent, call).await.map(drop)
 }
 
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {

@@ -68,13 +68,15 @@ pub(crate) async fn read_health_states(
     clients: &AwsClients,
     group: &str,
 ) -> Result<Vec<(String, String)>, CloudFailure> {
-    let id_and_state = |description: &TargetHealthDescription| {
-        let target = description.target()?;
-        let state =
-            description.target_health().and_then(|health| health.state()).map_or("unknown", |state| state.as_str());
-        Some((format_id(group, target.id()?, target.port()?), state.to_owned()))
-    };
-    Ok(read_target_health(clients, group, ALL_TARGETS).await?.iter().filter_map(id_and_state).collect())
+    let targets = read_target_health(clients, group, ALL_TARGETS).await?;
+    Ok(targets.iter().filter_map(|description| id_and_health_state(group, description)).collect())
+}
+
+/// Returns `None` if the target lacks an instance id or a port.
+fn id_and_health_state(group: &str, description: &TargetHealthDescription) -> Option<(String, String)> {
+    let target = description.target()?;
+    let state = description.target_health().and_then(|health| health.state()).map_or("unknown", |state| state.as_str());
+    Some((format_id(group, target.id()?, target.port()?), state.to_owned()))
 }
 
 /// The registrations of a target group.
@@ -91,12 +93,15 @@ pub(crate) async fn list(clients: &AwsClients, group: &str) -> Result<Vec<Observ
     Ok(all)
 }
 
+/// Converts a target of the group with ARN `group`. Returns `None` if it lacks an instance id or a valid port.
 fn to_observed(
     description: &TargetHealthDescription,
     group: &str,
     condition: ResourceStatus,
 ) -> Option<ObservedResource> {
-    let (instance, port) = description.target().and_then(|target| Some((target.id()?, target.port()?)))?;
+    let target = description.target()?;
+    let instance = target.id()?;
+    let port = target.port()?;
     let spec = TargetRegistration {
         target_group: Reference::Id(group.to_owned()),
         instance: Reference::Id(instance.to_owned()),

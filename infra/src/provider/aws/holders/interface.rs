@@ -35,25 +35,27 @@ pub(super) fn to_holder(interface: &NetworkInterface) -> RawHolder {
 
     let instance = interface.attachment().and_then(|attachment| attachment.instance_id()).filter(|id| !id.is_empty());
     if let Some(instance) = instance {
-        return RawHolder {
-            what: format!("{} of instance {instance}", holder.what),
-            owners: vec![instance.to_owned()],
-            ..holder
-        };
+        return with_owner(holder, "instance", instance);
     }
 
     let description = interface.description().unwrap_or_default();
     for (prefix, owner_kind) in DESCRIPTION_PREFIXES {
-        let Some(owner) = description.strip_prefix(prefix) else { continue };
-        // A load balancer appears as `app/NAME/ID` and is recognised by its name. Other owners appear as EC2 ids.
-        if owner_kind == "load balancer" {
-            let what = format!("{} of {owner_kind} {}", holder.what, without_trailing_id(owner));
-            return RawHolder { what, balancer: Some(balancer_name(owner).to_owned()), ..holder };
+        if let Some(owner) = description.strip_prefix(prefix) {
+            return with_owner(holder, owner_kind, owner);
         }
-        let what = format!("{} of {owner_kind} {owner}", holder.what);
-        return RawHolder { what, owners: vec![owner.to_owned()], ..holder };
     }
     RawHolder { what: format!("{} ({})", holder.what, describe_unknown(interface)), ..holder }
+}
+
+/// Records the interface's owner, and appends it to `what`, the interface's label in messages.
+fn with_owner(holder: RawHolder, owner_kind: &str, owner: &str) -> RawHolder {
+    // A load balancer appears as `app/NAME/ID` and is recognised by its name. Other owners appear as EC2 ids.
+    if owner_kind == "load balancer" {
+        let what = format!("{} of {owner_kind} {}", holder.what, without_trailing_id(owner));
+        return RawHolder { what, balancer: Some(balancer_name(owner).to_owned()), ..holder };
+    }
+    let what = format!("{} of {owner_kind} {owner}", holder.what);
+    RawHolder { what, owners: vec![owner.to_owned()], ..holder }
 }
 
 /// Extracts the name from `app/kvstore-dev-alb/50dc6c495c0c9188`. A classic load balancer has only the name.

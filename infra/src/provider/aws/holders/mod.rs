@@ -188,18 +188,25 @@ async fn vpc_holders(clients: &AwsClients, id: &str) -> Result<Vec<RawHolder>, C
     let subnets = subnet::list(clients, &in_vpc()).await?;
     holders.extend(subnets.iter().map(|found| RawHolder::new("subnet", found.subnet_id(), "exists")));
 
-    // The main route table, the default ACL and the default security group are deleted with the VPC.
+    holders.extend(non_default_holders(clients, id).await?);
+    Ok(holders)
+}
+
+/// Returns a VPC's route tables, ACLs and security groups, except the main or default ones, which are deleted with it.
+async fn non_default_holders(clients: &AwsClients, vpc_id: &str) -> Result<Vec<RawHolder>, CloudFailure> {
+    let mut holders = Vec::new();
+
     let is_main =
         |table: &types::RouteTable| table.associations().iter().any(|association| association.main() == Some(true));
-    let tables = route_table::list(clients, &in_vpc()).await?;
+    let tables = route_table::list(clients, &[filter("vpc-id", vpc_id)]).await?;
     let tables = tables.iter().filter(|table| !is_main(table));
     holders.extend(tables.map(|found| RawHolder::new("route table", found.route_table_id(), "exists")));
 
-    let acls = list_acls(clients, "vpc-id", id).await?;
+    let acls = list_acls(clients, "vpc-id", vpc_id).await?;
     let acls = acls.iter().filter(|acl| acl.is_default() != Some(true));
     holders.extend(acls.map(|found| RawHolder::new("network acl", found.network_acl_id(), "exists")));
 
-    let groups = list_security_groups(clients, "vpc-id", id).await?;
+    let groups = list_security_groups(clients, "vpc-id", vpc_id).await?;
     let groups = groups.iter().filter(|group| group.group_name() != Some("default"));
     holders.extend(groups.map(|found| RawHolder::new("security group", found.group_id(), "exists")));
     Ok(holders)

@@ -83,23 +83,29 @@ pub(crate) async fn configure(
 ) -> Result<(), CloudFailure> {
     if needs_setting(changes, "role") {
         let desired = spec.role.as_ref().map(|role| cx.resolve(ADD_ROLE, role)).transpose()?;
-        let profile = find_by_name(cx.clients, id).await?.ok_or_else(|| not_found(ADD_ROLE, id))?;
-        let current: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
-        let undesired = current.iter().copied().filter(|role| Some(*role) != desired);
-        remove_roles(cx.clients, id, undesired).await?;
-
-        // Adding a role twice fails with a quota error, so add it only if it is missing.
-        if let Some(role) = desired
-            && !current.contains(&role)
-        {
-            let call = cx.clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
-            cx.clients.call(ADD_ROLE, CallEffect::Idempotent, call.send()).await?;
-        }
+        set_role(cx.clients, id, desired).await?;
     }
     if tags_differ(changes) {
         let call = cx.clients.iam.tag_instance_profile().instance_profile_name(id);
         let call = call.set_tags(Some(iam_tags(&cx.resource.tags)));
         cx.clients.call("iam:TagInstanceProfile", CallEffect::Idempotent, call.send()).await?;
+    }
+    Ok(())
+}
+
+/// Makes `desired` the profile's only role. `None` leaves the profile without a role.
+async fn set_role(clients: &AwsClients, id: &str, desired: Option<&str>) -> Result<(), CloudFailure> {
+    let profile = find_by_name(clients, id).await?.ok_or_else(|| not_found(ADD_ROLE, id))?;
+    let current: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
+    let undesired = current.iter().copied().filter(|role| Some(*role) != desired);
+    remove_roles(clients, id, undesired).await?;
+
+    // Adding a role twice fails with a quota error, so add it only if it is missing.
+    if let Some(role) = desired
+        && !current.contains(&role)
+    {
+        let call = clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
+        clients.call(ADD_ROLE, CallEffect::Idempotent, call.send()).await?;
     }
     Ok(())
 }

@@ -55,10 +55,10 @@ async fn check_zones(clients: &AwsClients, desired: &BTreeSet<String>) -> Prefli
     }
 }
 
-/// Reports each desired zone as missing, unavailable or usable. A zone without a state counts as available.
+/// Reports each desired zone as missing, unavailable or usable.
 fn evaluate_zones(desired: &BTreeSet<String>, existing: &[AvailabilityZone]) -> PreflightReport {
     let names: BTreeSet<&str> = existing.iter().filter_map(AvailabilityZone::zone_name).collect();
-    let names = names.into_iter().collect::<Vec<_>>().join(", ");
+    let choices = names.into_iter().collect::<Vec<_>>().join(", ");
 
     let mut report = PreflightReport::default();
     for name in desired {
@@ -66,20 +66,25 @@ fn evaluate_zones(desired: &BTreeSet<String>, existing: &[AvailabilityZone]) -> 
             report.add(PreflightReport::problem(
                 PreflightTopic::Missing,
                 format!("zone {name} is not one of this account's zones"),
-                format!("choose from {names} in cluster.yaml"),
+                format!("choose from {choices} in cluster.yaml"),
             ));
             continue;
         };
-        report.add(match zone.state().map_or("available", |state| state.as_str()) {
-            "available" => PreflightReport::fact(format!("{name} is {}", zone.zone_id().unwrap_or("without an id"))),
-            state => PreflightReport::problem(
-                PreflightTopic::Missing,
-                format!("zone {name} is {state}"),
-                "wait, or choose another zone in cluster.yaml",
-            ),
-        });
+        report.add(evaluate_zone_state(name, zone));
     }
     report
+}
+
+/// Reports an available zone's id, or else its state as a problem. A zone without a state counts as available.
+fn evaluate_zone_state(name: &str, zone: &AvailabilityZone) -> PreflightReport {
+    match zone.state().map_or("available", |state| state.as_str()) {
+        "available" => PreflightReport::fact(format!("{name} is {}", zone.zone_id().unwrap_or("without an id"))),
+        state => PreflightReport::problem(
+            PreflightTopic::Missing,
+            format!("zone {name} is {state}"),
+            "wait, or choose another zone in cluster.yaml",
+        ),
+    }
 }
 
 /// Checks that each instance type is offered in the zones that need it.
@@ -87,7 +92,22 @@ async fn check_instance_types(
     clients: &AwsClients,
     instances: &BTreeSet<(String, PlannedLocation)>,
 ) -> PreflightReport {
-    let uses_existing_subnet = instances.iter().any(|(_, place)| matches!(place, PlannedLocation::Subnet(_)));
+    let mut report = PreflightReport::default();
+    for (instance_type, needed_zones) in zones_by_instance_type(clients, instances).await {
+        report.add(match zones_offering_instance_type(clients, instance_type).await {
+            Ok(offering_zones) => evaluate_offerings(instance_type, &needed_zones, &offering_zones),
+            Err(failure) => PreflightReport::inconclusive(&format!("where {instance_type} is offered"), &failure),
+        });
+    }
+    report
+}
+
+/// Returns the zones in which each instance type is to be launched.
+async fn zones_by_instance_type<'a>(
+    clients: &AwsClients,
+    instances: &'a BTreeSet<(String, PlannedLocation)>,
+) -> BTreeMap<&'a str, BTreeSet<String>> {
+    let uses_existing_subnet = instances.iter().any(|(_, location)| matches!(location, PlannedLocation::Subnet(_)));
     let zone_by_subnet = if uses_existing_subnet {
         // If the lookup fails, the zones of existing subnets are not checked.
         zones_of_subnets(clients).await.unwrap_or_default()
@@ -96,22 +116,14 @@ async fn check_instance_types(
     };
 
     let mut needed_zones_by_type: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for (instance_type, place) in instances {
-        let zone = match place {
+    for (instance_type, location) in instances {
+        let zone = match location {
             PlannedLocation::Zone(zone) => Some(zone),
             PlannedLocation::Subnet(id) => zone_by_subnet.get(id),
         };
         needed_zones_by_type.entry(instance_type).or_default().extend(zone.cloned());
     }
-
-    let mut report = PreflightReport::default();
-    for (instance_type, needed_zones) in needed_zones_by_type {
-        report.add(match zones_offering_instance_type(clients, instance_type).await {
-            Ok(offering_zones) => evaluate_offerings(instance_type, &needed_zones, &offering_zones),
-            Err(failure) => PreflightReport::inconclusive(&format!("where {instance_type} is offered"), &failure),
-        });
-    }
-    report
+    needed_zones_by_type
 }
 
 async fn zones_offering_instance_type(
@@ -161,6 +173,8 @@ async fn check_images(clients: &AwsClients, desired: &BTreeSet<String>) -> Prefl
     report
 }
 
+/// Reports whether the `image` found for the id or SSM parameter `desired` is available, and warns if it is known to
+/// lack the SSM agent. An image without a state counts as available.
 fn evaluate_image(desired: &str, image: Option<&Image>) -> PreflightReport {
     let fix = "set another image in cluster.yaml: an AMI ID of this region, or a public SSM parameter";
     let Some(image) = image else {
@@ -170,6 +184,7 @@ fn evaluate_image(desired: &str, image: Option<&Image>) -> PreflightReport {
             fix,
         );
     };
+
     let id = image.image_id().unwrap_or(desired);
     let name = image.name().unwrap_or("nameless");
     match image.state().map_or("available", |state| state.as_str()) {
@@ -228,6 +243,7 @@ async fn check_vpc_overlap(clients: &AwsClients, desired: &BTreeSet<Ipv4Net>, cl
     }
 }
 
+/// Warns of each `desired` address block that overlaps a block of a VPC other than the cluster's own.
 fn evaluate_overlaps(desired: &BTreeSet<Ipv4Net>, existing: &[Vpc], cluster: &str) -> PreflightReport {
     let mut report = PreflightReport::default();
     for vpc in existing {
@@ -235,10 +251,11 @@ fn evaluate_overlaps(desired: &BTreeSet<Ipv4Net>, existing: &[Vpc], cluster: &st
         if tags.get(CLUSTER_TAG).map(String::as_str) == Some(cluster) {
             continue;
         }
+
         let id = vpc.vpc_id().unwrap_or_default();
         let name = tags.get("Name").map_or("nameless", String::as_str);
         for foreign in vpc_ipv4_blocks(vpc) {
-            for planned in desired.iter().filter(|planned| planned.contains(&foreign) || foreign.contains(*planned)) {
+            for planned in desired.iter().filter(|planned| blocks_overlap(**planned, foreign)) {
                 report.warnings.push(format!(
                     "{planned} overlaps {foreign} of {id} ({name}): the two networks can never be joined by peering"
                 ));
@@ -246,6 +263,11 @@ fn evaluate_overlaps(desired: &BTreeSet<Ipv4Net>, existing: &[Vpc], cluster: &st
         }
     }
     report
+}
+
+/// Two CIDR blocks can overlap only if one contains the other.
+fn blocks_overlap(first: Ipv4Net, second: Ipv4Net) -> bool {
+    first.contains(&second) || second.contains(&first)
 }
 
 /// Returns a VPC's primary and secondary IPv4 blocks.

@@ -64,21 +64,8 @@ async fn check_vpc(
     id: &str,
 ) -> Result<PreflightReport, CloudFailure> {
     let owner_resources = crate::provider::aws::ec2::existing_vpc::observe_owner_resources(clients, id).await?;
-    let mut report = PreflightReport::default();
     let find_obstacles = &references.obstacles;
-    let obstacles = find_obstacles(&owner_resources);
-    if obstacles.is_empty() {
-        report.add(PreflightReport::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
-    }
-
-    for (certainly_blocks_traffic, obstacle) in obstacles {
-        if certainly_blocks_traffic {
-            let fix = "ask the VPC's owner to allow this traffic, or use other subnets";
-            report.add(PreflightReport::problem(PreflightTopic::Missing, obstacle, fix));
-        } else {
-            report.add(PreflightReport::warning(format!("not proven: {obstacle}")));
-        }
-    }
+    let mut report = report_obstacles(id, find_obstacles(&owner_resources));
 
     let belongs_to_other_account = owner_resources.iter().any(|found| found.tags.contains_key(SHARED_TAG));
     if references.has_flow_log && belongs_to_other_account {
@@ -89,6 +76,24 @@ async fn check_vpc(
         ));
     }
     Ok(report)
+}
+
+/// Reports the routes and rules of a VPC that block the cluster's traffic, or may block it.
+fn report_obstacles(vpc_id: &str, obstacles: Vec<Obstacle>) -> PreflightReport {
+    let mut report = PreflightReport::default();
+    if obstacles.is_empty() {
+        report.add(PreflightReport::fact(format!("in {vpc_id}, nodes can reach each other, S3, SSM and EC2")));
+    }
+
+    for (certainly_blocks_traffic, obstacle) in obstacles {
+        if certainly_blocks_traffic {
+            let fix = "ask the VPC's owner to allow this traffic, or use other subnets";
+            report.add(PreflightReport::problem(PreflightTopic::Missing, obstacle, fix));
+        } else {
+            report.add(PreflightReport::warning(format!("not proven: {obstacle}")));
+        }
+    }
+    report
 }
 
 async fn check_instance_profile(clients: &AwsClients, name: &str) -> Result<PreflightReport, CloudFailure> {

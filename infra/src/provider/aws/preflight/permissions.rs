@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use super::super::by_kind;
-use super::super::operation::ResourceContext;
+use super::super::operation::{ResourceContext, tags_differ};
 use super::{PreflightReport, PreflightTopic};
 use crate::plan::{Plan, PlanStep, StepAction};
 use crate::provider::ResourceIds;
@@ -22,19 +22,7 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
     let existing_ids: ResourceIds = plan.ids.iter().cloned().collect();
     let request_ids = ids_for_requests(plan, &existing_ids);
 
-    // Only the first dry run of each action is kept. Those on existing resources go first, as they are conclusive.
-    let (on_existing, on_placeholders): (Vec<&PlanStep>, Vec<&PlanStep>) =
-        plan.steps.iter().partition(|step| needs_no_placeholder(step, &existing_ids));
-    let mut dry_run_by_action = BTreeMap::new();
-    for (action, dry_run) in on_existing.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
-        dry_run_by_action.entry(action).or_insert(dry_run);
-    }
-    for action_and_dry_run in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, &request_ids)) {
-        let (action, dry_run) = mark_uses_placeholder(action_and_dry_run);
-        dry_run_by_action.entry(action).or_insert(dry_run);
-    }
-
-    let mut unsent = dry_run_by_action.into_iter();
+    let mut unsent = one_dry_run_per_action(clients, plan, &existing_ids, &request_ids).into_iter();
     let Some((first_action, first_dry_run)) = unsent.next() else { return PreflightReport::default() };
     // The first dry run is sent alone, so that an endpoint that ignores the dry-run flag executes at most one call.
     let first_verdict = first_dry_run.await;
@@ -46,6 +34,28 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
     }
 
     summarize(&verdicts)
+}
+
+/// Returns the first dry run of each action, unsent. Those on existing resources are preferred, as they are conclusive.
+/// `request_ids` are the ids to put in the requests, including placeholders.
+fn one_dry_run_per_action<'a>(
+    clients: &'a AwsClients,
+    plan: &'a Plan,
+    existing_ids: &ResourceIds,
+    request_ids: &'a ResourceIds,
+) -> Vec<DryRun<'a>> {
+    let (on_existing, on_placeholders): (Vec<&PlanStep>, Vec<&PlanStep>) =
+        plan.steps.iter().partition(|step| needs_no_placeholder(step, existing_ids));
+
+    let mut dry_run_by_action = BTreeMap::new();
+    for (action, dry_run) in on_existing.into_iter().flat_map(|step| step_dry_runs(clients, step, request_ids)) {
+        dry_run_by_action.entry(action).or_insert(dry_run);
+    }
+    for action_and_dry_run in on_placeholders.into_iter().flat_map(|step| step_dry_runs(clients, step, request_ids)) {
+        let (action, dry_run) = mark_uses_placeholder(action_and_dry_run);
+        dry_run_by_action.entry(action).or_insert(dry_run);
+    }
+    dry_run_by_action.into_iter().collect()
 }
 
 /// Returns an id for everything that the plan's new resources refer to: the real id if known, otherwise a placeholder.
@@ -74,14 +84,9 @@ fn step_dry_runs<'a>(clients: &'a AwsClients, step: &'a PlanStep, ids: &'a Resou
         StepAction::Create { resource } => {
             by_kind::may_create(ResourceContext { clients, resource, ids }).unwrap_or_default()
         }
-        StepAction::Update { id, changes, resource }
-            if changes.iter().any(|change| change.field.starts_with("tag ")) =>
-        {
-            // Only EC2 has dry runs, so the tagging of other services' resources is not checked.
-            match tag_request(clients, id, resource, Some(changes)) {
-                Some(call) if is_ec2_id(step.kind(), id) => vec![probe!(clients, "ec2:CreateTags", call)],
-                _ => Vec::new(),
-            }
+        StepAction::Update { id, changes, resource } if tags_differ(Some(changes)) && is_ec2_id(step.kind(), id) => {
+            let Some(call) = tag_request(clients, id, resource, Some(changes)) else { return Vec::new() };
+            vec![probe!(clients, "ec2:CreateTags", call)]
         }
         StepAction::Delete { found } => by_kind::may_delete(clients, found),
         StepAction::Update { .. } | StepAction::Await { .. } => Vec::new(),
@@ -100,7 +105,17 @@ fn planned_names(plan: &Plan) -> impl Iterator<Item = (ResourceKey, String)> {
 
 /// Returns the id of each reference, or a placeholder if the resource does not exist yet.
 fn ids_with_placeholders(references: &BTreeSet<Reference>, ids: &ResourceIds) -> ResourceIds {
-    let prefix = |kind| match kind {
+    let mut resolved = ResourceIds::new();
+    for key in references.iter().filter_map(Reference::key) {
+        let id = ids.get(key).cloned().unwrap_or_else(|| placeholder_id(id_prefix(key.kind)));
+        resolved.insert(key.clone(), id);
+    }
+    resolved
+}
+
+/// Returns the prefix of EC2's ids for `kind`, as in `vpc-…`. All other kinds share the stand-in `name`.
+fn id_prefix(kind: Kind) -> &'static str {
+    match kind {
         Kind::Vpc => "vpc",
         Kind::InternetGateway => "igw",
         Kind::Subnet => "subnet",
@@ -112,14 +127,7 @@ fn ids_with_placeholders(references: &BTreeSet<Reference>, ids: &ResourceIds) ->
         Kind::Volume => "vol",
         Kind::Instance => "i",
         _ => "name",
-    };
-
-    let mut resolved = ResourceIds::new();
-    for key in references.iter().filter_map(Reference::key) {
-        let id = ids.get(key).cloned().unwrap_or_else(|| placeholder_id(prefix(key.kind)));
-        resolved.insert(key.clone(), id);
     }
-    resolved
 }
 
 /// EC2 ids look like `vpc-…`. ARNs and names belong to other services, which have their own tagging calls.
@@ -132,21 +140,9 @@ fn id_is_name(kind: Kind) -> bool {
     matches!(kind, Kind::Role | Kind::InstanceProfile | Kind::LogGroup | Kind::Bucket)
 }
 
+/// Reports the actions, grouped by the result of their dry run. Only a conclusive denial is a problem.
 fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
-    let mut allowed = Vec::new();
-    let mut denied = Vec::new();
-    let mut denied_for_placeholder = Vec::new();
-    let mut executed = Vec::new();
-    let mut inconclusive = Vec::new();
-    for (action, verdict) in verdicts {
-        match verdict {
-            DryRunResult::Allowed => allowed.push(*action),
-            DryRunResult::Denied => denied.push(*action),
-            DryRunResult::DeniedForPlaceholder => denied_for_placeholder.push(*action),
-            DryRunResult::Executed => executed.push(*action),
-            DryRunResult::Inconclusive(code) => inconclusive.push(format!("{action} ({code})")),
-        }
-    }
+    let ActionsByResult { allowed, denied, denied_for_placeholder, executed, inconclusive } = group_by_result(verdicts);
 
     let mut report = PreflightReport::default();
     if !denied.is_empty() {
@@ -181,6 +177,30 @@ fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
         )));
     }
     report
+}
+
+#[derive(Default)]
+struct ActionsByResult<'a> {
+    allowed: Vec<&'a str>,
+    denied: Vec<&'a str>,
+    denied_for_placeholder: Vec<&'a str>,
+    executed: Vec<&'a str>,
+    /// Each entry has the form `ACTION (ERROR CODE)`.
+    inconclusive: Vec<String>,
+}
+
+fn group_by_result<'a>(verdicts: &[(&'a str, DryRunResult)]) -> ActionsByResult<'a> {
+    let mut actions = ActionsByResult::default();
+    for (action, verdict) in verdicts {
+        match verdict {
+            DryRunResult::Allowed => actions.allowed.push(*action),
+            DryRunResult::Denied => actions.denied.push(*action),
+            DryRunResult::DeniedForPlaceholder => actions.denied_for_placeholder.push(*action),
+            DryRunResult::Executed => actions.executed.push(*action),
+            DryRunResult::Inconclusive(code) => actions.inconclusive.push(format!("{action} ({code})")),
+        }
+    }
+    actions
 }
 
 #[cfg(test)]

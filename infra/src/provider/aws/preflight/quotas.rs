@@ -76,6 +76,7 @@ async fn check_networks(clients: &AwsClients, needed: usize) -> PreflightReport 
     evaluate_quota(&VPC_QUOTA, REGION_WIDE, needed, used, limit)
 }
 
+/// Checks the NAT gateway quota of each zone in which the plan creates a gateway.
 async fn check_gateways(clients: &AwsClients, needs: &PlanRequirements) -> PreflightReport {
     if needs.gateways.is_empty() {
         return PreflightReport::default();
@@ -92,12 +93,17 @@ async fn check_gateways(clients: &AwsClients, needs: &PlanRequirements) -> Prefl
             return PreflightReport::inconclusive("how many NAT gateways there are", &failure);
         }
     };
+
     let mut report = PreflightReport::default();
     for (zone, needed) in count_by_zone(&needs.gateways, &zone_by_subnet) {
-        let used = gateway_subnets.iter().filter(|subnet| zone_by_subnet.get(*subnet) == Some(&zone)).count();
+        let used = count_in_zone(&gateway_subnets, &zone, &zone_by_subnet);
         report.add(evaluate_quota(&NAT_GATEWAY_QUOTA, &format!(" in {zone}"), needed, Ok(used), limit.clone()));
     }
     report
+}
+
+fn count_in_zone(subnets: &[String], zone: &str, zone_by_subnet: &BTreeMap<String, String>) -> usize {
+    subnets.iter().filter(|subnet| zone_by_subnet.get(*subnet).map(String::as_str) == Some(zone)).count()
 }
 
 /// Counts `locations` by zone, skipping subnets whose zone is unknown.
@@ -118,13 +124,12 @@ fn count_by_zone(locations: &[PlannedLocation], zone_by_subnet: &BTreeMap<String
 /// Returns the subnet of each NAT gateway that counts against the quota.
 async fn existing_gateway_subnets(clients: &AwsClients) -> Result<Vec<String>, CloudFailure> {
     let states = [NatGatewayState::Pending, NatGatewayState::Available, NatGatewayState::Deleting];
-    let values = states.iter().map(|state| state.as_str().to_owned()).collect();
-    let filter = Filter::builder().name("state").set_values(Some(values)).build();
+    let state_names = states.iter().map(|state| state.as_str().to_owned()).collect();
+    let filter = Filter::builder().name("state").set_values(Some(state_names)).build();
+
     let page = |token| clients.ec2.describe_nat_gateways().filter(filter.clone()).set_next_token(token).send();
-    let split = |response: aws_sdk_ec2::operation::describe_nat_gateways::DescribeNatGatewaysOutput| {
-        (response.nat_gateways, response.next_token)
-    };
-    let gateways = clients.pages("ec2:DescribeNatGateways", page, split).await?;
+    let gateways =
+        clients.pages("ec2:DescribeNatGateways", page, |response| (response.nat_gateways, response.next_token)).await?;
     Ok(gateways.into_iter().filter_map(|gateway| gateway.subnet_id).collect())
 }
 
@@ -170,10 +175,7 @@ pub(super) fn evaluate_quota(
     used: Result<usize, CloudFailure>,
     limit: Result<usize, CloudFailure>,
 ) -> PreflightReport {
-    let singular = quota.noun.strip_suffix('s').unwrap_or(quota.noun);
-    let inflected = if needed == 1 { singular } else { quota.noun };
-    let noun = format!("{inflected}{zone_suffix}");
-
+    let noun = format!("{}{zone_suffix}", singular_if_one(quota.noun, needed));
     match (used, limit) {
         (Ok(used), Ok(limit)) if used + needed > limit => PreflightReport::problem(
             PreflightTopic::Quota,
@@ -186,6 +188,10 @@ pub(super) fn evaluate_quota(
         }
         (_, Err(failure)) => PreflightReport::inconclusive(&format!("the quota of {noun}"), &failure),
     }
+}
+
+fn singular_if_one(plural: &str, count: usize) -> &str {
+    if count == 1 { plural.strip_suffix('s').unwrap_or(plural) } else { plural }
 }
 
 fn describe_surplus(surplus: usize) -> String {

@@ -82,6 +82,15 @@ async fn check_alias(clients: &AwsClients, alias: &Alias, balancer: &str) -> Res
         ));
     }
 
+    check_name_conflict(clients, alias, balancer).await
+}
+
+/// Reports a record that has the alias's name but does not point to the load balancer named `balancer`.
+async fn check_name_conflict(
+    clients: &AwsClients,
+    alias: &Alias,
+    balancer: &str,
+) -> Result<PreflightReport, CloudFailure> {
     let balancer_host = load_balancer::read_dns_name(clients, balancer).await?;
     Ok(match alias::find_record(clients, alias).await? {
         Some(record) if !alias::points_to(&record, balancer_host.as_deref()) => PreflightReport::problem(

@@ -23,11 +23,7 @@ const WHOLE_BUCKET: &str = "";
 /// Returns how many days backups are kept. Returns 0 unless the bucket has exactly the two expirations that
 /// [`put_days`] writes: one for daily backups and one for old versions, with the same number of days.
 pub(super) async fn read_days(clients: &AwsClients, bucket: &str) -> Result<u32, CloudFailure> {
-    let call = || clients.s3.get_bucket_lifecycle_configuration().bucket(bucket).send();
-    let response = none_if_not_found(clients.read("s3:GetLifecycleConfiguration", call).await)?;
-    let mut rules = response.and_then(|response| response.rules).unwrap_or_default();
-    rules.retain(|rule| rule.status == ExpirationStatus::Enabled);
-
+    let rules = read_enabled_rules(clients, bucket).await?;
     let expirations: Vec<_> =
         rules.iter().filter_map(|rule| Some((rule_prefix(rule), rule.expiration()?.days?))).collect();
     let old_version_expirations: Vec<_> = rules
@@ -41,12 +37,29 @@ pub(super) async fn read_days(clients: &AwsClients, bucket: &str) -> Result<u32,
     Ok(if backup_days == old_version_days { backup_days.unsigned_abs() } else { 0 })
 }
 
+async fn read_enabled_rules(clients: &AwsClients, bucket: &str) -> Result<Vec<LifecycleRule>, CloudFailure> {
+    let call = || clients.s3.get_bucket_lifecycle_configuration().bucket(bucket).send();
+    let response = none_if_not_found(clients.read("s3:GetLifecycleConfiguration", call).await)?;
+    let mut rules = response.and_then(|response| response.rules).unwrap_or_default();
+    rules.retain(|rule| rule.status == ExpirationStatus::Enabled);
+    Ok(rules)
+}
+
 fn rule_prefix(rule: &LifecycleRule) -> &str {
     rule.filter().and_then(LifecycleRuleFilter::prefix).unwrap_or_default()
 }
 
-/// Replaces all of the bucket's lifecycle rules.
+/// Replaces all of the bucket's lifecycle rules with those that keep backups for `days`.
 pub(super) async fn put_days(clients: &AwsClients, bucket: &str, days: u32) -> Result<(), CloudFailure> {
+    let rules = retention_rules(days);
+    let lifecycle = BucketLifecycleConfiguration::builder().set_rules(Some(rules)).build();
+    let call = clients.s3.put_bucket_lifecycle_configuration().bucket(bucket);
+    let call = call.lifecycle_configuration(lifecycle.expect("invariant: the rules are set")).send();
+    clients.call("s3:PutLifecycleConfiguration", CallEffect::Idempotent, call).await.map(drop)
+}
+
+/// Returns the rules that expire daily backups and old versions after `days`, and abort stale uploads.
+fn retention_rules(days: u32) -> Vec<LifecycleRule> {
     let days = i32::try_from(days).unwrap_or(i32::MAX);
     let rule = |id: &str, prefix: &str| {
         let filter = LifecycleRuleFilter::builder().prefix(prefix).build();
@@ -60,10 +73,5 @@ pub(super) async fn put_days(clients: &AwsClients, bucket: &str, days: u32) -> R
             .noncurrent_version_expiration(NoncurrentVersionExpiration::builder().noncurrent_days(days).build())
             .abort_incomplete_multipart_upload(abort_stale_uploads),
     ];
-    let rules = rules.map(|rule| rule.build().expect("invariant: the status is set")).to_vec();
-
-    let lifecycle = BucketLifecycleConfiguration::builder().set_rules(Some(rules)).build();
-    let call = clients.s3.put_bucket_lifecycle_configuration().bucket(bucket);
-    let call = call.lifecycle_configuration(lifecycle.expect("invariant: the rules are set")).send();
-    clients.call("s3:PutLifecycleConfiguration", CallEffect::Idempotent, call).await.map(drop)
+    rules.map(|rule| rule.build().expect("invariant: the status is set")).to_vec()
 }

@@ -87,6 +87,7 @@ async fn effective_tags(clients: &AwsClients, resource: &DesiredResource, tags: 
     Ok(identity.map(|(key, value)| (key.clone(), value.clone())).collect())
 }
 
+/// Returns the existing buckets with a desired name, including foreign ones.
 pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
@@ -101,10 +102,7 @@ pub(crate) async fn observe(
                 (Tags::new(), Bucket { versioned: false, encrypted: false, private: false, backup_days: None })
             }
             BucketOwnership::Tagged(tags) => {
-                let mut settings = read_settings(clients, name).await?;
-                if resource.key.role == Bucket::BACKUPS_ROLE {
-                    settings.backup_days = Some(backup_retention::read_days(clients, name).await?);
-                }
+                let settings = read_settings_and_retention(clients, resource).await?;
                 // A killed run can leave an empty bucket without tags, which is then reported as the cluster's.
                 let reported_tags = effective_tags(clients, resource, tags).await?;
                 (reported_tags, settings)
@@ -116,6 +114,15 @@ pub(crate) async fn observe(
         all.push(ObservedResource { id, name, tags, spec: Spec::Bucket(spec), condition: ResourceStatus::Ready });
     }
     Ok(all)
+}
+
+/// Reads a bucket's settings. Only the backup bucket has a retention period.
+async fn read_settings_and_retention(clients: &AwsClients, resource: &DesiredResource) -> Result<Bucket, CloudFailure> {
+    let mut settings = read_settings(clients, &resource.name).await?;
+    if resource.key.role == Bucket::BACKUPS_ROLE {
+        settings.backup_days = Some(backup_retention::read_days(clients, &resource.name).await?);
+    }
+    Ok(settings)
 }
 
 /// Reads the settings that all buckets have. The caller fills in `backup_days` for the backup bucket.
@@ -246,20 +253,25 @@ pub(crate) async fn put_public_access_block(clients: &AwsClients, id: &str, on: 
     clients.call("s3:PutBucketPublicAccessBlock", CallEffect::Idempotent, call).await.map(drop)
 }
 
+/// Turns on default encryption with keys that S3 manages, or deletes the bucket's encryption configuration.
 pub(crate) async fn put_encryption(clients: &AwsClients, id: &str, is_enabled: bool) -> Result<(), CloudFailure> {
     let action = "s3:PutEncryptionConfiguration";
     if !is_enabled {
         let call = clients.s3.delete_bucket_encryption().bucket(id).send();
         return clients.call(action, CallEffect::Idempotent, call).await.map(drop);
     }
-    let default_encryption =
-        ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
-    let default_encryption = default_encryption.map_err(|error| build_failure(action, &error))?;
-    let rule = ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(default_encryption).build();
-    let configuration = ServerSideEncryptionConfiguration::builder().rules(rule).build();
-    let configuration = configuration.map_err(|error| build_failure(action, &error))?;
+
+    let configuration = aes256_by_default(action)?;
     let call = clients.s3.put_bucket_encryption().bucket(id).server_side_encryption_configuration(configuration);
     clients.call(action, CallEffect::Idempotent, call.send()).await.map(drop)
+}
+
+/// Builds the encryption configuration. `action` names the call in a failure.
+fn aes256_by_default(action: &str) -> Result<ServerSideEncryptionConfiguration, CloudFailure> {
+    let aes256 = ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
+    let aes256 = aes256.map_err(|error| build_failure(action, &error))?;
+    let rule = ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(aes256).build();
+    ServerSideEncryptionConfiguration::builder().rules(rule).build().map_err(|error| build_failure(action, &error))
 }
 
 pub(crate) async fn put_versioning(clients: &AwsClients, id: &str, on: bool) -> Result<(), CloudFailure> {

@@ -39,24 +39,32 @@ async fn list_versions(
     stop_at: fn(&str) -> bool,
 ) -> Result<Vec<ObjectIdentifier>, CloudFailure> {
     let request = clients.s3.list_object_versions().bucket(bucket).set_prefix(prefix.map(str::to_owned));
-    // S3 paginates with two markers, but `pages` carries one token. It is `VERSION KEY`, as a version id has no space.
     let page = |token: Option<String>| {
-        let (version_marker, key_marker) = match token.as_deref().and_then(|token| token.split_once(' ')) {
-            None => (None, None),
-            Some(("", key)) => (None, Some(key.to_owned())),
-            Some((version, key)) => (Some(version.to_owned()), Some(key.to_owned())),
-        };
+        let (version_marker, key_marker) = split_page_token(token.as_deref());
         request.clone().set_version_id_marker(version_marker).set_key_marker(key_marker).send()
     };
     let items_and_next_token = |page: ListObjectVersionsOutput| {
         let found = identifiers(&page);
         let needs_next_page = page.is_truncated == Some(true) && !found.iter().any(|object| stop_at(object.key()));
-        let version = page.next_version_id_marker.unwrap_or_default();
-        let next_token =
-            if needs_next_page { page.next_key_marker.map(|key| format!("{version} {key}")) } else { None };
+        let next_token = if needs_next_page { next_page_token(page) } else { None };
         (Some(found), next_token)
     };
     clients.pages(LIST, page, items_and_next_token).await
+}
+
+/// Joins S3's two page markers as `VERSION KEY`, because `pages` carries only one token. A version id has no space.
+fn next_page_token(page: ListObjectVersionsOutput) -> Option<String> {
+    let version = page.next_version_id_marker.unwrap_or_default();
+    page.next_key_marker.map(|key| format!("{version} {key}"))
+}
+
+/// Splits a token from [`next_page_token`] into the version marker and the key marker. The first page has no token.
+fn split_page_token(token: Option<&str>) -> (Option<String>, Option<String>) {
+    match token.and_then(|token| token.split_once(' ')) {
+        None => (None, None),
+        Some(("", key)) => (None, Some(key.to_owned())),
+        Some((version, key)) => (Some(version.to_owned()), Some(key.to_owned())),
+    }
 }
 
 /// The key of some foreign object. Old versions count, because a deleted backup can be recovered from them.
@@ -69,16 +77,19 @@ pub(crate) async fn find_foreign_object(clients: &AwsClients, bucket: &str) -> R
 pub(crate) async fn find_newest_binary(clients: &AwsClients, bucket: &str) -> Result<Option<String>, CloudFailure> {
     let list = clients.s3.list_objects_v2().bucket(bucket).prefix(ARTIFACT_PREFIX);
     let page = |token| list.clone().set_continuation_token(token).send();
-    let all = clients.pages("s3:ListBucket", page, |page| (page.contents, page.next_continuation_token)).await?;
-    let upload_times_and_digests = all.iter().filter_map(|object| {
-        // A key has the form `kvnode/DIGEST/FILE`, and kvnode is not the only file stored that way.
-        let key = object.key()?;
-        let digest = key.split('/').nth(1)?;
-        let is_kvnode = key == Object::artifact_path(digest);
-        if is_kvnode { Some((object.last_modified?, digest)) } else { None }
+    let objects = clients.pages("s3:ListBucket", page, |page| (page.contents, page.next_continuation_token)).await?;
+    let upload_times_and_digests = objects.iter().filter_map(|object| {
+        let digest = kvnode_digest(object.key()?)?;
+        Some((object.last_modified?, digest))
     });
     let newest = upload_times_and_digests.max();
     Ok(newest.map(|(_, digest)| digest.to_owned()))
+}
+
+/// Returns the digest in a key of the form `kvnode/DIGEST/FILE`, if the file is the kvnode binary.
+fn kvnode_digest(key: &str) -> Option<&str> {
+    let digest = key.split('/').nth(1)?;
+    (key == Object::artifact_path(digest)).then_some(digest)
 }
 
 /// Deletes every version of every binary and script. It can be repeated after a failure.

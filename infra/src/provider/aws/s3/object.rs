@@ -99,23 +99,32 @@ async fn write_file(
         drop(bucket.abort_uploads_if(&spec.path, |key| key == spec.path).await);
     }
 
-    let mut file = file.take(length);
-    let mut hash = Sha256::new();
-    let mut buffer = vec![0; READ_BUFFER_BYTES];
-    loop {
-        let count = file.read(&mut buffer).await.map_err(unreadable)?;
-        if count == 0 {
-            break;
-        }
-        hash.update(&buffer[..count]);
-        upload.write(bucket, &buffer[..count]).await?;
-    }
-
-    if hex::encode(hash.finalize()) != spec.sha256 {
+    let sha256 = copy_and_hash(file.take(length), upload, bucket, unreadable).await?;
+    if sha256 != spec.sha256 {
         let message = format!("{} has changed since the plan was made: its SHA-256 differs", path.display());
         return Err(invalid_failure(PUT, "changed file", message));
     }
     Ok(())
+}
+
+/// Copies `file` to `upload`, and returns its SHA-256 in hex. `unreadable` converts a read error.
+async fn copy_and_hash(
+    mut file: tokio::io::Take<tokio::fs::File>,
+    upload: &mut Upload,
+    bucket: &BucketClient,
+    unreadable: impl Fn(std::io::Error) -> CloudFailure,
+) -> Result<String, CloudFailure> {
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
+    loop {
+        let bytes_read = file.read(&mut buffer).await.map_err(&unreadable)?;
+        if bytes_read == 0 {
+            break;
+        }
+        hash.update(&buffer[..bytes_read]);
+        upload.write(bucket, &buffer[..bytes_read]).await?;
+    }
+    Ok(hex::encode(hash.finalize()))
 }
 
 /// Sends an object's content. Scripts are embedded, and binaries are files.
@@ -143,12 +152,12 @@ async fn put(
 ) -> Result<(), CloudFailure> {
     let bucket = BucketClient { clients: clients.clone(), bucket: bucket.to_owned() };
     let mut upload = Upload::replacing(spec.path.clone(), spec.sha256.clone());
-    let sent = Box::pin(send(&mut upload, &bucket, spec, material)).await;
-    if sent.is_err() {
-        // If this fails too, the next attempt removes the parts.
+    let result = Box::pin(send(&mut upload, &bucket, spec, material)).await;
+    if result.is_err() {
+        // A failed abort is ignored, because the next upload to this key removes the leftover parts.
         drop(Box::pin(upload.abort(&bucket)).await);
     }
-    sent
+    result
 }
 
 pub(crate) async fn create(

@@ -56,18 +56,26 @@ impl BucketClient {
     /// See [`ConnectError`].
     pub async fn connect(mut options: AwsOptions, bucket: &str) -> Result<Self, ConnectError> {
         let mut clients = AwsClients::connect(&options).await?;
-        // S3 names the region in redirects and refusals too. Any other failure will recur where it matters.
-        let region = match clients.s3.head_bucket().bucket(bucket).send().await {
-            Ok(found) => found.bucket_region,
-            Err(error) => {
-                error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region")).map(str::to_owned)
-            }
-        };
-        if let Some(region) = region.filter(|region| !region.is_empty() && *region != options.region) {
+        let bucket_region = Self::find_region(&clients, bucket).await;
+        if let Some(region) = bucket_region
+            && !region.is_empty()
+            && region != options.region
+        {
             options.region = region;
             clients = AwsClients::connect(&options).await?;
         }
         Ok(Self { clients, bucket: bucket.to_owned() })
+    }
+
+    /// Returns the bucket's region, which S3 names even when it redirects or denies the request. Any other failure
+    /// gives `None`, and is left for the first real request to report.
+    async fn find_region(clients: &AwsClients, bucket: &str) -> Option<String> {
+        match clients.s3.head_bucket().bucket(bucket).send().await {
+            Ok(found) => found.bucket_region,
+            Err(error) => {
+                error.raw_response().and_then(|raw| raw.headers().get("x-amz-bucket-region")).map(str::to_owned)
+            }
+        }
     }
 
     /// The objects directly under a prefix, without those behind a further `/`.

@@ -92,6 +92,20 @@ impl StateBucket {
             return Err(StateBucketError::Foreign { name: self.name.clone() });
         }
 
+        let missing_settings = self.find_missing_settings(clients, &actual_tags).await?;
+        Ok(if missing_settings.is_empty() {
+            StateBucketStatus::Complete
+        } else {
+            StateBucketStatus::Lacks(missing_settings)
+        })
+    }
+
+    /// Returns the names of the settings that the existing bucket lacks.
+    async fn find_missing_settings(
+        &self,
+        clients: &AwsClients,
+        actual_tags: &Tags,
+    ) -> Result<Vec<&'static str>, CloudFailure> {
         let mut missing_settings = Vec::new();
         if self.tags.keys().any(|key| !actual_tags.contains_key(key)) {
             missing_settings.push(TAGS);
@@ -108,12 +122,7 @@ impl StateBucket {
         if !self.has_lifecycle(clients).await? {
             missing_settings.push(LIFECYCLE);
         }
-
-        Ok(if missing_settings.is_empty() {
-            StateBucketStatus::Complete
-        } else {
-            StateBucketStatus::Lacks(missing_settings)
-        })
+        Ok(missing_settings)
     }
 
     async fn has_policy(&self, clients: &AwsClients) -> Result<bool, CloudFailure> {
@@ -168,25 +177,31 @@ impl StateBucket {
         clients.call("s3:PutBucketPolicy", CallEffect::Idempotent, call).await.map(drop)
     }
 
+    /// Replaces the bucket's lifecycle rules with [`Self::cleanup_rule`].
     async fn put_lifecycle(&self, clients: &AwsClients) -> Result<(), CloudFailure> {
         let action = "s3:PutLifecycleConfiguration";
-        let rule = LifecycleRule::builder()
-            .id(LIFECYCLE_RULE_ID)
-            .status(ExpirationStatus::Enabled)
-            .filter(LifecycleRuleFilter::builder().prefix("").build())
-            .noncurrent_version_expiration(
-                NoncurrentVersionExpiration::builder().noncurrent_days(OLD_VERSION_DAYS).build(),
-            )
-            .abort_incomplete_multipart_upload(
-                AbortIncompleteMultipartUpload::builder().days_after_initiation(INCOMPLETE_UPLOAD_DAYS).build(),
-            )
-            .build()
-            .map_err(|error| build_failure(action, &error))?;
+        let rule = Self::cleanup_rule(action)?;
         let lifecycle = BucketLifecycleConfiguration::builder().rules(rule).build();
         let lifecycle = lifecycle.map_err(|error| build_failure(action, &error))?;
         let call = clients.s3.put_bucket_lifecycle_configuration().bucket(&self.name);
         let call = call.lifecycle_configuration(lifecycle).send();
         clients.call(action, CallEffect::Idempotent, call).await.map(drop)
+    }
+
+    /// Builds the rule that expires old versions and aborts stale uploads. `action` names the call in a failure.
+    fn cleanup_rule(action: &str) -> Result<LifecycleRule, CloudFailure> {
+        let whole_bucket = LifecycleRuleFilter::builder().prefix("").build();
+        let expire_old_versions = NoncurrentVersionExpiration::builder().noncurrent_days(OLD_VERSION_DAYS).build();
+        let abort_stale_uploads =
+            AbortIncompleteMultipartUpload::builder().days_after_initiation(INCOMPLETE_UPLOAD_DAYS).build();
+        LifecycleRule::builder()
+            .id(LIFECYCLE_RULE_ID)
+            .status(ExpirationStatus::Enabled)
+            .filter(whole_bucket)
+            .noncurrent_version_expiration(expire_old_versions)
+            .abort_incomplete_multipart_upload(abort_stale_uploads)
+            .build()
+            .map_err(|error| build_failure(action, &error))
     }
 
     /// A small object's content; none if there is no such object or bucket.

@@ -100,12 +100,7 @@ impl Upload {
         }
 
         if self.id.is_none() {
-            let create = clients.s3.create_multipart_upload().bucket(bucket).key(&self.key);
-            let create = create.metadata(self.token_name, &self.token).checksum_algorithm(ChecksumAlgorithm::Sha256);
-            // A repetition leaves at worst an upload without parts, which costs nothing.
-            let created = clients.call_idempotent(PUT, || create.clone().send()).await?;
-            self.id =
-                Some(created.upload_id.ok_or_else(|| incomplete_response(PUT, "upload id", FailureClass::Transient))?);
+            self.id = Some(self.start_multipart(objects).await?);
         }
 
         let part_number = i32::try_from(self.parts.len() + 1).unwrap_or(i32::MAX);
@@ -118,10 +113,20 @@ impl Upload {
         };
         let etag = clients.call_idempotent(PUT, send).await?.e_tag;
 
-        self.parts
-            .push(CompletedPart::builder().part_number(part_number).set_e_tag(etag).checksum_sha256(sha256).build());
+        let sent_part = CompletedPart::builder().part_number(part_number).set_e_tag(etag).checksum_sha256(sha256);
+        self.parts.push(sent_part.build());
         self.buffer.clear();
         Ok(())
+    }
+
+    /// Starts a multipart upload and returns its id.
+    async fn start_multipart(&self, objects: &BucketClient) -> Result<String, CloudFailure> {
+        let BucketClient { clients, bucket } = objects;
+        let create = clients.s3.create_multipart_upload().bucket(bucket).key(&self.key);
+        let create = create.metadata(self.token_name, &self.token).checksum_algorithm(ChecksumAlgorithm::Sha256);
+        // A retry is safe: at worst it leaves an extra upload without parts, which costs nothing.
+        let created = clients.call_idempotent(PUT, || create.clone().send()).await?;
+        created.upload_id.ok_or_else(|| incomplete_response(PUT, "upload id", FailureClass::Transient))
     }
 
     /// Sends the rest and makes the object visible.
@@ -129,34 +134,45 @@ impl Upload {
     /// # Errors
     /// The key exists ([`FailureClass::Exists`]), or S3 refuses or does not respond; call [`Upload::abort`] then.
     pub async fn finish(&mut self, objects: &BucketClient) -> Result<(), CloudFailure> {
-        let BucketClient { clients, bucket } = objects;
         let is_multipart = self.id.is_some();
         let result = if is_multipart {
             // `write` sends a full part only when more bytes follow, so this last part is never empty.
             self.send_part(objects).await?;
-            let parts = CompletedMultipartUpload::builder().set_parts(Some(self.parts.clone())).build();
-            let complete = clients.s3.complete_multipart_upload().bucket(bucket).key(&self.key);
-            let complete = complete.set_if_none_match(self.if_none_match.clone());
-            let complete = complete.set_upload_id(self.id.clone()).multipart_upload(parts);
-            let send = || complete.clone().customize().config_override(transfer_config()).send();
-            clients.call_idempotent(PUT, send).await.map(drop)
+            self.complete_multipart(objects).await
         } else {
-            let send = || {
-                let put =
-                    clients.s3.put_object().bucket(bucket).key(&self.key).set_if_none_match(self.if_none_match.clone());
-                let put = put.metadata(self.token_name, &self.token).checksum_sha256(checksum(&self.buffer));
-                put.body(ByteStream::from(self.buffer.clone())).customize().config_override(transfer_config()).send()
-            };
-            clients.call_idempotent(PUT, send).await.map(drop)
+            self.put_whole_object(objects).await
         };
 
         match result {
-            // S3 also answers with these codes when an earlier attempt succeeded and only its response was lost.
+            // S3 also returns these codes when an earlier attempt succeeded and only its response was lost.
             Err(failure) if ["PreconditionFailed", "NoSuchUpload"].contains(&failure.code.as_str()) => {
                 self.check_already_uploaded(objects, failure).await
             }
             other => other,
         }
+    }
+
+    /// Asks S3 to join the parts that were sent into the object.
+    async fn complete_multipart(&self, objects: &BucketClient) -> Result<(), CloudFailure> {
+        let BucketClient { clients, bucket } = objects;
+        let parts = CompletedMultipartUpload::builder().set_parts(Some(self.parts.clone())).build();
+        let complete = clients.s3.complete_multipart_upload().bucket(bucket).key(&self.key);
+        let complete = complete.set_if_none_match(self.if_none_match.clone());
+        let complete = complete.set_upload_id(self.id.clone()).multipart_upload(parts);
+        let send = || complete.clone().customize().config_override(transfer_config()).send();
+        clients.call_idempotent(PUT, send).await.map(drop)
+    }
+
+    /// Sends the buffer as the whole object, in a single request.
+    async fn put_whole_object(&self, objects: &BucketClient) -> Result<(), CloudFailure> {
+        let BucketClient { clients, bucket } = objects;
+        let send = || {
+            let put =
+                clients.s3.put_object().bucket(bucket).key(&self.key).set_if_none_match(self.if_none_match.clone());
+            let put = put.metadata(self.token_name, &self.token).checksum_sha256(checksum(&self.buffer));
+            put.body(ByteStream::from(self.buffer.clone())).customize().config_override(transfer_config()).send()
+        };
+        clients.call_idempotent(PUT, send).await.map(drop)
     }
 
     /// Returns `Ok` if a refused upload had already succeeded, which happens when a retry follows a lost response.
@@ -206,13 +222,25 @@ impl BucketClient {
         self.abort_uploads_if(prefix, is_stale).await
     }
 
-    /// Aborts the incomplete uploads under `prefix` whose key is stale, and returns their keys. Unlike that of
-    /// [`BucketClient::abort_uploads`], its future can be `Send`.
+    /// Aborts the incomplete uploads under `prefix` whose key is stale, and returns their keys.
+    /// [`BucketClient::abort_uploads`] does the same, but its `dyn Fn` argument keeps its future from being `Send`.
     pub(super) async fn abort_uploads_if(
         &self,
         prefix: &str,
         is_stale: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, CloudFailure> {
+        let mut aborted = Vec::new();
+        for (key, id) in self.list_incomplete_uploads(prefix).await? {
+            if is_stale(&key) {
+                self.abort(&key, &id).await?;
+                aborted.push(key);
+            }
+        }
+        Ok(aborted)
+    }
+
+    /// Returns the key and upload id of each incomplete upload under `prefix`.
+    async fn list_incomplete_uploads(&self, prefix: &str) -> Result<Vec<(String, String)>, CloudFailure> {
         let list = self.clients.s3.list_multipart_uploads().bucket(&self.bucket).prefix(prefix);
         // S3 paginates with two markers, but `pages` carries one token. They are joined by a space, which no id has.
         let page = |token: Option<String>| {
@@ -227,14 +255,7 @@ impl BucketClient {
             (page.uploads, markers.map(|(id, key)| format!("{id} {key}")))
         });
 
-        let mut aborted = Vec::new();
-        for (key, id) in uploads.await?.into_iter().filter_map(|upload| upload.key.zip(upload.upload_id)) {
-            if is_stale(&key) {
-                self.abort(&key, &id).await?;
-                aborted.push(key);
-            }
-        }
-        Ok(aborted)
+        Ok(uploads.await?.into_iter().filter_map(|upload| upload.key.zip(upload.upload_id)).collect())
     }
 }
 

@@ -95,36 +95,48 @@ pub(crate) async fn observe(
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let under_path = filter("Path", "Recursive", &format!("/{}", scope.cluster))?;
     let mut parameters = list(clients, vec![under_path.clone()]).await?;
-    let token_list = format!("/{}{TOKEN_LIST_SUFFIX}", scope.cluster);
-    if parameters.iter().any(|parameter| parameter.name() == Some(token_list.as_str())) {
-        // Continuation parameters are part of the token list. They are reported separately only if it is missing.
-        parameters.retain(|parameter| !parameter.name().is_some_and(|name| is_further_part(&token_list, name)));
-    }
+    hide_continuations(&mut parameters, scope.cluster);
 
-    let shared_tags = common_tags(scope.desired_of_kind(Kind::Parameter));
+    let common = common_tags(scope.desired_of_kind(Kind::Parameter));
     let inferable_names = if parameters.is_empty() {
         BTreeSet::new()
     } else {
-        list_with_inferable_tags(clients, scope, under_path, &shared_tags).await?
+        list_with_inferable_tags(clients, scope, under_path, &common).await?
     };
 
-    let inferable_names = &inferable_names;
-    let shared_tags = &shared_tags;
-    let reads = parameters.iter().map(|parameter| async move {
-        let name = parameter.name().ok_or_else(|| incomplete_response(DESCRIBE, "name", FailureClass::Transient))?;
-        let tags = if inferable_names.contains(name) {
-            Some(infer_tags(scope.cluster, name, shared_tags))
-        } else {
-            read_tags(clients, name).await?
-        };
-        // `tags` is `None` if the parameter was deleted after the listing, and it is then left out.
-        Ok::<_, CloudFailure>(tags.map(|tags| to_observed(name, parameter, tags)))
-    });
+    let reads =
+        parameters.iter().map(|parameter| describe(clients, scope.cluster, parameter, &inferable_names, &common));
     Ok(try_join_all(reads).await?.into_iter().flatten().collect())
 }
 
-/// Returns the names of the parameters whose tags need not be read: they have the `common` tags, and any other desired
-/// tag follows from their path.
+/// Drops the token list's continuations, which count as part of its first parameter. They stay if that is missing.
+fn hide_continuations(parameters: &mut Vec<ParameterMetadata>, cluster: &str) {
+    let token_list = format!("/{cluster}{TOKEN_LIST_SUFFIX}");
+    if parameters.iter().any(|parameter| parameter.name() == Some(token_list.as_str())) {
+        parameters.retain(|parameter| !parameter.name().is_some_and(|name| is_further_part(&token_list, name)));
+    }
+}
+
+/// Converts a listed parameter, or returns `None` if it was deleted after the listing. Its tags are inferred from its
+/// path and `common_tags` if it is among `inferable_names`, and are read from SSM otherwise.
+async fn describe(
+    clients: &AwsClients,
+    cluster: &str,
+    parameter: &ParameterMetadata,
+    inferable_names: &BTreeSet<String>,
+    common_tags: &Tags,
+) -> Result<Option<ObservedResource>, CloudFailure> {
+    let name = parameter.name().ok_or_else(|| incomplete_response(DESCRIBE, "name", FailureClass::Transient))?;
+    let tags = if inferable_names.contains(name) {
+        Some(infer_tags(cluster, name, common_tags))
+    } else {
+        read_tags(clients, name).await?
+    };
+    Ok(tags.map(|tags| to_observed(name, parameter, tags)))
+}
+
+/// Returns the names of the parameters whose tags need not be read: they have the tags that are `common` to all desired
+/// parameters, and need no others but the name and role tags, which follow from their path.
 async fn list_with_inferable_tags(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
@@ -137,20 +149,28 @@ async fn list_with_inferable_tags(
         return Ok(BTreeSet::new());
     }
 
-    let mut filters = vec![under_path];
-    for (key, value) in common {
-        filters.push(filter(&format!("tag:{key}"), "Equals", value)?);
-    }
-    let tagged = list(clients, filters).await?;
-    let mut names: BTreeSet<String> = tagged.into_iter().filter_map(|parameter| parameter.name).collect();
-    for resource in scope.desired_of_kind(Kind::Parameter).filter(|resource| has_more_tags(resource, common)) {
+    let mut names = list_names_with_tags(clients, under_path, common).await?;
+    for resource in scope.desired_of_kind(Kind::Parameter).filter(|resource| needs_extra_tags(resource, common)) {
         names.remove(&resource.name);
     }
     Ok(names)
 }
 
+async fn list_names_with_tags(
+    clients: &AwsClients,
+    under_path: ParameterStringFilter,
+    tags: &Tags,
+) -> Result<BTreeSet<String>, CloudFailure> {
+    let mut filters = vec![under_path];
+    for (key, value) in tags {
+        filters.push(filter(&format!("tag:{key}"), "Equals", value)?);
+    }
+    let tagged = list(clients, filters).await?;
+    Ok(tagged.into_iter().filter_map(|parameter| parameter.name).collect())
+}
+
 /// Returns whether `resource` has desired tags that are neither common nor derived from its path.
-fn has_more_tags(resource: &DesiredResource, common: &Tags) -> bool {
+fn needs_extra_tags(resource: &DesiredResource, common: &Tags) -> bool {
     resource.tags.keys().any(|tag| !common.contains_key(tag) && !PER_PARAMETER_TAGS.contains(&tag.as_str()))
 }
 
@@ -239,13 +259,7 @@ async fn put_continuations(
 ) -> Result<(), CloudFailure> {
     for (index, value) in values.iter().enumerate().skip(1).rev() {
         let name = part_name(first_name, index);
-        let mut tags = tags.clone();
-        // Only the first parameter records which engine manages the list.
-        tags.remove(MANAGED_BY);
-        let role = name.rsplit('/').next().unwrap_or_default();
-        tags.insert("Name".to_owned(), name.clone());
-        tags.insert(ROLE_TAG.to_owned(), role.to_owned());
-
+        let tags = continuation_tags(&name, tags);
         // SSM accepts tags only when creating, so try that first and then fall back to overwriting.
         match put_new(clients, &name, ParameterType::SecureString, value, &tags).await {
             Err(failure) if failure.class == FailureClass::Exists => overwrite(clients, &name, value).await?,
@@ -253,6 +267,17 @@ async fn put_continuations(
         }
     }
     Ok(())
+}
+
+/// Returns the first parameter's tags with a continuation's own name and role, which is the last segment of `name`.
+fn continuation_tags(name: &str, first_tags: &Tags) -> Tags {
+    let mut tags = first_tags.clone();
+    // Only the first parameter records whether kvctl or Terraform manages the list.
+    tags.remove(MANAGED_BY);
+    let role = name.rsplit('/').next().unwrap_or_default();
+    tags.insert("Name".to_owned(), name.to_owned());
+    tags.insert(ROLE_TAG.to_owned(), role.to_owned());
+    tags
 }
 
 /// Deletes the continuation parameters that a list of `part_count` parts does not need. Part 0 is `first_name` itself.
@@ -367,7 +392,7 @@ mod tests {
         all[0].tags.insert(ADDRESS_TAG.to_owned(), "10.0.0.11".to_owned());
         all[1].tags.insert("Region".to_owned(), "us-east-1".to_owned());
         let common = common_tags(all.iter());
-        assert_eq!([&all[0], &all[1]].map(|one| has_more_tags(one, &common)), [true, false]);
+        assert_eq!([&all[0], &all[1]].map(|one| needs_extra_tags(one, &common)), [true, false]);
     }
 
     #[test]
