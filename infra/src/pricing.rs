@@ -162,30 +162,35 @@ pub fn describe_nat_savings(resources: &[DesiredResource]) -> Option<String> {
 pub fn describe_option_costs(resources: &[DesiredResource]) -> Vec<String> {
     let mut lines = Vec::new();
     lines.extend(describe_nat_savings(resources));
+    lines.extend(describe_backup_cost(resources));
+    lines.extend(describe_alert_cost(resources));
+    lines
+}
 
-    let backup_days = resources.iter().find_map(|resource| match &resource.spec {
+/// Returns `None` if no bucket keeps backups.
+fn describe_backup_cost(resources: &[DesiredResource]) -> Option<String> {
+    let days = resources.iter().find_map(|resource| match &resource.spec {
         Spec::Bucket(bucket) => bucket.backup_days,
         _ => None,
-    });
-    if let Some(days) = backup_days {
-        // Each daily backup is stored for `days` days in three forms: under its own name, as an old version after it
-        // expires, and as an old version of `latest/`. The current `latest/` is one more copy.
-        let stored_copies = 3 * days + 1;
-        let monthly = f64::from(stored_copies) * S3_GIB_MONTH;
-        lines.push(format!(
-            "backups: add {monthly:.2} USD a month for each GiB of one compressed backup (prices of {REGION})"
-        ));
-    }
+    })?;
+    // Each daily backup is stored for `days` days in three forms: under its own name, as an old version after it
+    // expires, and as an old version of `latest/`. The current `latest/` is one more copy.
+    let stored_copies = 3 * days + 1;
+    let monthly = f64::from(stored_copies) * S3_GIB_MONTH;
+    Some(format!("backups: add {monthly:.2} USD a month for each GiB of one compressed backup (prices of {REGION})"))
+}
 
+/// Returns `None` if the resources include no alarms.
+fn describe_alert_cost(resources: &[DesiredResource]) -> Option<String> {
     let alarms: Vec<_> = resources.iter().filter(|resource| resource.key.kind == Kind::Alarm).collect();
-    if !alarms.is_empty() {
-        let monthly = estimate(REGION, alarms.iter().copied()).monthly;
-        lines.push(format!(
-            "alerts: {} alarms and their metrics cost {monthly:.2} USD a month (prices of {REGION})",
-            alarms.len()
-        ));
+    if alarms.is_empty() {
+        return None;
     }
-    lines
+    let monthly = estimate(REGION, alarms.iter().copied()).monthly;
+    Some(format!(
+        "alerts: {} alarms and their metrics cost {monthly:.2} USD a month (prices of {REGION})",
+        alarms.len()
+    ))
 }
 
 enum Price {

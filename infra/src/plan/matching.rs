@@ -62,6 +62,7 @@ impl Matching {
         matching
     }
 
+    /// Matches the observed resources in `range`, which are all of one kind, and keeps one for each desired resource.
     fn match_kind(
         &mut self,
         desired: &[DesiredResource],
@@ -85,20 +86,10 @@ impl Matching {
             }
         }
 
-        // A resource whose `kvstore:role` tag was changed is matched by name, unless another one has that role. These
-        // matches are collected separately, so that the first does not shut out its duplicates.
-        let mut by_name: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
-        for index in unmatched {
-            let found = owned.found[index];
-            if found.kind().identity() == IdentifiedBy::Tag
-                && let Some(desired_index) = lookup.named(found.kind(), &found.name)
-                && !candidates.contains_key(&desired_index)
-                && !is_default_group(&found.spec)
-            {
-                by_name.entry(desired_index).or_default().push(index);
-            }
+        // A match by name counts only if no resource has the desired role tag.
+        for (desired_index, same_name) in candidates_by_name(owned, lookup, &unmatched) {
+            candidates.entry(desired_index).or_insert(same_name);
         }
-        candidates.append(&mut by_name);
 
         for (desired_index, group) in candidates {
             self.keep_one(desired, desired_index, owned, &group);
@@ -122,16 +113,18 @@ impl Matching {
         let kind = found.kind();
         // Every VPC has a default security group, and only that of the kept VPC is the desired one.
         if is_default_group(&found.spec) {
-            let vpc = owned.deleted_with[index]?;
-            let is_vpc_kept = matches!(self.statuses[vpc], MatchStatus::Kept(_));
+            let parent_vpc = owned.deleted_with[index]?;
+            let is_vpc_kept = matches!(self.statuses[parent_vpc], MatchStatus::Kept(_));
             return if is_vpc_kept { lookup.default_group } else { None };
         }
+
         match kind.identity() {
             IdentifiedBy::Tag => lookup.key(&ResourceKey::new(kind, found.role()?)),
             // The id is tried too, because it is the AWS name for kinds such as roles.
             IdentifiedBy::Name => lookup.named(kind, &found.name).or_else(|| lookup.named(kind, &found.id)),
             IdentifiedBy::Content => {
-                lookup.key(&ResourceKey::new(kind, self.spec_with_keys(owned, desired, index).derived_role()?))
+                let role = self.spec_with_keys(owned, desired, index).derived_role()?;
+                lookup.key(&ResourceKey::new(kind, role))
             }
         }
     }
@@ -167,10 +160,11 @@ impl Matching {
             }
         };
         let Some(best) = best else { return };
-        for index in candidates {
-            self.statuses[*index] =
-                if *index == best { MatchStatus::Kept(desired_index) } else { MatchStatus::Duplicate(best) };
+
+        for &index in candidates {
+            self.statuses[index] = MatchStatus::Duplicate(best);
         }
+        self.statuses[best] = MatchStatus::Kept(desired_index);
         self.kept[desired_index] = Some(best);
     }
 
@@ -199,6 +193,26 @@ impl Matching {
             id: Reverse(found.id.as_str()),
         }
     }
+}
+
+/// Groups `unmatched` resources by the desired resource of the same name, to find those whose `kvstore:role` tag was
+/// changed. A default security group is left out, because only its VPC identifies it.
+fn candidates_by_name(
+    owned: &OwnedResources<'_>,
+    lookup: &DesiredLookup<'_>,
+    unmatched: &[ObservedIndex],
+) -> BTreeMap<DesiredIndex, Vec<ObservedIndex>> {
+    let mut candidates: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
+    for &index in unmatched {
+        let found = owned.found[index];
+        if found.kind().identity() == IdentifiedBy::Tag
+            && !is_default_group(&found.spec)
+            && let Some(desired_index) = lookup.named(found.kind(), &found.name)
+        {
+            candidates.entry(desired_index).or_default().push(index);
+        }
+    }
+    candidates
 }
 
 /// The criteria for choosing among duplicates, most important first. The highest rank is kept.

@@ -60,6 +60,8 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         graph.add_nodes();
         for index in 0..decisions.desired.len() {
             graph.wait_for_references(index);
+            graph.wait_for_replaced_resource(index);
+            graph.wait_for_overlapping_subnets(index);
         }
         for index in 0..decisions.owned.found.len() {
             graph.wait_for_users(index);
@@ -71,6 +73,8 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         graph
     }
 
+    /// Adds a step, without dependencies yet, for each desired resource that needs work and for each deletion. A
+    /// resource that AWS deletes with its parent needs no step.
     fn add_nodes(&mut self) {
         for (index, action) in self.decisions.actions.iter().enumerate() {
             if !matches!(action, PlannedAction::Same | PlannedAction::Blocked) {
@@ -78,12 +82,14 @@ impl<'d, 'a> StepGraph<'d, 'a> {
                 self.nodes.push(StepNode::Make(index));
             }
         }
+
         for index in 0..self.decisions.deletions.len() {
             if self.decisions.deletions[index].is_some() && !self.decisions.is_deleted_with_parent(index) {
                 self.delete_steps[index] = Some(self.nodes.len());
                 self.nodes.push(StepNode::Delete(index));
             }
         }
+
         self.after = vec![BTreeSet::new(); self.nodes.len()];
         self.soft_after = vec![BTreeSet::new(); self.nodes.len()];
     }
@@ -124,28 +130,29 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
-    /// Orders a step after the resources that it refers to. A creation also follows its `needs` and the deletion of the
-    /// resource that it replaces.
+    /// Orders a resource's step after the steps of the resources that it refers to. A creation also waits for the
+    /// prerequisites that the resource lists in `needs`.
     fn wait_for_references(&mut self, index: DesiredIndex) {
         let Some(step) = self.step_of_desired[index] else { return };
         let resource = &self.decisions.desired[index];
-        let is_created = self.will_be_created(index);
 
-        let mut keys: Vec<ResourceKey> =
+        let mut prerequisite_keys: Vec<ResourceKey> =
             resource.spec.references().into_iter().filter_map(|reference| reference.key().cloned()).collect();
-        if is_created {
-            keys.extend_from_slice(&resource.needs);
+        if self.will_be_created(index) {
+            prerequisite_keys.extend_from_slice(&resource.needs);
         }
-        for key in keys {
-            let dependency = self.desired_by_key.get(&key).and_then(|index| self.step_of_desired[*index]);
+        for key in prerequisite_keys {
+            let dependency = self.desired_by_key.get(&key).and_then(|prerequisite| self.step_of_desired[*prerequisite]);
             self.add_dependency(Some(step), dependency);
         }
+    }
 
-        if is_created
-            && !creates_before_delete(resource.key.kind)
-            && let Some(old) = self.decisions.matching.kept[index]
-        {
-            self.add_dependency(Some(step), self.deleting_step(old));
+    /// Orders a replacement after the deletion of the old resource, except for kinds whose replacement comes first.
+    fn wait_for_replaced_resource(&mut self, index: DesiredIndex) {
+        let Some(old) = self.decisions.matching.kept[index] else { return };
+        let kind = self.decisions.desired[index].key.kind;
+        if self.will_be_created(index) && !creates_before_delete(kind) {
+            self.add_dependency(self.step_of_desired[index], self.deleting_step(old));
         }
     }
 
@@ -162,18 +169,23 @@ impl<'d, 'a> StepGraph<'d, 'a> {
                 self.add_dependency(Some(deletion), self.deleting_step(*user));
                 continue;
             }
-            let MatchStatus::Kept(desired) = self.decisions.matching.statuses[*user] else { continue };
-            if !matches!(self.decisions.actions[desired], PlannedAction::Update(_)) {
-                continue;
-            }
-            let update = self.step_of_desired[desired];
+            let Some(update) = self.updating_step(*user) else { continue };
             match owned.found[*user].kind() {
                 // The route's new target exists only after this deletion, so the route has to dangle briefly.
                 Kind::Route if is_recreated_after_deletion => {}
                 // Any other route is updated first, unless that would form a cycle.
-                Kind::Route => self.add_soft_dependency(Some(deletion), update),
-                _ => self.add_dependency(Some(deletion), update),
+                Kind::Route => self.add_soft_dependency(Some(deletion), Some(update)),
+                _ => self.add_dependency(Some(deletion), Some(update)),
             }
+        }
+    }
+
+    /// Returns the step that updates an observed resource in place, if the plan has one.
+    fn updating_step(&self, index: ObservedIndex) -> Option<StepIndex> {
+        let desired = self.desired_match(index)?;
+        match self.decisions.actions[desired] {
+            PlannedAction::Update(_) => self.step_of_desired[desired],
+            _ => None,
         }
     }
 
@@ -191,30 +203,36 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         let Some(vpc) = gateway.vpc.as_ref().and_then(|vpc| owned.find(Kind::Vpc, vpc)) else { return };
         let Some(gateway_deletion) = self.delete_steps[index] else { return };
 
-        let subnets = owned.users[vpc].iter().filter(|user| owned.found[**user].kind() == Kind::Subnet);
-        for subnet_user in subnets.flat_map(|subnet| &owned.users[*subnet]) {
-            match owned.found[*subnet_user].kind() {
+        for holder in self.public_address_holders(vpc) {
+            self.add_dependency(Some(gateway_deletion), self.deleting_step(holder));
+        }
+    }
+
+    /// Returns the load balancers, instances and NAT gateways in a VPC's subnets, and the gateways' Elastic IPs.
+    fn public_address_holders(&self, vpc: ObservedIndex) -> Vec<ObservedIndex> {
+        let owned = self.decisions.owned;
+        let kind_of = |index: ObservedIndex| owned.found[index].kind();
+        let subnets = owned.users[vpc].iter().copied().filter(|&user| kind_of(user) == Kind::Subnet);
+
+        let mut holders = Vec::new();
+        for &subnet_user in subnets.flat_map(|subnet| &owned.users[subnet]) {
+            match kind_of(subnet_user) {
+                Kind::LoadBalancer | Kind::Instance => holders.push(subnet_user),
                 Kind::NatGateway => {
-                    self.add_dependency(Some(gateway_deletion), self.deleting_step(*subnet_user));
-                    let addresses = owned.uses[*subnet_user].iter();
-                    for address in addresses.filter(|used| owned.found[**used].kind() == Kind::ElasticIp) {
-                        self.add_dependency(Some(gateway_deletion), self.deleting_step(*address));
-                    }
-                }
-                Kind::LoadBalancer | Kind::Instance => {
-                    self.add_dependency(Some(gateway_deletion), self.deleting_step(*subnet_user));
+                    holders.push(subnet_user);
+                    let used_by_gateway = owned.uses[subnet_user].iter().copied();
+                    holders.extend(used_by_gateway.filter(|&used| kind_of(used) == Kind::ElasticIp));
                 }
                 _ => {}
             }
         }
+        holders
     }
 
     /// Orders a step that claims a unique name, address or attachment after the deletion that releases it.
     fn wait_for_released_claims(&mut self) {
         let owned = self.decisions.owned;
         let mut released_by: BTreeMap<ExclusiveClaim<'_>, Vec<StepIndex>> = BTreeMap::new();
-        // Subnets conflict whenever their blocks overlap, which a claim cannot express.
-        let mut deleted_subnets = Vec::new();
         for (index, found) in owned.found.iter().enumerate() {
             let Some(step) = self.deleting_step(index) else { continue };
             // The replacement of such a resource is created first, so it must not wait for this deletion.
@@ -224,27 +242,31 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             if let Some(claim) = self.released_claim(index) {
                 released_by.entry(claim).or_default().push(step);
             }
-            if let Spec::Subnet(subnet) = &found.spec {
-                deleted_subnets.push((subnet.cidr, step));
-            }
         }
 
-        let claimants: Vec<DesiredIndex> = (0..self.decisions.desired.len())
-            .filter(|index| self.will_be_created(*index) || self.will_be_attached(*index))
-            .collect();
-        for index in claimants {
-            let resource = &self.decisions.desired[index];
-            let mut releasing_steps: Vec<StepIndex> = Vec::new();
-            if let Some(claim) = self.required_claim(index) {
-                releasing_steps.extend(released_by.get(&claim).into_iter().flatten());
+        for index in 0..self.decisions.desired.len() {
+            let takes_claim = self.will_be_created(index) || self.will_be_attached(index);
+            if takes_claim && let Some(claim) = self.required_claim(index) {
+                for &deletion in released_by.get(&claim).into_iter().flatten() {
+                    self.add_dependency(self.step_of_desired[index], Some(deletion));
+                }
             }
-            if let Spec::Subnet(subnet) = &resource.spec {
-                let overlaps = |other: &ipnet::Ipv4Net| other.contains(&subnet.cidr) || subnet.cidr.contains(other);
-                releasing_steps
-                    .extend(deleted_subnets.iter().filter(|(cidr, _)| overlaps(cidr)).map(|(_, step)| *step));
-            }
-            for step in releasing_steps {
-                self.add_dependency(self.step_of_desired[index], Some(step));
+        }
+    }
+
+    /// Orders the creation of a subnet after the deletion of each subnet whose CIDR block overlaps its own.
+    fn wait_for_overlapping_subnets(&mut self, index: DesiredIndex) {
+        let decisions = self.decisions;
+        let Spec::Subnet(new) = &decisions.desired[index].spec else { return };
+        if !self.will_be_created(index) {
+            return;
+        }
+
+        for (old_index, found) in decisions.owned.found.iter().enumerate() {
+            let Spec::Subnet(old) = &found.spec else { continue };
+            let overlaps = old.cidr.contains(&new.cidr) || new.cidr.contains(&old.cidr);
+            if overlaps {
+                self.add_dependency(self.step_of_desired[index], self.deleting_step(old_index));
             }
         }
     }
@@ -309,22 +331,13 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
     }
 
-    /// Adds the missing entries of a group, route table or ACL before removing its extra ones, so that traffic that is
-    /// allowed both before and after is never interrupted.
+    /// Adds the missing rules of a container (a security group, route table or ACL) before removing its extra ones, so
+    /// that traffic that is allowed both before and after is never interrupted.
     fn add_rules_first(&mut self) {
-        let mut additions_by_container: BTreeMap<DesiredIndex, Vec<StepIndex>> = BTreeMap::new();
-        for (index, resource) in self.decisions.desired.iter().enumerate() {
-            let Some(container_key) = resource.spec.rule_container().and_then(Reference::key) else { continue };
-            if self.will_be_created(index)
-                && let Some(step) = self.step_of_desired[index]
-                && let Some(container) = self.desired_by_key.get(container_key)
-            {
-                additions_by_container.entry(*container).or_default().push(step);
-            }
-        }
-
+        let additions_by_container = self.rule_additions_by_container();
         for (index, found) in self.decisions.owned.found.iter().enumerate() {
-            if found.spec.rule_container().is_none() {
+            let is_rule = found.spec.rule_container().is_some();
+            if !is_rule {
                 continue;
             }
             let container = self.decisions.owned.deleted_with[index].and_then(|parent| self.desired_match(parent));
@@ -340,6 +353,21 @@ impl<'d, 'a> StepGraph<'d, 'a> {
                 }
             }
         }
+    }
+
+    /// Returns the steps that create rules, by the security group, route table or ACL that contains the rule.
+    fn rule_additions_by_container(&self) -> BTreeMap<DesiredIndex, Vec<StepIndex>> {
+        let mut additions_by_container: BTreeMap<DesiredIndex, Vec<StepIndex>> = BTreeMap::new();
+        for (index, resource) in self.decisions.desired.iter().enumerate() {
+            let Some(container_key) = resource.spec.rule_container().and_then(Reference::key) else { continue };
+            if self.will_be_created(index)
+                && let Some(step) = self.step_of_desired[index]
+                && let Some(container) = self.desired_by_key.get(container_key)
+            {
+                additions_by_container.entry(*container).or_default().push(step);
+            }
+        }
+        additions_by_container
     }
 }
 

@@ -27,6 +27,15 @@ pub struct Outage {
     pub other_ports: bool,
 }
 
+/// The nodes whose serving instances a plan deletes.
+#[derive(Default)]
+struct StoppedNodes {
+    replaced: Vec<String>,
+    removed: Vec<String>,
+    /// Whether any replacement listens on other ports than the instance that it replaces.
+    changes_ports: bool,
+}
+
 impl Plan {
     /// Returns the nodes whose instances the plan deletes while they may be serving.
     #[must_use]
@@ -44,33 +53,11 @@ impl Plan {
     /// available.
     #[must_use]
     pub fn outage(&self, replicas: u8) -> Option<Outage> {
-        let instance_steps = || self.steps.iter().filter(|step| step.kind() == Kind::Instance);
-        let created: BTreeMap<&ResourceKey, &Instance> =
-            instance_steps().filter_map(|step| Some((&step.key, created_instance(step)?))).collect();
-        let kept_keys = self.ids.iter().map(|(key, _)| key);
-        let remaining_nodes: BTreeSet<&str> =
-            kept_keys.chain(created.keys().copied()).filter_map(instance_role).collect();
-
-        let mut replaced = Vec::new();
-        let mut removed = Vec::new();
-        let mut changes_ports = false;
-        for step in instance_steps() {
-            let StepAction::Delete { found } = &step.action else { continue };
-            let Some(old) = serving_instance(step, &found.spec) else { continue };
-            // Deleting a duplicate instance does not remove its node.
-            let node_remains = found.tags.get(ROLE_TAG).is_some_and(|role| remaining_nodes.contains(role.as_str()));
-            if let Some(new) = created.get(&step.key) {
-                replaced.push(step.key.role.clone());
-                let boot_settings = new.started_with.zip(old.started_with);
-                changes_ports |= boot_settings.is_some_and(|(new, old)| new.ports() != old.ports());
-            } else if !node_remains {
-                removed.push(step.name.clone());
-            }
-        }
+        let StoppedNodes { replaced, removed, changes_ports } = self.classify_stopped_nodes();
 
         // A replaced instance also has a create step, and must not be counted twice.
         let already_down =
-            instance_steps().filter(|step| is_down_before(step) && !replaced.contains(&step.key.role)).count();
+            self.instance_steps().filter(|step| is_down_before(step) && !replaced.contains(&step.key.role)).count();
         // A majority of the replicas must stay up.
         let tolerated_down = usize::from(replicas.saturating_sub(1) / 2);
         let keeps_quorum = replaced.is_empty() || replaced.len() + already_down <= tolerated_down;
@@ -84,6 +71,35 @@ impl Plan {
             spare: tolerated_down,
             other_ports: changes_ports,
         })
+    }
+
+    /// Divides the nodes that lose a serving instance into those that get a new one and those that are left with none.
+    fn classify_stopped_nodes(&self) -> StoppedNodes {
+        let created: BTreeMap<&ResourceKey, &Instance> =
+            self.instance_steps().filter_map(|step| Some((&step.key, created_instance(step)?))).collect();
+        let kept_keys = self.ids.iter().map(|(key, _)| key);
+        let remaining_nodes: BTreeSet<&str> =
+            kept_keys.chain(created.keys().copied()).filter_map(instance_role).collect();
+
+        let mut stopped = StoppedNodes::default();
+        for step in self.instance_steps() {
+            let StepAction::Delete { found } = &step.action else { continue };
+            let Some(old) = serving_instance(step, &found.spec) else { continue };
+            // Deleting a duplicate instance does not remove its node.
+            let node_remains = found.tags.get(ROLE_TAG).is_some_and(|role| remaining_nodes.contains(role.as_str()));
+            if let Some(new) = created.get(&step.key) {
+                stopped.replaced.push(step.key.role.clone());
+                let boot_settings = new.started_with.zip(old.started_with);
+                stopped.changes_ports |= boot_settings.is_some_and(|(new, old)| new.ports() != old.ports());
+            } else if !node_remains {
+                stopped.removed.push(step.name.clone());
+            }
+        }
+        stopped
+    }
+
+    fn instance_steps(&self) -> impl Iterator<Item = &PlanStep> {
+        self.steps.iter().filter(|step| step.kind() == Kind::Instance)
     }
 }
 

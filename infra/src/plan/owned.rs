@@ -45,7 +45,7 @@ impl<'a> OwnedResources<'a> {
 
         // Kinds are sorted so that parents come before their children.
         for resource in existing {
-            if owned.is_ours(resource, &observed.cluster) {
+            if owned.belongs_to_cluster(resource, &observed.cluster) {
                 owned.index_by_id.insert((resource.kind(), resource.id.as_str()), owned.found.len());
                 owned.found.push(resource);
             } else if resource.kind().identity() == IdentifiedBy::Name {
@@ -57,15 +57,16 @@ impl<'a> OwnedResources<'a> {
         owned
     }
 
-    fn is_ours(&self, resource: &ObservedResource, cluster: &str) -> bool {
-        let is_owned = |kind: Kind, parent: &Reference| self.find(kind, parent).is_some();
+    /// Returns whether `resource` is the cluster's. Parents must be selected before their children are checked.
+    fn belongs_to_cluster(&self, resource: &ObservedResource, cluster: &str) -> bool {
+        let is_parent_selected = |kind: Kind, parent: &Reference| self.find(kind, parent).is_some();
         if let Some((kind, parent)) = resource.spec.parent_with_kind() {
-            return is_owned(kind, parent);
+            return is_parent_selected(kind, parent);
         }
         match &resource.spec {
             // These groups may lack the cluster's tag, so their VPC decides.
             Spec::SecurityGroup(group) if group.default || is_untagged_cluster_group(resource, cluster) => {
-                is_owned(Kind::Vpc, &group.vpc)
+                is_parent_selected(Kind::Vpc, &group.vpc)
             }
             _ => resource.cluster() == Some(cluster),
         }

@@ -31,42 +31,47 @@ impl Plan {
     /// Returns the public access that this plan adds. `drift` is the full plan, of which this one may be a subset.
     #[must_use]
     pub fn openings(&self, drift: &Self) -> Vec<NewPublicAccess> {
-        let access_added_by = |rule: &SecurityGroupRule| {
-            let group = rule.group.key()?;
-            // `ids` lists only existing resources, so the rules of a new group are skipped.
-            let (_, group_id) = self.ids.iter().find(|(key, _)| key == group)?;
-            let from = public_source(rule)?.to_owned();
-            Some(NewPublicAccess {
-                group: group.role.clone(),
-                packets: format_packets(rule),
-                from,
-                now: current_sources(drift, group_id, rule),
-            })
-        };
-        let created_rules = self.steps.iter().filter_map(|step| match &step.action {
-            StepAction::Create { resource } => match &resource.spec {
-                Spec::SecurityGroupRule(rule) => Some(rule),
-                _ => None,
-            },
-            _ => None,
-        });
-        created_rules.filter_map(access_added_by).collect()
+        let mut openings = Vec::new();
+        for step in &self.steps {
+            if let StepAction::Create { resource } = &step.action
+                && let Spec::SecurityGroupRule(rule) = &resource.spec
+            {
+                openings.extend(self.access_added_by(rule, drift));
+            }
+        }
+        openings
+    }
+
+    /// Returns the public access that creating `rule` adds to an existing group, if any.
+    fn access_added_by(&self, rule: &SecurityGroupRule, full_plan: &Self) -> Option<NewPublicAccess> {
+        let group = rule.group.key()?;
+        // `ids` lists only existing resources, so the rules of a new group are skipped.
+        let (_, group_id) = self.ids.iter().find(|(key, _)| key == group)?;
+        let from = public_source(rule)?.to_owned();
+        Some(NewPublicAccess {
+            group: group.role.clone(),
+            packets: format_packets(rule),
+            from,
+            now: current_sources(full_plan, group_id, rule),
+        })
     }
 }
 
 /// Returns the source of an inbound rule, if it is a public CIDR block.
 fn public_source(rule: &SecurityGroupRule) -> Option<&str> {
     let Peer::Cidr(cidr) = &rule.peer else { return None };
-    // "Fragmentation needed" grants no access, and is missing from groups that earlier versions created.
+    // The rule for ICMP "fragmentation needed" serves path MTU discovery and grants no access.
     let is_fragmentation_needed = rule.protocol == "icmp" && rule.ports == Some(PortRange::TOO_LARGE);
-    if is_fragmentation_needed {
+    if rule.direction != Direction::In || is_fragmentation_needed {
         return None;
     }
-    let is_private = match cidr.parse::<IpNet>().ok()? {
-        IpNet::V4(block) => block.prefix_len() >= MIN_PRIVATE_PREFIX && block.network().is_private(),
-        IpNet::V6(_) => false,
-    };
-    (rule.direction == Direction::In && !is_private).then_some(cidr)
+
+    let block: IpNet = cidr.parse().ok()?;
+    if is_private_ipv4(block) { None } else { Some(cidr) }
+}
+
+fn is_private_ipv4(block: IpNet) -> bool {
+    matches!(block, IpNet::V4(block) if block.prefix_len() >= MIN_PRIVATE_PREFIX && block.network().is_private())
 }
 
 /// Returns the sources that `group` now allows in place of `desired`: those of its rules for the same traffic that the

@@ -23,10 +23,11 @@ impl Plan {
             let reasons = if self.blockers.len() == 1 { "reason" } else { "reasons" };
             return format!("BLOCKED  {cluster}: the plan cannot be applied, for {} {reasons}", self.blockers.len());
         }
-        let summary = self.summary();
         if self.steps.is_empty() {
             return format!("NO CHANGES  {cluster}: {} resources are up to date", self.ids.len());
         }
+
+        let summary = self.summary();
         let counts = [
             (summary.create, "create"),
             (summary.update, "change"),
@@ -34,33 +35,18 @@ impl Plan {
             (summary.replace, "replace"),
             (summary.wait, "wait for"),
         ];
-        let counted =
-            counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} to {what}"));
-        format!("CHANGES  {cluster}: {}", counted.collect::<Vec<_>>().join(", "))
+        let phrases =
+            counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, verb)| format!("{count} to {verb}"));
+        format!("CHANGES  {cluster}: {}", phrases.collect::<Vec<_>>().join(", "))
     }
 
     /// Returns the steps, blockers and notes, which may be empty. Each line ends with a newline.
     #[must_use]
     pub fn listing(&self) -> String {
-        let mut text = String::new();
         let replaced = self.replaced();
         let rows: Vec<StepRow> = self.steps.iter().map(|step| row(step, &replaced)).collect();
-        let width =
-            |column: fn(&StepRow) -> &str| rows.iter().map(|row| column(row).chars().count()).max().unwrap_or(0);
-        let verb_width = width(|row| row.verb);
-        let noun_width = width(|row| row.noun);
-        let name_width = width(|row| &row.name).min(MAX_NAME_COLUMN);
-        for row in &rows {
-            let line = format!(
-                "  {:<verb_width$}  {:<noun_width$}  {:<name_width$}  {}",
-                row.verb, row.noun, row.name, row.detail
-            );
-            text.push_str(line.trim_end());
-            text.push('\n');
-            for change in &row.changes {
-                let _infallible = writeln!(text, "  {:<verb_width$}    {change}", "");
-            }
-        }
+        let mut text = format_table(&rows);
+
         for blocker in &self.blockers {
             let _infallible = writeln!(text, "blocked  {blocker}");
         }
@@ -89,6 +75,28 @@ impl Plan {
     }
 }
 
+/// Formats the rows in aligned columns, with each row's changes indented below it.
+fn format_table(rows: &[StepRow]) -> String {
+    let width = |column: fn(&StepRow) -> &str| rows.iter().map(|row| column(row).chars().count()).max().unwrap_or(0);
+    let verb_width = width(|row| row.verb);
+    let noun_width = width(|row| row.noun);
+    let name_width = width(|row| &row.name).min(MAX_NAME_COLUMN);
+
+    let mut text = String::new();
+    for row in rows {
+        let line = format!(
+            "  {:<verb_width$}  {:<noun_width$}  {:<name_width$}  {}",
+            row.verb, row.noun, row.name, row.detail
+        );
+        text.push_str(line.trim_end());
+        text.push('\n');
+        for change in &row.changes {
+            let _infallible = writeln!(text, "  {:<verb_width$}    {change}", "");
+        }
+    }
+    text
+}
+
 struct StepRow {
     verb: &'static str,
     noun: &'static str,
@@ -97,33 +105,41 @@ struct StepRow {
     changes: Vec<String>,
 }
 
+/// Returns the cells of a step's line. `replaced` holds the keys that the plan both deletes and creates.
 fn row(step: &PlanStep, replaced: &BTreeSet<&ResourceKey>) -> StepRow {
-    let is_replaced = replaced.contains(&step.key);
-    let (verb, detail, changes) = match &step.action {
-        StepAction::Create { resource } if is_replaced => {
-            ("create", format!("{}; must be replaced", describe_settings(&resource.spec)), Vec::new())
-        }
-        StepAction::Create { resource } => ("create", describe_settings(&resource.spec), Vec::new()),
-        StepAction::Update { id, changes, .. } => {
-            let line = |change: &super::FieldDifference| {
-                format!("{}: {} -> {}", change.field, truncate(&change.from), truncate(&change.to))
-            };
-            let id = if *id == step.name { String::new() } else { id.clone() };
-            ("change", id, changes.iter().map(line).collect())
-        }
-        StepAction::Await { .. } => ("await", step.because.clone(), Vec::new()),
-        StepAction::Delete { found } if found.id == step.name => ("delete", step.because.clone(), Vec::new()),
-        StepAction::Delete { found } => ("delete", format!("{}; {}", found.id, step.because), Vec::new()),
+    let (verb, changes) = match &step.action {
+        StepAction::Create { .. } => ("create", Vec::new()),
+        StepAction::Update { changes, .. } => ("change", changes.iter().map(describe_change).collect()),
+        StepAction::Await { .. } => ("await", Vec::new()),
+        StepAction::Delete { .. } => ("delete", Vec::new()),
     };
-
     let risk = match step.risk {
         Risk::Safe => "",
         Risk::Disruptive => "  (DISRUPTIVE)",
         Risk::Destructive => "  (DESTRUCTIVE)",
     };
     // A replaced resource that has no settings to describe leaves a leading separator.
-    let detail = format!("{}{risk}", detail.trim_start_matches("; "));
+    let detail = format!("{}{risk}", describe_step(step, replaced).trim_start_matches("; "));
     StepRow { verb, noun: step.kind().noun(), name: step.name.clone(), detail, changes }
+}
+
+/// Returns the text that follows a step's name. An id that only repeats the name is left out.
+fn describe_step(step: &PlanStep, replaced: &BTreeSet<&ResourceKey>) -> String {
+    match &step.action {
+        StepAction::Create { resource } if replaced.contains(&step.key) => {
+            format!("{}; must be replaced", describe_settings(&resource.spec))
+        }
+        StepAction::Create { resource } => describe_settings(&resource.spec),
+        StepAction::Update { id, .. } if *id == step.name => String::new(),
+        StepAction::Update { id, .. } => id.clone(),
+        StepAction::Await { .. } => step.because.clone(),
+        StepAction::Delete { found } if found.id == step.name => step.because.clone(),
+        StepAction::Delete { found } => format!("{}; {}", found.id, step.because),
+    }
+}
+
+fn describe_change(change: &super::FieldDifference) -> String {
+    format!("{}: {} -> {}", change.field, truncate(&change.from), truncate(&change.to))
 }
 
 fn truncate(text: &str) -> String {

@@ -71,9 +71,12 @@ impl Plan {
         instances: &[NodeName],
         volumes: &[NodeName],
     ) -> [Self; 2] {
-        let terminations = Self::replacing(desired, observed, instances).filtered(
-            |step| matches!(&step.action, StepAction::Delete { found } if belongs_to(found, Kind::Instance, instances)),
-        );
+        let is_termination = |action: &StepAction| match action {
+            StepAction::Delete { found } => belongs_to(found, Kind::Instance, instances),
+            _ => false,
+        };
+        // `filtered` also keeps the steps that a termination depends on, such as the deregistration.
+        let terminations = Self::replacing(desired, observed, instances).filtered(|step| is_termination(&step.action));
 
         let mut lost_volumes = observed.clone();
         lost_volumes.found.retain(|found| belongs_to(found, Kind::Volume, volumes));

@@ -66,12 +66,18 @@ impl Plan {
         }
 
         let plan: Self = serde_json::from_value(document).map_err(PlanLoadError::Unreadable)?;
-        let waits_for_later =
-            |(index, step): (usize, &super::PlanStep)| step.after.iter().any(|dependency| *dependency >= index);
-        match plan.steps.iter().enumerate().position(waits_for_later) {
-            Some(step) => Err(PlanLoadError::Order { step }),
-            None => Ok(plan),
+        plan.check_step_order()?;
+        Ok(plan)
+    }
+
+    /// Checks that every step depends only on earlier ones.
+    fn check_step_order(&self) -> Result<(), PlanLoadError> {
+        for (index, step) in self.steps.iter().enumerate() {
+            if step.after.iter().any(|&dependency| dependency >= index) {
+                return Err(PlanLoadError::Order { step: index });
+            }
         }
+        Ok(())
     }
 
     /// Checks that the plan can still be applied.

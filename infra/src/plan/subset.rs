@@ -9,9 +9,23 @@ use super::{Plan, PlanStep, StepAction, StepId};
 
 impl Plan {
     /// Returns a plan of the `chosen` steps and their dependencies, with deletions as late as possible. Blockers are
-    /// kept.
+    /// kept, and notes are dropped.
     #[must_use]
     pub fn only(&self, chosen: &BTreeSet<StepId>) -> Self {
+        let included = self.with_dependencies(chosen);
+        let order = self.sort_deletions_last(&included);
+
+        // A step's id is its position, so the new order changes the ids.
+        let new_ids: BTreeMap<StepId, StepId> = order.iter().enumerate().map(|(new, old)| (*old, new)).collect();
+        let renumber = |old: &StepId| PlanStep {
+            after: self.steps[*old].after.iter().map(|dependency| new_ids[dependency]).collect(),
+            ..self.steps[*old].clone()
+        };
+        Self { steps: order.iter().map(renumber).collect(), notes: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns the `chosen` steps and their direct and indirect dependencies. Ids that name no step are ignored.
+    fn with_dependencies(&self, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId> {
         let mut included: BTreeSet<StepId> = BTreeSet::new();
         let mut pending: Vec<StepId> = chosen.iter().copied().filter(|step| *step < self.steps.len()).collect();
         while let Some(step) = pending.pop() {
@@ -19,14 +33,7 @@ impl Plan {
                 pending.extend(&self.steps[step].after);
             }
         }
-
-        let order = self.sort_deletions_last(&included);
-        let new_ids: BTreeMap<StepId, StepId> = order.iter().enumerate().map(|(new, old)| (*old, new)).collect();
-        let renumber = |old: &StepId| PlanStep {
-            after: self.steps[*old].after.iter().map(|dependency| new_ids[dependency]).collect(),
-            ..self.steps[*old].clone()
-        };
-        Self { steps: order.iter().map(renumber).collect(), notes: Vec::new(), ..self.clone() }
+        included
     }
 
     /// Returns a plan of the steps that satisfy `is_chosen`, and their dependencies.

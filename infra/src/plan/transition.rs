@@ -64,6 +64,28 @@ impl TransitionState {
             }
         }
     }
+
+    /// Returns how many replicas of one key `nodes` hold at most: one each, up to `replicas_per_zone` in a zone.
+    /// Retired nodes have already left the ring, and hold none.
+    fn max_replicas_on(&self, nodes: &[NodeName], replicas_per_zone: usize) -> usize {
+        let may_hold_replica =
+            |name: &String| !self.retired.contains(name) && nodes.iter().any(|node| node.as_str() == name);
+        let mut replicas = 0;
+        for zone in &self.network.zones {
+            let holders = zone.node_names(&self.network.region).filter(may_hold_replica).count();
+            replicas += holders.min(replicas_per_zone);
+        }
+        replicas
+    }
+
+    /// Extends the network to every node that may be in the ring: those in `saved`, and those that have an instance.
+    fn add_saved_and_observed_nodes(&mut self, saved: &Self, desired: &Network, observed: &ObservedCluster) {
+        let observed_zones =
+            live_instances(observed).filter_map(|(found, _)| observed_zone_of(found.role()?, desired, observed));
+        for zone in saved.network.zones.iter().cloned().chain(observed_zones) {
+            merge_zone(&mut self.network, zone);
+        }
+    }
 }
 
 /// The nodes that must leave, start or be replaced.
@@ -80,7 +102,8 @@ pub struct NodeTransition {
 }
 
 impl NodeTransition {
-    /// Computes the transition from the saved and observed state to `desired`.
+    /// Computes the transition from the saved state `origin` to `desired`. The result's `origin` is the state to save
+    /// next.
     #[must_use]
     pub fn between(origin: &TransitionState, desired: &Network, observed: &ObservedCluster) -> Self {
         let saved = origin;
@@ -90,13 +113,7 @@ impl NodeTransition {
         // The ring is stored on the nodes' volumes. Without any, no node has to leave it, whatever was saved.
         let may_have_ring = observed.of(Kind::Volume).any(|volume| volume.role().is_some());
         if may_have_ring {
-            // The next state lists every node that may be in the ring: desired, saved or observed.
-            let observed_zones =
-                live_instances(observed).filter_map(|(found, _)| observed_zone_of(found.role()?, desired, observed));
-            for zone in saved.network.zones.iter().cloned().chain(observed_zones) {
-                merge_zone(&mut next.network, zone);
-            }
-
+            next.add_saved_and_observed_nodes(saved, desired, observed);
             leaving = undesired_nodes(&next.network, desired);
             let grows = desired.draft().zones.iter().any(|zone| zone.nodes > node_count(&saved.network, &zone.name));
             next.ring_unsettled = saved.ring_unsettled || grows || !leaving.is_empty();
@@ -105,26 +122,32 @@ impl NodeTransition {
 
         next.record_outdated_instances(saved, &desired.draft().image, observed);
 
-        let mut absent = Vec::new();
-        let mut outdated = Vec::new();
+        let mut transition = Self { leaving, absent: Vec::new(), outdated: Vec::new(), origin: next };
         for node in desired.nodes() {
-            let instances = live_instances(observed).filter(|(found, _)| found.role() == Some(node.name.as_str()));
-            // If a node has several instances, the one with the volume counts.
-            let Some((found, instance)) = instances.max_by_key(|(found, _)| has_volume(found, observed)) else {
-                absent.push(node.name.clone());
-                continue;
-            };
-            if !instance.running || !has_volume(found, observed) {
-                absent.push(node.name.clone());
-            }
-            let has_old_image = next.images.contains_key(&found.id);
-            let is_replacement_requested = next.replaced.contains(&found.id);
-            if instance.instance_type != desired.draft().instance_type || has_old_image || is_replacement_requested {
-                outdated.push(node.name.clone());
-            }
+            transition.classify_node(&node.name, desired, observed);
+        }
+        transition
+    }
+
+    /// Lists a desired node as `absent` if it lacks a running instance with a volume, and as `outdated` if its instance
+    /// must be replaced. Both can apply.
+    fn classify_node(&mut self, node: &NodeName, desired: &Network, observed: &ObservedCluster) {
+        let instances = live_instances(observed).filter(|(found, _)| found.role() == Some(node.as_str()));
+        // If a node has several instances, the one with the volume counts.
+        let Some((found, instance)) = instances.max_by_key(|(found, _)| has_volume(found, observed)) else {
+            self.absent.push(node.clone());
+            return;
+        };
+        if !instance.running || !has_volume(found, observed) {
+            self.absent.push(node.clone());
         }
 
-        Self { leaving, absent, outdated, origin: next }
+        let has_old_type = instance.instance_type != desired.draft().instance_type;
+        let has_old_image = self.origin.images.contains_key(&found.id);
+        let is_replacement_requested = self.origin.replaced.contains(&found.id);
+        if has_old_type || has_old_image || is_replacement_requested {
+            self.outdated.push(node.clone());
+        }
     }
 
     /// Returns the desired network plus the leaving nodes and zones.
@@ -144,25 +167,15 @@ impl NodeTransition {
         Network::parse_with(NetworkSpec { accept_zone_outage: true, ..self.origin.network.clone() }, existing)
     }
 
-    /// Returns the leaving nodes that are down, if the ring of `before` has its quorums without them. Otherwise it
-    /// returns none, because they must run to hand over their data.
+    /// Returns the leaving nodes that are down, if every key has a majority of its replicas without them. Otherwise it
+    /// returns none, because they must run to hand over their data. `before` is the state before this transition.
     #[doc(hidden)]
     #[must_use]
     pub fn abandoned(&self, before: &TransitionState, is_down: impl Fn(&NodeName) -> bool) -> Vec<NodeName> {
         let down: Vec<NodeName> = self.leaving.iter().filter(|node| is_down(node)).cloned().collect();
-        // This network lists every node that may be in the ring, including the leaving ones.
-        let network = &self.origin.network;
-        let replicas = usize::from(network.replicas);
-
-        // A key's replicas are spread over the zones. At worst, each down node holds one, up to its zone's share.
-        // Retired nodes have already left the ring, and hold none.
+        let replicas = usize::from(self.origin.network.replicas);
         let replicas_per_zone = replicas.div_ceil(before.network.zones.len().max(1));
-        let is_down_in_ring =
-            |name: &String| !self.origin.retired.contains(name) && down.iter().any(|node| node.as_str() == name);
-        let replicas_down_in = |zone: &AwsZoneSpec| {
-            zone.node_names(&network.region).filter(is_down_in_ring).count().min(replicas_per_zone)
-        };
-        let replicas_down: usize = network.zones.iter().map(replicas_down_in).sum();
+        let replicas_down = self.origin.max_replicas_on(&down, replicas_per_zone);
 
         let is_majority_up = 2 * replicas_down < replicas;
         if is_majority_up { down } else { Vec::new() }
@@ -182,27 +195,15 @@ impl Plan {
     /// healthy only once its node is in the ring, and an alarm's actions depend on the final instance type.
     #[must_use]
     pub fn stage(desired: &[DesiredResource], observed: &ObservedCluster, replaced: &[NodeName]) -> Self {
-        // The other nodes are given their current instance type, so that the plan leaves them alone.
-        let mut desired = desired.to_vec();
-        for resource in &mut desired {
-            let Spec::Instance(spec) = &mut resource.spec else { continue };
-            if replaced.iter().any(|node| node.as_str() == resource.key.role) {
-                continue;
-            }
-            if let Some((_, current)) =
-                live_instances(observed).find(|(found, _)| found.role() == Some(&resource.key.role))
-            {
-                spec.instance_type.clone_from(&current.instance_type);
-            }
-        }
-
+        let desired = with_current_instance_types(desired, observed, replaced);
         Self::replacing(&desired, observed, replaced).filtered(|step| match step.kind() {
             Kind::TargetRegistration | Kind::Alarm => matches!(step.action, StepAction::Delete { .. }),
             _ => true,
         })
     }
 
-    /// Returns the plan without the steps for `nodes`, and for the zones that have no other nodes.
+    /// Returns the plan without the steps for the instances and volumes of `nodes`, and without those for zones that
+    /// hold only such nodes. A step stays if a remaining one depends on it.
     #[doc(hidden)]
     #[must_use]
     pub fn avoiding(&self, nodes: &[NodeName], network: &Network) -> Self {
@@ -235,6 +236,27 @@ impl Plan {
         let keep_data = false;
         Self::removal(&remains, keep_data)
     }
+}
+
+/// Returns `desired` with each node's current instance type, so that a plan leaves its instance alone. Only the
+/// `replaced` nodes, and those without an instance, keep the desired type.
+fn with_current_instance_types(
+    desired: &[DesiredResource],
+    observed: &ObservedCluster,
+    replaced: &[NodeName],
+) -> Vec<DesiredResource> {
+    let mut desired = desired.to_vec();
+    for resource in &mut desired {
+        let Spec::Instance(spec) = &mut resource.spec else { continue };
+        if replaced.iter().any(|node| node.as_str() == resource.key.role) {
+            continue;
+        }
+        if let Some((_, current)) = live_instances(observed).find(|(found, _)| found.role() == Some(&resource.key.role))
+        {
+            spec.instance_type.clone_from(&current.instance_type);
+        }
+    }
+    desired
 }
 
 /// Whether `key` is the instance, volume or volume attachment of one of `nodes`.
@@ -285,20 +307,23 @@ pub(super) fn has_volume(instance: &ObservedResource, observed: &ObservedCluster
         .any(|found| matches!(&found.spec, Spec::VolumeAttachment(attachment) if attachment.instance == id))
 }
 
-/// Reconstructs the zone of `node` from the observed subnets, with just enough nodes to include it.
+/// Reconstructs the zone of `node` from the observed subnets, with just enough nodes to include it. Returns `None`
+/// if the name is malformed or the zone has no private subnet.
 fn observed_zone_of(node: &str, network: &Network, observed: &ObservedCluster) -> Option<AwsZoneSpec> {
     // A node's name is its zone's letter and its number in that zone: `b2` is the second node of `us-east-1b`.
     let (letter, ordinal) = node.split_at_checked(1)?;
     let name = format!("{}{letter}", network.region());
-    let subnet_cidr = |role_prefix: &str| {
-        observed.found.iter().find_map(|found| match &found.spec {
-            Spec::Subnet(subnet) if subnet.zone == name && found.role()?.starts_with(role_prefix) => {
-                Some(subnet.cidr.to_string())
-            }
-            _ => None,
-        })
-    };
-    let private_cidr = Some(subnet_cidr("private")?);
-    let public_cidr = subnet_cidr("public");
-    Some(AwsZoneSpec { name, nodes: ordinal.parse().ok()?, private_cidr, public_cidr })
+    let private_cidr = subnet_cidr(observed, &name, "private")?;
+    let public_cidr = subnet_cidr(observed, &name, "public");
+    Some(AwsZoneSpec { name, nodes: ordinal.parse().ok()?, private_cidr: Some(private_cidr), public_cidr })
+}
+
+/// Returns the CIDR block of the subnet in `zone` whose role tag starts with `role_prefix`.
+fn subnet_cidr(observed: &ObservedCluster, zone: &str, role_prefix: &str) -> Option<String> {
+    observed.found.iter().find_map(|found| match &found.spec {
+        Spec::Subnet(subnet) if subnet.zone == zone && found.role()?.starts_with(role_prefix) => {
+            Some(subnet.cidr.to_string())
+        }
+        _ => None,
+    })
 }

@@ -158,12 +158,7 @@ impl ProcessPlan {
             steps.push(ProcessStep { node: node.name.clone(), zone: node.zone.clone(), action, because, risk });
         }
 
-        let unwanted = observation
-            .nodes
-            .iter()
-            .filter(|(name, observed)| desired.node(name).is_none() && !matches!(observed, ObservedProcess::Absent));
-        blockers.extend(unwanted.map(|(node, _)| ProcessBlocker::Unwanted { node: node.clone() }));
-
+        blockers.extend(unwanted_node_blockers(desired, observation));
         Self { steps, forms_ring: !observation.formed, blockers }
     }
 
@@ -179,6 +174,18 @@ impl ProcessPlan {
     pub fn changes(&self) -> impl Iterator<Item = &ProcessStep> {
         self.steps.iter().filter(|step| !matches!(step.action, ProcessAction::Keep | ProcessAction::Await))
     }
+}
+
+/// Returns a blocker for each node that exists on this machine but is not in the topology.
+fn unwanted_node_blockers(desired: &Topology, observation: &LocalObservation) -> Vec<ProcessBlocker> {
+    let mut blockers = Vec::new();
+    for (name, observed) in &observation.nodes {
+        let exists = !matches!(observed, ObservedProcess::Absent);
+        if exists && desired.node(name).is_none() {
+            blockers.push(ProcessBlocker::Unwanted { node: name.clone() });
+        }
+    }
+    blockers
 }
 
 /// Returns the action for an observed node, and its reason.

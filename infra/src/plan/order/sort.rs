@@ -46,43 +46,59 @@ impl StepGraph<'_, '_> {
     /// Sorts the steps with Kahn's algorithm, taking ready steps in order of rank. The error holds the steps of any
     /// cycles.
     fn try_sort(&self) -> Result<Vec<StepIndex>, BTreeSet<StepIndex>> {
-        let mut unmet_count: Vec<usize> = vec![0; self.nodes.len()];
-        let mut dependents: Vec<Vec<StepIndex>> = vec![Vec::new(); self.nodes.len()];
-        for (step, count) in unmet_count.iter_mut().enumerate() {
-            for dependency in self.dependencies(step) {
-                dependents[dependency].push(step);
-                *count += 1;
-            }
-        }
+        let dependents = self.dependents_by_step();
+        let mut unmet_dependencies: Vec<usize> =
+            (0..self.nodes.len()).map(|step| self.dependencies(step).count()).collect();
 
-        let mut ready: BTreeSet<(Rank, StepIndex)> =
-            (0..self.nodes.len()).filter(|step| unmet_count[*step] == 0).map(|step| (self.rank(step), step)).collect();
+        let mut ready: BTreeSet<(Rank, StepIndex)> = (0..self.nodes.len())
+            .filter(|step| unmet_dependencies[*step] == 0)
+            .map(|step| (self.rank(step), step))
+            .collect();
         let mut order = Vec::with_capacity(self.nodes.len());
         while let Some((_, step)) = ready.pop_first() {
             order.push(step);
             for dependent in &dependents[step] {
-                unmet_count[*dependent] -= 1;
-                if unmet_count[*dependent] == 0 {
+                unmet_dependencies[*dependent] -= 1;
+                if unmet_dependencies[*dependent] == 0 {
                     ready.insert((self.rank(*dependent), *dependent));
                 }
             }
         }
-        if order.len() == self.nodes.len() { Ok(order) } else { Err(self.cycle_members(&unmet_count, &dependents)) }
+
+        if order.len() == self.nodes.len() {
+            Ok(order)
+        } else {
+            Err(self.cycle_members(&unmet_dependencies, &dependents))
+        }
     }
 
-    /// Returns the steps that never became ready, excluding those that are merely downstream of a cycle.
-    fn cycle_members(&self, unmet_count: &[usize], dependents: &[Vec<StepIndex>]) -> BTreeSet<StepIndex> {
-        let mut members: BTreeSet<StepIndex> = (0..unmet_count.len()).filter(|step| unmet_count[*step] > 0).collect();
-        let mut dependent_count: Vec<usize> =
-            dependents.iter().map(|steps| steps.iter().filter(|step| members.contains(step)).count()).collect();
+    /// Returns for each step the steps that depend on it directly.
+    fn dependents_by_step(&self) -> Vec<Vec<StepIndex>> {
+        let mut dependents = vec![Vec::new(); self.nodes.len()];
+        for step in 0..self.nodes.len() {
+            for dependency in self.dependencies(step) {
+                dependents[dependency].push(step);
+            }
+        }
+        dependents
+    }
+
+    /// Returns the steps that the sort left blocked, excluding those that are merely downstream of a cycle. Both slices
+    /// are indexed by step.
+    fn cycle_members(&self, unmet_dependencies: &[usize], dependents: &[Vec<StepIndex>]) -> BTreeSet<StepIndex> {
+        let is_blocked = |step: &StepIndex| unmet_dependencies[*step] > 0;
+        let mut members: BTreeSet<StepIndex> = (0..unmet_dependencies.len()).filter(is_blocked).collect();
+        let mut remaining_dependents: Vec<usize> =
+            dependents.iter().map(|steps| steps.iter().copied().filter(is_blocked).count()).collect();
 
         // A step that no remaining step depends on is in no cycle. Removing it may expose further ones.
-        let mut leaves: Vec<StepIndex> = members.iter().copied().filter(|step| dependent_count[*step] == 0).collect();
+        let mut leaves: Vec<StepIndex> =
+            members.iter().copied().filter(|step| remaining_dependents[*step] == 0).collect();
         while let Some(step) = leaves.pop() {
             members.remove(&step);
-            for dependency in self.dependencies(step).filter(|dependency| unmet_count[*dependency] > 0) {
-                dependent_count[dependency] -= 1;
-                if dependent_count[dependency] == 0 {
+            for dependency in self.dependencies(step).filter(is_blocked) {
+                remaining_dependents[dependency] -= 1;
+                if remaining_dependents[dependency] == 0 {
                     leaves.push(dependency);
                 }
             }

@@ -66,9 +66,6 @@ async fn read_tags(clients: &AwsClients, alarm: &MetricAlarm) -> Result<Option<T
 }
 
 fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
-    let text_or_empty = |field: Option<&str>| field.unwrap_or_default().to_owned();
-    let count_or_zero = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
-
     // A dimension that names an AWS resource becomes a reference to it. The others are kept as text.
     let mut watched = None;
     let mut dimensions = BTreeSet::new();
@@ -81,7 +78,24 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
         }
     }
 
-    let rule = AlarmRule {
+    let spec = Spec::Alarm(Alarm {
+        namespace: text_or_empty(alarm.namespace()),
+        rule: observed_rule(alarm),
+        watched,
+        dimensions,
+        actions: alarm.alarm_actions().iter().cloned().collect(),
+        ok_actions: alarm.ok_actions().iter().cloned().collect(),
+        actions_enabled: alarm.actions_enabled.unwrap_or(true),
+    });
+
+    let name = text_or_empty(alarm.alarm_name());
+    ObservedResource { id: name.clone(), name, tags, spec, condition: ResourceStatus::Ready }
+}
+
+/// Returns the condition under which an alarm fires.
+fn observed_rule(alarm: &MetricAlarm) -> AlarmRule {
+    let count_or_zero = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
+    AlarmRule {
         metric: text_or_empty(alarm.metric_name()),
         statistic: alarm.statistic().map(ToString::to_string).unwrap_or_default(),
         comparison: alarm.comparison_operator().map(ToString::to_string).unwrap_or_default(),
@@ -92,19 +106,11 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
         // "missing" is the name of CloudWatch's default treatment.
         missing_data: alarm.treat_missing_data().unwrap_or("missing").to_owned(),
         description: text_or_empty(alarm.alarm_description()),
-    };
-    let spec = Spec::Alarm(Alarm {
-        namespace: text_or_empty(alarm.namespace()),
-        rule,
-        watched,
-        dimensions,
-        actions: alarm.alarm_actions().iter().cloned().collect(),
-        ok_actions: alarm.ok_actions().iter().cloned().collect(),
-        actions_enabled: alarm.actions_enabled.unwrap_or(true),
-    });
+    }
+}
 
-    let name = text_or_empty(alarm.alarm_name());
-    ObservedResource { id: name.clone(), name, tags, spec, condition: ResourceStatus::Ready }
+fn text_or_empty(field: Option<&str>) -> String {
+    field.unwrap_or_default().to_owned()
 }
 
 /// Returns the id of the resource that a dimension's `value` names. That is the value itself, except for a load
@@ -183,6 +189,7 @@ pub(super) async fn find(cx: ResourceContext<'_>, _spec: &Alarm) -> Result<Vec<S
     Ok(if is_owned { vec![cx.resource.name.clone()] } else { Vec::new() })
 }
 
+/// Repairs the settings and tags that `changes` lists. It is `None` after a creation, which has set them all.
 pub(super) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -198,10 +205,9 @@ pub(super) async fn configure(
     }
     if tags_differ(changes) {
         let alarm = find_by_name(cx.clients, id).await?.ok_or_else(|| not_found(TAG, id))?;
-        let call = cx.clients.cloudwatch.tag_resource().set_resource_arn(alarm.alarm_arn);
-        cx.clients
-            .call(TAG, CallEffect::Idempotent, call.set_tags(Some(to_sdk_tags(&cx.resource.tags))).send())
-            .await?;
+        let tags = to_sdk_tags(&cx.resource.tags);
+        let call = cx.clients.cloudwatch.tag_resource().set_resource_arn(alarm.alarm_arn).set_tags(Some(tags));
+        cx.clients.call(TAG, CallEffect::Idempotent, call.send()).await?;
     }
     Ok(())
 }

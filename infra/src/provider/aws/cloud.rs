@@ -188,18 +188,16 @@ impl Aws {
         desired: &[DesiredResource],
         is_chosen: impl Fn(&ObservationQuery<'_>) -> bool,
     ) -> Result<ObservedCluster, CloudFailure> {
+        // A cluster that now uses existing IAM roles may still have those that kvctl created for it earlier.
         let scope = ObservationScope::new(cluster, desired).with_former_roles(self.clients.region());
         let mut observed = ObservedCluster { cluster: cluster.to_owned(), ..ObservedCluster::default() };
 
         // If alerts are off, topics and alarms can only be leftovers. Their queries are set aside, and run only if the
         // bucket's tag shows that the cluster once had alerts.
-        let is_desired = |kind: &Kind| scope.desired_of_kind(*kind).next().is_some();
-        let is_for_unwanted_alerts = |query: &ObservationQuery<'_>| match query.kinds {
-            [kind @ (Kind::Topic | Kind::Alarm)] => !is_desired(kind),
-            _ => false,
-        };
-        let (leftover_alert_queries, required_queries): (Vec<_>, Vec<_>) =
-            by_kind::queries(&self.clients, &scope).into_iter().filter(is_chosen).partition(is_for_unwanted_alerts);
+        let (leftover_alert_queries, required_queries): (Vec<_>, Vec<_>) = by_kind::queries(&self.clients, &scope)
+            .into_iter()
+            .filter(is_chosen)
+            .partition(|query| query.is_for_unwanted_alerts(&scope));
 
         for result in try_join_all(required_queries.into_iter().map(ObservationQuery::run)).await? {
             match result {
@@ -246,6 +244,14 @@ impl<'a> ObservationQuery<'a> {
                 );
                 Ok(Ok(found))
             }
+        }
+    }
+
+    /// Returns whether the query lists topics or alarms although none is desired.
+    fn is_for_unwanted_alerts(&self, scope: &ObservationScope<'_>) -> bool {
+        match self.kinds {
+            [kind @ (Kind::Topic | Kind::Alarm)] => scope.desired_of_kind(*kind).next().is_none(),
+            _ => false,
         }
     }
 }

@@ -13,7 +13,8 @@ use aws_config::imds::credentials::ImdsCredentialsProvider;
 use aws_config::meta::credentials::CredentialsProviderChain;
 use aws_config::profile::ProfileFileCredentialsProvider;
 use aws_config::provider_config::ProviderConfig;
-use aws_config::{BehaviorVersion, Region};
+use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_smithy_runtime_api::client::http::SharedHttpClient;
 use aws_smithy_types::retry::RetryConfig;
 use aws_smithy_types::timeout::TimeoutConfig;
 
@@ -111,32 +112,7 @@ impl AwsClients {
             options.loopback_only,
         )
         .map_err(|source| ConnectError::CaBundle { path: options.ca_bundle.clone().unwrap_or_default(), source })?;
-        let timeouts = TimeoutConfig::builder()
-            .connect_timeout(Duration::from_secs(5))
-            .operation_attempt_timeout(options.call_timeout)
-            .operation_timeout(options.call_timeout)
-            .build();
-
-        let region = Region::new(options.region.clone());
-        let mut loader = aws_config::defaults(BehaviorVersion::latest())
-            .http_client(http.clone())
-            .region(region.clone())
-            .retry_config(RetryConfig::disabled())
-            .timeout_config(timeouts.clone());
-        if let Some(profile) = &options.profile {
-            // The profile's credential chain is built outside the loader, so it needs the same settings again.
-            let provider_config = ProviderConfig::without_region()
-                .with_region(Some(region))
-                .with_behavior_version(Some(BehaviorVersion::latest()))
-                .with_http_client(http)
-                .with_timeout_config(timeouts);
-            let credentials = profile_credentials(profile, &provider_config).await;
-            loader = loader.profile_name(profile).credentials_provider(credentials);
-        }
-        if let Some(endpoint) = &options.endpoint {
-            loader = loader.endpoint_url(endpoint);
-        }
-        let config = loader.load().await;
+        let config = load_sdk_config(options, http).await;
 
         // Path-style addressing is the only form that works with every endpoint.
         let s3_config = aws_sdk_s3::config::Builder::from(&config).force_path_style(true).build();
@@ -200,6 +176,36 @@ impl AwsClients {
     pub(crate) fn on_throttled(&self) {
         self.rate_limiter.on_throttled();
     }
+}
+
+/// Loads the SDK's configuration from the environment and the shared files, overridden by `options`.
+async fn load_sdk_config(options: &AwsOptions, http: SharedHttpClient) -> SdkConfig {
+    let timeouts = TimeoutConfig::builder()
+        .connect_timeout(Duration::from_secs(5))
+        .operation_attempt_timeout(options.call_timeout)
+        .operation_timeout(options.call_timeout)
+        .build();
+
+    let region = Region::new(options.region.clone());
+    let mut loader = aws_config::defaults(BehaviorVersion::latest())
+        .http_client(http.clone())
+        .region(region.clone())
+        .retry_config(RetryConfig::disabled())
+        .timeout_config(timeouts.clone());
+    if let Some(profile) = &options.profile {
+        // The profile's credential chain is built outside the loader, so it needs the same settings again.
+        let provider_config = ProviderConfig::without_region()
+            .with_region(Some(region))
+            .with_behavior_version(Some(BehaviorVersion::latest()))
+            .with_http_client(http)
+            .with_timeout_config(timeouts);
+        let credentials = profile_credentials(profile, &provider_config).await;
+        loader = loader.profile_name(profile).credentials_provider(credentials);
+    }
+    if let Some(endpoint) = &options.endpoint {
+        loader = loader.endpoint_url(endpoint);
+    }
+    loader.load().await
 }
 
 /// The region that the environment or the profile names. The instance metadata service is not asked.

@@ -89,7 +89,8 @@ struct NotLoopback {
     host: String,
 }
 
-/// Builds the HTTP client.
+/// Builds the HTTP client, which trusts the PEM file `ca` as well as the system's certificates. With `loopback_only`,
+/// it refuses requests to other machines.
 ///
 /// # Errors
 /// `ca` cannot be read.
@@ -108,15 +109,20 @@ pub(crate) fn build_client(
     // A remote proxy would carry even requests for loopback off this machine.
     let must_bypass_proxy = loopback_only && names_remote_proxy(|name| std::env::var(name).ok());
     let proxy = if must_bypass_proxy { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
-    // The client's builder has no proxy setting; the SDK builds its own default client this way.
-    let inner = Builder::new().build_with_connector_fn(move |settings, components| {
+    let inner = https_client(tls, proxy);
+
+    let gate = Arc::new(RequestGate { rate_limiter, log, loopback_only });
+    Ok(SharedHttpClient::new(GatedClient { inner, gate }))
+}
+
+/// Builds the SDK's HTTPS client from a connector, because only the connector's builder has a proxy setting.
+fn https_client(tls: TlsContext, proxy: ProxyConfig) -> SharedHttpClient {
+    Builder::new().build_with_connector_fn(move |settings, components| {
         let mut connector = Connector::builder().tls_provider(Provider::Rustls(CryptoMode::Ring));
         connector.set_connector_settings(settings.cloned());
         connector.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
         connector.tls_context(tls.clone()).proxy_config(proxy.clone()).build()
-    });
-    let gate = Arc::new(RequestGate { rate_limiter, log, loopback_only });
-    Ok(SharedHttpClient::new(GatedClient { inner, gate }))
+    })
 }
 
 impl HttpClient for GatedClient {

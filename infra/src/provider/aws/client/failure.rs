@@ -41,27 +41,21 @@ where
         message,
         class,
     };
+    let unreadable_response = |status: u16, class| {
+        failure("unreadable answer", format!("HTTP status {status}: {}", format_causes(error)), class)
+    };
 
     match error {
         SdkError::ServiceError(service) => {
             let status = service.raw().status().as_u16();
             let Some(code) = service.err().code() else {
-                return failure(
-                    "unreadable answer",
-                    format!("HTTP status {status}: {}", format_causes(error)),
-                    classify_without_code(status, effect),
-                );
+                return unreadable_response(status, classify_without_code(status, effect));
             };
             let message = service.err().message().unwrap_or("no message");
             failure(code, message.to_owned(), classify(code, message, status, effect))
         }
         SdkError::ResponseError(response) => {
-            let status = response.raw().status().as_u16();
-            failure(
-                "unreadable answer",
-                format!("HTTP status {status}: {}", format_causes(error)),
-                effect.unknown_outcome_class(),
-            )
+            unreadable_response(response.raw().status().as_u16(), effect.unknown_outcome_class())
         }
         SdkError::TimeoutError(_) => failure("timeout", format_causes(error), effect.unknown_outcome_class()),
         // The connector refused to send the request, as it does for a remote host when restricted to loopback.
@@ -128,7 +122,8 @@ fn classify_by_code(code: &str, message: &str) -> Option<FailureClass> {
     CODES_BY_CLASS.iter().find(|(_, codes)| codes.contains(&code)).map(|(class, _)| *class)
 }
 
-/// Classifies ambiguous AWS error codes by their message.
+/// Recognises the errors that end once an earlier change has taken effect. Most have an ambiguous code, so their
+/// message decides. Returns `None` for any other error.
 fn classify_by_message(code: &str, message: &str) -> Option<FailureClass> {
     match code {
         // EC2 reports a permission error for an address whose NAT gateway is still being deleted.

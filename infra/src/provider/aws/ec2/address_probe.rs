@@ -37,30 +37,29 @@ pub async fn probe_addresses(
 
     // Interfaces that an interrupted probe left in the group are deleted with the new ones.
     let mut interfaces = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
+    let reservation = reserve_addresses(clients, subnets, &group, &tags, &mut interfaces).await;
+    // A failed reservation is reported only after this cleanup.
+    delete_interfaces_and_group(clients, &interfaces, &group).await?;
+    reservation
+}
+
+/// Creates an interface in each subnet and returns their addresses, which differ because the interfaces exist at the
+/// same time. Each is added to `interfaces_to_delete`, so that the caller can clean up after a failure too.
+async fn reserve_addresses(
+    clients: &AwsClients,
+    subnets: &[&str],
+    group: &str,
+    tags: &Tags,
+    interfaces_to_delete: &mut Vec<NetworkInterface>,
+) -> Result<Vec<Ipv4Addr>, CloudFailure> {
     let mut addresses = Vec::new();
-    let mut creation_failure = None;
-    // No interface is deleted until all exist, so that EC2 cannot pick an address twice.
     for subnet in subnets {
-        match create_interface(clients, subnet, &group, &tags).await {
-            Ok(Some(interface)) => {
-                addresses.extend(private_address(&interface));
-                interfaces.push(interface);
-            }
-            // EC2 did not describe the interface. The count below reports the missing address.
-            Ok(None) => {}
-            Err(failure) => {
-                creation_failure = Some(failure);
-                break;
-            }
+        if let Some(interface) = create_interface(clients, subnet, group, tags).await? {
+            addresses.extend(private_address(&interface));
+            interfaces_to_delete.push(interface);
         }
     }
 
-    // A failed creation is reported only after this cleanup.
-    delete_interfaces_and_group(clients, &interfaces, &group).await?;
-
-    if let Some(failure) = creation_failure {
-        return Err(failure);
-    }
     if addresses.len() != subnets.len() {
         return Err(incomplete_response(CREATE, "address", FailureClass::Unknown));
     }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use aws_sdk_ec2::types::{NetworkAcl, NetworkInterface, RouteTable, VpcEndpoint};
+use aws_sdk_ec2::types::{NetworkAcl, NetworkInterface, PrefixList, RouteTable, VpcEndpoint};
 use ipnet::Ipv4Net;
 
 use super::tagged::observed_without_tags;
@@ -43,7 +43,8 @@ fn subnet_route_table<'a>(tables: &'a [RouteTable], subnet: &str) -> Option<&'a 
     explicit.or_else(|| tables.iter().find(|table| table.associations().iter().any(|link| link.main() == Some(true))))
 }
 
-/// The layout of a VPC; none if this account sees no such VPC, or if it is the one that kvctl created for this cluster.
+/// Returns the subnets of the existing VPC `id` and the addresses in use there. Returns `None` if this account sees no
+/// such VPC, if kvctl created it for this cluster, or if EC2 reports no valid CIDR block for it.
 ///
 /// # Errors
 /// A call failed or was denied.
@@ -69,10 +70,6 @@ pub async fn vpc_layout(
     let observed = aws.observe_only(&[Kind::Instance, Kind::Parameter, Kind::LoadBalancer], cluster, desired).await?;
     let is_shared = is_shared(clients, vpc.owner_id()).await?;
     let interfaces = list_interfaces(clients, "vpc-id", id).await?;
-    let subnets_per_balancer = observed.found.iter().filter_map(|found| match &found.spec {
-        Spec::LoadBalancer(balancer) => Some(&balancer.subnets),
-        _ => None,
-    });
 
     Ok(Some(VpcLayout {
         id: id.to_owned(),
@@ -81,8 +78,16 @@ pub async fn vpc_layout(
         subnets,
         taken: used_addresses(&interfaces, &observed, cluster),
         nodes: node_addresses(&observed, cluster),
-        balancer_subnets: subnets_per_balancer.flatten().map(ToString::to_string).collect(),
+        balancer_subnets: balancer_subnets(&observed).map(ToString::to_string).collect(),
     }))
+}
+
+fn balancer_subnets(observed: &ObservedCluster) -> impl Iterator<Item = &Reference> {
+    let subnets_per_balancer = observed.found.iter().filter_map(|found| match &found.spec {
+        Spec::LoadBalancer(balancer) => Some(&balancer.subnets),
+        _ => None,
+    });
+    subnets_per_balancer.flatten()
 }
 
 fn subnet_layout(subnet: aws_sdk_ec2::types::Subnet, tables: &[RouteTable]) -> Option<SubnetLayout> {
@@ -179,7 +184,7 @@ async fn is_shared(clients: &AwsClients, owner: Option<&str>) -> Result<bool, Cl
 }
 
 /// Returns the existing VPC `id`, followed by those of its resources that decide where packets can go.
-/// [`crate::verify::owner`] follows the cluster's traffic through them.
+/// [`crate::verify::owner`] follows the cluster's traffic through them. Empty if this account sees no such VPC.
 pub(crate) async fn observe_owner_resources(
     clients: &AwsClients,
     id: &str,
@@ -187,21 +192,7 @@ pub(crate) async fn observe_owner_resources(
     let in_vpc = [filter("vpc-id", id)];
     let Some(vpc) = vpc::list(clients, &in_vpc).await?.pop() else { return Ok(Vec::new()) };
     let mut all: Vec<ObservedResource> = vpc::describe(clients, &vpc).await?.into_iter().collect();
-
-    let subnets: Vec<ObservedResource> =
-        subnet::list(clients, &in_vpc).await?.iter().filter_map(subnet::to_observed).collect();
-    let tables = route_table::list(clients, &in_vpc).await?;
-    all.extend(subnets.iter().filter_map(|subnet| effective_table_association(&tables, &subnet.id)));
-    all.extend(subnets);
-    all.extend(observe_routes(clients, id, &tables).await?);
-
-    for acl in network_acl::describe(clients, &in_vpc).await? {
-        all.extend(network_acl_entry::observed_entries(&acl));
-        all.extend(acl_associations(&acl));
-    }
-    all.extend(nat_gateway::list(clients, &in_vpc).await?.iter().filter_map(nat_gateway::to_observed));
-
-    all.extend(observe_endpoints(clients, id).await?);
+    all.extend(observe_packet_paths(clients, id).await?);
 
     // The owner's tags, such as `ManagedBy`, could make these resources look like the cluster's own.
     for found in &mut all {
@@ -213,6 +204,28 @@ pub(crate) async fn observe_owner_resources(
     {
         observed_vpc.tags.insert(SHARED_TAG.to_owned(), String::new());
     }
+    Ok(all)
+}
+
+/// Returns a VPC's subnets, routes, ACL entries, NAT gateways and endpoints, and the associations between them.
+async fn observe_packet_paths(clients: &AwsClients, vpc_id: &str) -> Result<Vec<ObservedResource>, CloudFailure> {
+    let in_vpc = [filter("vpc-id", vpc_id)];
+    let mut all = Vec::new();
+
+    let subnets: Vec<ObservedResource> =
+        subnet::list(clients, &in_vpc).await?.iter().filter_map(subnet::to_observed).collect();
+    let tables = route_table::list(clients, &in_vpc).await?;
+    all.extend(subnets.iter().filter_map(|subnet| effective_table_association(&tables, &subnet.id)));
+    all.extend(subnets);
+    all.extend(observe_routes(clients, vpc_id, &tables).await?);
+
+    for acl in network_acl::describe(clients, &in_vpc).await? {
+        all.extend(network_acl_entry::observed_entries(&acl));
+        all.extend(acl_associations(&acl));
+    }
+    all.extend(nat_gateway::list(clients, &in_vpc).await?.iter().filter_map(nat_gateway::to_observed));
+
+    all.extend(observe_endpoints(clients, vpc_id).await?);
     Ok(all)
 }
 
@@ -255,11 +268,7 @@ async fn observe_routes(
     tables: &[RouteTable],
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
     let service = format!("com.amazonaws.{}.s3", clients.region());
-    let name_filter = filter("prefix-list-name", &service);
-    let page = |token| clients.ec2.describe_prefix_lists().filters(name_filter.clone()).set_next_token(token).send();
-    let lists =
-        clients.pages("ec2:DescribePrefixLists", page, |response| (response.prefix_lists, response.next_token)).await?;
-    let s3_prefix_list = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
+    let s3_prefix_list = find_prefix_list(clients, &service).await?;
 
     let mut all = Vec::new();
     for table in tables {
@@ -267,7 +276,7 @@ async fn observe_routes(
         for route in table.routes() {
             let Some(destination) = route::route_destination(route) else { continue };
             let target = route::route_target(route);
-            if let Some(s3_prefix_list) = s3_prefix_list
+            if let Some(s3_prefix_list) = &s3_prefix_list
                 && s3_prefix_list.prefix_list_id() == Some(destination)
                 && let RouteTarget::Other(target_id) = &target
                 && target_id.starts_with(ENDPOINT_ID_PREFIX)
@@ -281,6 +290,15 @@ async fn observe_routes(
         }
     }
     Ok(all)
+}
+
+/// Returns AWS's list of the CIDR blocks of `service`. A route to the service has the list's id as its destination.
+async fn find_prefix_list(clients: &AwsClients, service: &str) -> Result<Option<PrefixList>, CloudFailure> {
+    let name_filter = filter("prefix-list-name", service);
+    let page = |token| clients.ec2.describe_prefix_lists().filters(name_filter.clone()).set_next_token(token).send();
+    let lists =
+        clients.pages("ec2:DescribePrefixLists", page, |response| (response.prefix_lists, response.next_token)).await?;
+    Ok(lists.into_iter().find(|list| list.prefix_list_name() == Some(service)))
 }
 
 fn inferred_gateway_endpoint(id: &str, vpc: &str, service: &str) -> ObservedResource {

@@ -43,6 +43,7 @@ fn is_gateway(endpoint: &types::VpcEndpoint) -> bool {
     endpoint.vpc_endpoint_type() == Some(&VpcEndpointType::Gateway)
 }
 
+/// Returns the cluster's gateway and interface endpoints. Deleted endpoints and those of other types are left out.
 pub(crate) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,

@@ -37,16 +37,7 @@ pub async fn describe_image(clients: &AwsClients, image: &str) -> Result<Option<
 
 /// Returns the image for an AMI id or public SSM parameter, if it exists.
 pub(crate) async fn look_up_image(clients: &AwsClients, id_or_parameter: &str) -> Result<Option<Image>, CloudFailure> {
-    let is_parameter_name = id_or_parameter.starts_with('/');
-    let id = if is_parameter_name {
-        let action = "ssm:GetParameter";
-        let call = || clients.ssm.get_parameter().name(id_or_parameter).send();
-        let Some(response) = none_if_not_found(clients.read(action, call).await)? else { return Ok(None) };
-        let value = response.parameter.and_then(|parameter| parameter.value);
-        value.ok_or_else(|| incomplete_response(action, "value", FailureClass::Invalid))?
-    } else {
-        id_or_parameter.to_owned()
-    };
+    let Some(id) = resolve_image_id(clients, id_or_parameter).await? else { return Ok(None) };
 
     let response = clients.read("ec2:DescribeImages", || clients.ec2.describe_images().image_ids(&id).send()).await;
     let is_no_such_image =
@@ -56,4 +47,19 @@ pub(crate) async fn look_up_image(clients: &AwsClients, id_or_parameter: &str) -
         Err(failure) if is_no_such_image(&failure) => Ok(None),
         Err(failure) => Err(failure),
     }
+}
+
+/// Returns an AMI id as it is, or reads it from the SSM parameter. Returns `None` if the parameter does not exist.
+async fn resolve_image_id(clients: &AwsClients, id_or_parameter: &str) -> Result<Option<String>, CloudFailure> {
+    let is_parameter_name = id_or_parameter.starts_with('/');
+    if !is_parameter_name {
+        return Ok(Some(id_or_parameter.to_owned()));
+    }
+
+    let action = "ssm:GetParameter";
+    let call = || clients.ssm.get_parameter().name(id_or_parameter).send();
+    let Some(response) = none_if_not_found(clients.read(action, call).await)? else { return Ok(None) };
+    let value = response.parameter.and_then(|parameter| parameter.value);
+    let id = value.ok_or_else(|| incomplete_response(action, "value", FailureClass::Invalid))?;
+    Ok(Some(id))
 }

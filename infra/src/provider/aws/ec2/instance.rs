@@ -81,19 +81,24 @@ async fn read_boot_settings(
         return Ok(settings_from_spec);
     }
 
+    let script = read_user_data(clients, id).await?;
+    Ok(script.and_then(|bytes| BootSettings::of_script(&String::from_utf8_lossy(&bytes))))
+}
+
+/// Returns an instance's decoded user data, or `None` if it is missing, malformed or may not be read.
+async fn read_user_data(clients: &AwsClients, id: &str) -> Result<Option<Vec<u8>>, CloudFailure> {
     let call = || {
         let call = clients.ec2.describe_instance_attribute().instance_id(id);
         call.attribute(InstanceAttributeName::UserData).send()
     };
     let response = match none_if_not_found(clients.read("ec2:DescribeInstanceAttribute", call).await) {
-        // Without permission to read user data, the settings are unknown but the observation continues.
+        // The lack of this one permission must not hide the instances from the observation.
         Err(failure) if failure.class == FailureClass::Denied => None,
         response => response?,
     };
 
     let encoded = response.and_then(|response| response.user_data).and_then(|attribute| attribute.value);
-    let script = encoded.and_then(|text| aws_smithy_types::base64::decode(text).ok());
-    Ok(script.and_then(|bytes| BootSettings::of_script(&String::from_utf8_lossy(&bytes))))
+    Ok(encoded.and_then(|text| aws_smithy_types::base64::decode(text).ok()))
 }
 
 fn state_name(instance: &types::Instance) -> &str {
@@ -102,6 +107,17 @@ fn state_name(instance: &types::Instance) -> &str {
 }
 
 fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
+    let spec = observed_spec(instance)?;
+    let condition = match status_of(instance) {
+        // Report a stopped instance as ready, so that the planner sees `running` differ and starts it.
+        ResourceStatus::Pending { .. } if state_name(instance) == "stopped" => ResourceStatus::Ready,
+        other => other,
+    };
+    Some(observed_with_tags(instance.instance_id()?, instance.tags(), Spec::Instance(spec), condition))
+}
+
+/// Returns the settings that EC2 lists for an instance, or `None` if its address is malformed.
+fn observed_spec(instance: &types::Instance) -> Option<Instance> {
     let digest = instance.tags().iter().find(|tag| tag.key() == Some(USER_DATA_TAG)).and_then(|tag| tag.value());
     let metadata_tokens = instance.metadata_options().and_then(|options| options.http_tokens());
     // A terminating instance may already have lost its subnet and address.
@@ -111,7 +127,7 @@ fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
         None => Ipv4Addr::UNSPECIFIED,
     };
 
-    let spec = Instance {
+    Some(Instance {
         subnet: Reference::Id(subnet.to_owned()),
         address,
         instance_type: instance.instance_type().map_or("none", InstanceType::as_str).to_owned(),
@@ -129,14 +145,7 @@ fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
         metadata_tokens_required: metadata_tokens == Some(&HttpTokensState::Required),
         public_address: instance.public_ip_address().is_some_and(|address| !address.is_empty()),
         running: matches!(state_name(instance), "pending" | "running"),
-    };
-
-    let condition = match status_of(instance) {
-        // Report a stopped instance as ready, so that the planner sees `running` differ and starts it.
-        ResourceStatus::Pending { .. } if state_name(instance) == "stopped" => ResourceStatus::Ready,
-        other => other,
-    };
-    Some(observed_with_tags(instance.instance_id()?, instance.tags(), Spec::Instance(spec), condition))
+    })
 }
 
 /// Returns the instance's security groups, falling back to those of its first interface, where the launch sets them.
@@ -174,6 +183,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Instance) -> Result<Ve
     Ok(instances.into_iter().filter(is_alive).filter_map(|instance| instance.instance_id).collect())
 }
 
+/// Repairs the fields and tags that `changes` lists. It is `None` after a launch, which leaves nothing to repair.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -196,19 +206,20 @@ pub(crate) async fn configure(
         cx.clients.call("ec2:StartInstances", CallEffect::Idempotent, call).await?;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await?;
-    repair_disk_tags(cx.clients, id, cx.resource, changes).await
+    repair_disk_tags(cx.clients, id, cx.resource, changes.unwrap_or_default()).await
 }
 
-/// Repairs the root volume's tags, which are the instance's without the role tag.
+/// Applies the tag changes of instance `id` to its root volume too, if EC2 reports one. The role tag is left out,
+/// because with it the root volume would be mistaken for the data volume.
 async fn repair_disk_tags(
     clients: &AwsClients,
     id: &str,
     resource: &DesiredResource,
-    changes: Option<&[FieldDifference]>,
+    instance_changes: &[FieldDifference],
 ) -> Result<(), CloudFailure> {
     let is_disk_tag =
         |change: &&FieldDifference| change.field.strip_prefix("tag ").is_some_and(|name| name != ROLE_TAG);
-    let tag_changes: Vec<FieldDifference> = changes.unwrap_or_default().iter().filter(is_disk_tag).cloned().collect();
+    let tag_changes: Vec<FieldDifference> = instance_changes.iter().filter(is_disk_tag).cloned().collect();
     if tag_changes.is_empty() {
         return Ok(());
     }
@@ -235,17 +246,7 @@ async fn put_groups(clients: &AwsClients, id: &str, spec: &Instance, ids: &Resou
 
 /// Associates, replaces or removes the instance profile.
 async fn put_profile(clients: &AwsClients, id: &str, spec: &Instance, ids: &ResourceIds) -> Result<(), CloudFailure> {
-    let describe_action = "ec2:DescribeIamInstanceProfileAssociations";
-    let page = |token| {
-        let call = clients.ec2.describe_iam_instance_profile_associations().filters(filter("instance-id", id));
-        call.set_next_token(token).send()
-    };
-    let associations = clients
-        .pages(describe_action, page, |response| (response.iam_instance_profile_associations, response.next_token))
-        .await?;
-    let current_association =
-        associations.into_iter().find(is_active_association).and_then(|association| association.association_id);
-
+    let current_association = find_profile_association(clients, id).await?;
     match (current_association, &spec.profile) {
         (Some(association), Some(profile)) => {
             let action = "ec2:ReplaceIamInstanceProfileAssociation";
@@ -265,6 +266,19 @@ async fn put_profile(clients: &AwsClients, id: &str, spec: &Instance, ids: &Reso
         }
         (None, None) => Ok(()),
     }
+}
+
+/// Returns the id of the active association between instance `id` and an instance profile, if there is one.
+async fn find_profile_association(clients: &AwsClients, id: &str) -> Result<Option<String>, CloudFailure> {
+    let action = "ec2:DescribeIamInstanceProfileAssociations";
+    let page = |token| {
+        let call = clients.ec2.describe_iam_instance_profile_associations().filters(filter("instance-id", id));
+        call.set_next_token(token).send()
+    };
+    let associations = clients
+        .pages(action, page, |response| (response.iam_instance_profile_associations, response.next_token))
+        .await?;
+    Ok(associations.into_iter().find(is_active_association).and_then(|association| association.association_id))
 }
 
 fn profile_specification(name: &str) -> IamInstanceProfileSpecification {

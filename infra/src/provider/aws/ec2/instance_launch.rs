@@ -87,7 +87,7 @@ fn interface_specification(
         .build())
 }
 
-/// Builds the `RunInstances` request without its client token. The preflight sends it as a dry run.
+/// Builds the `RunInstances` request without its idempotency token, for a launch or for a dry run of one.
 pub(crate) async fn create_request(
     cx: ResourceContext<'_>,
     spec: &Instance,
@@ -102,12 +102,6 @@ pub(crate) async fn create_request(
     }
 
     let interface = interface_specification(spec, cx.ids)?;
-    let metadata = InstanceMetadataOptionsRequest::builder()
-        .http_endpoint(InstanceMetadataEndpointState::Enabled)
-        .http_tokens(http_tokens(spec.metadata_tokens_required))
-        .http_put_response_hop_limit(METADATA_HOPS)
-        .build();
-
     let user_data = (!spec.user_data.is_empty()).then(|| aws_smithy_types::base64::encode(&spec.user_data));
     Ok(cx
         .clients
@@ -118,11 +112,19 @@ pub(crate) async fn create_request(
         .image_id(image)
         .instance_type(InstanceType::from(spec.instance_type.as_str()))
         .network_interfaces(interface)
-        .metadata_options(metadata)
+        .metadata_options(metadata_options(spec))
         .set_iam_instance_profile(profile)
         .set_block_device_mappings(root_mapping.map(|root_mapping| vec![root_mapping]))
         .set_user_data(user_data)
         .set_tag_specifications(Some(launch_tag_specifications(cx.resource, spec))))
+}
+
+fn metadata_options(spec: &Instance) -> InstanceMetadataOptionsRequest {
+    InstanceMetadataOptionsRequest::builder()
+        .http_endpoint(InstanceMetadataEndpointState::Enabled)
+        .http_tokens(http_tokens(spec.metadata_tokens_required))
+        .http_put_response_hop_limit(METADATA_HOPS)
+        .build()
 }
 
 /// Launches the instance and returns its id.

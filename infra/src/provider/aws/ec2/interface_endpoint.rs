@@ -92,6 +92,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &InterfaceEndpoint) -> R
         .collect())
 }
 
+/// Repairs the settings and tags that `changes` lists.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -99,25 +100,37 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     if ["subnets", "groups", "private dns"].iter().any(|field| field_differs(changes, field)) {
-        let current = find_by_id(cx.clients, id).await?.ok_or_else(|| not_found(MODIFY, id))?;
-        let desired_subnets = resolve_all(cx, &spec.subnets)?;
-        let desired_groups = resolve_all(cx, &spec.groups)?;
-        let current_groups = attached_group_ids(&current);
-
-        let call = cx
-            .clients
-            .ec2
-            .modify_vpc_endpoint()
-            .vpc_endpoint_id(id)
-            .set_add_subnet_ids(ids_not_in(&desired_subnets, current.subnet_ids()))
-            .set_remove_subnet_ids(ids_not_in(current.subnet_ids(), &desired_subnets))
-            .set_add_security_group_ids(ids_not_in(&desired_groups, &current_groups))
-            .set_remove_security_group_ids(ids_not_in(&current_groups, &desired_groups))
-            .set_private_dns_enabled(field_differs(changes, "private dns").then_some(spec.private_dns));
-        cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await?;
+        let new_private_dns = field_differs(changes, "private dns").then_some(spec.private_dns);
+        modify(cx, id, spec, new_private_dns).await?;
     }
 
     repair_tags(cx.clients, id, cx.resource, changes).await
+}
+
+/// Gives the endpoint exactly the desired subnets and security groups. Its private DNS setting stays as it is if
+/// `new_private_dns` is `None`.
+async fn modify(
+    cx: ResourceContext<'_>,
+    id: &str,
+    spec: &InterfaceEndpoint,
+    new_private_dns: Option<bool>,
+) -> Result<(), CloudFailure> {
+    let current = find_by_id(cx.clients, id).await?.ok_or_else(|| not_found(MODIFY, id))?;
+    let desired_subnets = resolve_all(cx, &spec.subnets)?;
+    let desired_groups = resolve_all(cx, &spec.groups)?;
+    let current_groups = attached_group_ids(&current);
+
+    let call = cx
+        .clients
+        .ec2
+        .modify_vpc_endpoint()
+        .vpc_endpoint_id(id)
+        .set_add_subnet_ids(ids_not_in(&desired_subnets, current.subnet_ids()))
+        .set_remove_subnet_ids(ids_not_in(current.subnet_ids(), &desired_subnets))
+        .set_add_security_group_ids(ids_not_in(&desired_groups, &current_groups))
+        .set_remove_security_group_ids(ids_not_in(&current_groups, &desired_groups))
+        .set_private_dns_enabled(new_private_dns);
+    cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
 /// Returns the `ids` that are not in `others`. An empty result is `None`, which leaves a request's parameter out.

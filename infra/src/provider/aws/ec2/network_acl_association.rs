@@ -186,13 +186,17 @@ pub(crate) fn may_create<'a>(
 ) -> Result<Vec<DryRun<'a>>, CloudFailure> {
     let subnet = cx.resolve(REPLACE, &spec.subnet)?.to_owned();
     let acl = cx.resolve(REPLACE, &spec.acl)?.to_owned();
-    // The request needs the id of the subnet's current association. A subnet that is only planned has none to look up.
     let build_request = async move {
-        let current = if is_placeholder(&subnet) { None } else { find_by_subnet(cx.clients, &subnet).await? };
-        let association = current.map_or_else(|| placeholder_id("aclassoc"), |current| current.association);
+        let association = association_id_for_dry_run(cx.clients, &subnet).await?;
         Ok(replace_request(cx.clients, &association, &acl))
     };
     Ok(vec![probe!(cx.clients, REPLACE, lookup build_request)])
+}
+
+/// Returns the id of the subnet's current association, or a placeholder if the subnet is only planned or not listed.
+async fn association_id_for_dry_run(clients: &AwsClients, subnet: &str) -> Result<String, CloudFailure> {
+    let current = if is_placeholder(subnet) { None } else { find_by_subnet(clients, subnet).await? };
+    Ok(current.map_or_else(|| placeholder_id("aclassoc"), |current| current.association))
 }
 
 pub(crate) fn may_delete<'a>(clients: &'a AwsClients, id: &str, _spec: &NetworkAclAssociation) -> Vec<DryRun<'a>> {

@@ -175,6 +175,7 @@ pub(crate) async fn find(cx: ResourceContext<'_>, spec: &Route) -> Result<Vec<St
     Ok(if exists(cx.clients, &id).await? { vec![id] } else { Vec::new() })
 }
 
+/// Points the route at the desired target, unless it already has it.
 pub(crate) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -190,8 +191,16 @@ pub(crate) async fn configure(
     if is_correct {
         return Ok(());
     }
+    replace_target(cx, table, destination, &spec.target).await
+}
 
-    let target = target_params(REPLACE, &spec.target, cx.ids)?;
+async fn replace_target(
+    cx: ResourceContext<'_>,
+    table: &str,
+    destination: &str,
+    target: &RouteTarget,
+) -> Result<(), CloudFailure> {
+    let target = target_params(REPLACE, target, cx.ids)?;
     let [v4, v6, list] = destination_params(destination);
     let call = cx
         .clients

@@ -143,8 +143,13 @@ pub(crate) async fn configure(
     }
 
     let table = cx.resolve(REPLACE, &spec.table)?;
+    switch_table(cx.clients, id, table).await
+}
+
+/// Associates the subnet of association `id` with `table`, unless it already is.
+async fn switch_table(clients: &AwsClients, id: &str, table: &str) -> Result<(), CloudFailure> {
     let (subnet, _) = parse_id(id);
-    let current = list_by_subnet(cx.clients, subnet).await?;
+    let current = list_by_subnet(clients, subnet).await?;
     let has_desired_table = current.iter().any(|found| match &found.spec {
         Spec::RouteTableAssociation(association) => association.table == Reference::Id(table.to_owned()),
         _ => false,
@@ -157,8 +162,8 @@ pub(crate) async fn configure(
     let current_id = current.first().map_or(id, |found| found.id.as_str());
     let (_, association_id) = parse_id(current_id);
     let call =
-        cx.clients.ec2.replace_route_table_association().association_id(association_id).route_table_id(table).send();
-    cx.clients.call(REPLACE, CallEffect::Idempotent, call).await.map(drop)
+        clients.ec2.replace_route_table_association().association_id(association_id).route_table_id(table).send();
+    clients.call(REPLACE, CallEffect::Idempotent, call).await.map(drop)
 }
 
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {

@@ -105,7 +105,8 @@ fn create_request(
         .tag_specifications(tag_specification(ResourceType::SecurityGroup, cx.resource)))
 }
 
-/// Creates the group, or looks up the default group. EC2 rejects a duplicate name in a VPC.
+/// Creates the group, or looks up the default group, and returns its id. The call is safe to repeat without an
+/// idempotency token, because EC2 rejects a duplicate name in a VPC.
 pub(crate) async fn create(
     cx: ResourceContext<'_>,
     spec: &SecurityGroup,
