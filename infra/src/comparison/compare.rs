@@ -165,8 +165,9 @@ fn diff_name(node: &ResourceNode, counterpart: &ResourceNode) -> Option<FieldMis
     (expected != seen && !is_reported_as_tag).then(|| FieldMismatch::of_text("name", expected, seen))
 }
 
-/// Compares the tags of two resources. `side` is the side that `counterpart` is on.
-fn diff_tags(node: &ResourceNode, counterpart: &ResourceNode, side: ComparisonSide) -> Vec<FieldMismatch> {
+/// Returns the tags in which `counterpart` differs from `node`. Its `ManagedBy` tag is compared instead with the name
+/// of the engine (kvctl or Terraform) of `counterpart_side`.
+fn diff_tags(node: &ResourceNode, counterpart: &ResourceNode, counterpart_side: ComparisonSide) -> Vec<FieldMismatch> {
     let keys: BTreeSet<&String> = node.tags.keys().chain(counterpart.tags.keys()).collect();
     let mut mismatches = Vec::new();
     // User data is compared as a field. The format tag only records that a volume has not been formatted yet.
@@ -174,8 +175,8 @@ fn diff_tags(node: &ResourceNode, counterpart: &ResourceNode, side: ComparisonSi
     for key in keys.into_iter().filter(|key| !ignored_tags.contains(&key.as_str())) {
         let seen = counterpart.tags.get(key).map_or(NONE, String::as_str);
         let expected = if key == MANAGED_BY {
-            // Each engine writes its own name here. A side that belongs to no engine may have any value.
-            side.manager().unwrap_or(seen)
+            // A side that belongs to no engine may have any value.
+            counterpart_side.manager().unwrap_or(seen)
         } else {
             node.tags.get(key).map_or(NONE, String::as_str)
         };

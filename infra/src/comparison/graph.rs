@@ -96,14 +96,15 @@ struct KeyMatcher<'a> {
 }
 
 impl<'a> KeyMatcher<'a> {
+    /// Indexes the keys of `other_side`, the graph to match against. Without one, each resource gets a key of its own.
     fn new(found: &'a [&'a ObservedResource], other_side: Option<&'a ResourceGraph>) -> Self {
-        let nodes = || other_side.into_iter().flat_map(|graph| &graph.nodes);
+        let other_nodes = || other_side.into_iter().flat_map(|graph| &graph.nodes);
         Self {
             found,
             keys: vec![None; found.len()],
             by_id: BTreeMap::new(),
-            other_keys: nodes().map(|node| &node.key).collect(),
-            other_keys_by_name: nodes()
+            other_keys: other_nodes().map(|node| &node.key).collect(),
+            other_keys_by_name: other_nodes()
                 .filter(|node| !node.name.is_empty())
                 .map(|node| ((node.key.kind, node.name.as_str()), &node.key))
                 .collect(),
@@ -118,17 +119,9 @@ impl<'a> KeyMatcher<'a> {
             IdentifiedBy::Content => [Self::by_content, Self::by_role, Self::by_name],
             IdentifiedBy::Tag | IdentifiedBy::Name => [Self::by_role, Self::by_name, Self::by_default],
         };
-        // A key matches if the other side has it, and no resource of this side has taken it yet.
         for strategy in strategies {
             for index in &indexes {
-                if self.keys[*index].is_none()
-                    && let Some(key) = strategy(self, *index)
-                    && self.other_keys.contains(&key)
-                    && !self.taken.contains(&key)
-                {
-                    self.taken.insert(key.clone());
-                    self.assign_key(*index, key);
-                }
+                self.try_match(*index, strategy);
             }
         }
 
@@ -139,6 +132,18 @@ impl<'a> KeyMatcher<'a> {
                     if kind.identity() == IdentifiedBy::Content { self.by_content(index) } else { self.by_role(index) };
                 self.assign_key(index, own_key.unwrap_or_else(|| ResourceKey::new(kind, self.found[index].id.clone())));
             }
+        }
+    }
+
+    /// Gives a resource without a key the one that `strategy` proposes, if the other side has it and it is not taken.
+    fn try_match(&mut self, index: usize, strategy: fn(&Self, usize) -> Option<ResourceKey>) {
+        if self.keys[index].is_none()
+            && let Some(key) = strategy(self, index)
+            && self.other_keys.contains(&key)
+            && !self.taken.contains(&key)
+        {
+            self.taken.insert(key.clone());
+            self.assign_key(index, key);
         }
     }
 
@@ -181,6 +186,7 @@ impl<'a> KeyMatcher<'a> {
         })
     }
 
+    /// Builds the node of the resource at `index`. `location` is where Terraform declares it, if the file records that.
     fn node(&self, index: usize, location: Option<&ResourceLocation>, details: &TerraformDetails) -> ResourceNode {
         let found = self.found[index];
         let key = self.keys[index].clone().unwrap_or_else(|| ResourceKey::new(found.kind(), found.id.clone()));

@@ -144,15 +144,14 @@ impl EngineComparison {
 }
 
 /// Returns the desired resources for the account and the digests that Terraform used. The account comes from
-/// cluster.yaml, or else from `reading`, or else from the locally known `account`.
+/// cluster.yaml, or else from `reading`, or else is `local_account`. A value that none of them has is left empty.
 #[must_use]
 pub fn desired_resources_for_reading(
     network: &Network,
     reading: &TerraformReading,
-    account: Option<&str>,
+    local_account: Option<&str>,
 ) -> Vec<DesiredResource> {
     let TerraformReading { snapshot, details, .. } = reading;
-    let local_account = account;
     let account = network
         .draft()
         .account
@@ -164,22 +163,25 @@ pub fn desired_resources_for_reading(
     let inputs =
         DesiredInputs { account: account.unwrap_or_default(), artifact_sha256: binary_sha256.unwrap_or_default() };
 
-    let digest_of = |name: &str| {
-        let found = snapshot.observed.found.iter().find_map(|found| match &found.spec {
-            Spec::Object(object) if object.path.ends_with(name) => Some(object.sha256.clone()),
-            _ => None,
-        });
-        found.unwrap_or_default()
-    };
-    let digests = desired::JobDigests { kvctl: digest_of("/kvctl"), prometheus: digest_of("/prometheus") };
-
     let mut resources = desired::resources(network, &inputs);
     // Terraform lists the S3 objects of the nodes' scheduled jobs, but a snapshot from `kvctl verify` omits them.
     let is_from_terraform = !details.places.is_empty();
     if is_from_terraform {
-        desired::add_job_files(&mut resources, network, &inputs.account, &digests);
+        desired::add_job_files(&mut resources, network, &inputs.account, &job_digests(reading));
     }
     resources
+}
+
+/// Returns the digests of the kvctl and Prometheus binaries in S3. That of a binary that `reading` lacks is empty.
+fn job_digests(reading: &TerraformReading) -> desired::JobDigests {
+    let digest_of = |name: &str| {
+        let digest = reading.snapshot.observed.found.iter().find_map(|found| match &found.spec {
+            Spec::Object(object) if object.path.ends_with(name) => Some(object.sha256.clone()),
+            _ => None,
+        });
+        digest.unwrap_or_default()
+    };
+    desired::JobDigests { kvctl: digest_of("/kvctl"), prometheus: digest_of("/prometheus") }
 }
 
 /// Compares the desired resources with a Terraform plan or state.
@@ -193,18 +195,17 @@ pub fn compare_engines(
     compare(&model, ComparisonSide::Model, reading, second)
 }
 
-/// Compares a graph with the resources read from a file. `side` says where the graph comes from, and `second` what kind
-/// of file it is.
+/// Compares the graph `first` with the resources in `reading`. The two sides say where each comes from.
 #[must_use]
 pub fn compare(
     first: &ResourceGraph,
-    side: ComparisonSide,
+    first_side: ComparisonSide,
     reading: &TerraformReading,
-    second: ComparisonSide,
+    second_side: ComparisonSide,
 ) -> EngineComparison {
     let TerraformReading { snapshot, details, .. } = reading;
     let second_graph = ResourceGraph::of_reading(reading, Some(first));
-    let mut comparison = compare::diff_graphs(first, side, &second_graph, second);
+    let mut comparison = compare::diff_graphs(first, first_side, &second_graph, second_side);
     compare::add_unmodelled_resources(&mut comparison, details);
     compare::record_unknown_values(&mut comparison, details);
 

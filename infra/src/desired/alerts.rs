@@ -10,7 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 
 use super::list::{ResourceList, bucket_key};
-use crate::resource::{ALERTS_TAG, Alarm, AlarmRule, DesiredResource, EMAIL_TAG, Kind, ResourceKey, Spec, Topic};
+use crate::network::Network;
+use crate::resource::{
+    ALERTS_TAG, Alarm, AlarmRule, DesiredResource, EMAIL_TAG, Kind, Reference, ResourceKey, Spec, Topic,
+};
 
 const DEFINITIONS: &str = include_str!("../../../terraform/alerts/alarms.json");
 
@@ -39,6 +42,7 @@ enum AlarmScope {
     Certificate,
 }
 
+/// Adds the alarms, and a topic if the recipient is an email address. Adds nothing if alerts are off.
 pub(super) fn add(list: &mut ResourceList<'_>) {
     let network = list.network;
     let Some(topic) = network.alert_topic(&list.inputs.account) else { return };
@@ -54,6 +58,12 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         needs.push(key);
     }
 
+    add_alarms(list, &topic, &needs);
+}
+
+/// Adds the alarms of all definitions. They notify the SNS topic with the ARN `topic`, and depend on `needs`.
+fn add_alarms(list: &mut ResourceList<'_>, topic: &str, needs: &[ResourceKey]) {
+    let network = list.network;
     let definitions: BTreeMap<String, AlarmDefinition> =
         serde_json::from_str(DEFINITIONS).expect("invariant: the tests read the embedded definitions");
     for (name, AlarmDefinition { scope, rule }) in definitions {
@@ -62,12 +72,12 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
             rule,
             watched: None,
             dimensions: BTreeSet::new(),
-            actions: [topic.clone()].into(),
-            ok_actions: [topic.clone()].into(),
+            actions: [topic.to_owned()].into(),
+            ok_actions: [topic.to_owned()].into(),
             actions_enabled: true,
         };
         for (role, alarm) in expand_definition(list, &name, scope, &template) {
-            list.add(&role, network.name(&format!("alarm-{role}")), Spec::Alarm(alarm), needs.clone());
+            list.add(&role, network.name(&format!("alarm-{role}")), Spec::Alarm(alarm), needs.to_vec());
         }
     }
 }
@@ -111,11 +121,6 @@ fn first_release(spec: &Spec) -> Option<AlarmRelease> {
 /// Returns the role and specification of each alarm that one definition stands for.
 fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, template: &Alarm) -> Vec<(String, Alarm)> {
     let network = list.network;
-    let on_aws_metric = |namespace: &str, kind, reference| Alarm {
-        namespace: namespace.to_owned(),
-        watched: Some((kind, reference)),
-        ..template.clone()
-    };
     let at_most_one = |alarm: Option<Alarm>| alarm.map(|alarm| (name.to_owned(), alarm)).into_iter().collect();
     let per_node = |alarm: &dyn Fn(&str) -> Alarm| {
         network.nodes().iter().map(|node| (format!("{}-{name}", node.name), alarm(node.name.as_str()))).collect()
@@ -129,22 +134,30 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
         AlarmScope::Backup => at_most_one(network.has_backups().then(|| template.clone())),
         AlarmScope::Prometheus => at_most_one(network.has_prometheus().then(|| template.clone())),
         AlarmScope::Node => per_node(&|node| Alarm { dimensions: [format!("Node={node}")].into(), ..template.clone() }),
-        AlarmScope::Instance => per_node(&|node| {
-            let mut alarm = on_aws_metric("AWS/EC2", Kind::Instance, ResourceKey::new(Kind::Instance, node).into());
-            // An instance alarm is named after the EC2 action that it triggers. Not every type supports `recover`.
-            let supports_action = name != "recover" || is_recoverable(&network.draft().instance_type);
-            if supports_action {
-                alarm.actions.insert(format!("arn:{}:automate:{}:ec2:{name}", network.partition(), network.region()));
-            }
-            alarm
-        }),
-        AlarmScope::LoadBalancer => at_most_one(
-            listener.map(|https| on_aws_metric("AWS/ApplicationELB", Kind::LoadBalancer, https.load_balancer.clone())),
-        ),
-        AlarmScope::Certificate => at_most_one(
-            listener.map(|https| on_aws_metric("AWS/CertificateManager", Kind::Certificate, https.certificate.clone())),
-        ),
+        AlarmScope::Instance => per_node(&|node| instance_alarm(network, name, node, template)),
+        AlarmScope::LoadBalancer => at_most_one(listener.map(|https| {
+            on_aws_metric(template, "AWS/ApplicationELB", Kind::LoadBalancer, https.load_balancer.clone())
+        })),
+        AlarmScope::Certificate => at_most_one(listener.map(|https| {
+            on_aws_metric(template, "AWS/CertificateManager", Kind::Certificate, https.certificate.clone())
+        })),
     }
+}
+
+/// Returns the alarm `name` for the EC2 instance of `node`.
+fn instance_alarm(network: &Network, name: &str, node: &str, template: &Alarm) -> Alarm {
+    let mut alarm = on_aws_metric(template, "AWS/EC2", Kind::Instance, ResourceKey::new(Kind::Instance, node).into());
+    // An instance alarm is named after the EC2 action that it triggers. Not every type supports `recover`.
+    let supports_action = name != "recover" || is_recoverable(&network.draft().instance_type);
+    if supports_action {
+        alarm.actions.insert(format!("arn:{}:automate:{}:ec2:{name}", network.partition(), network.region()));
+    }
+    alarm
+}
+
+/// Returns `template` as an alarm on a metric that AWS publishes in `namespace` for `resource`.
+fn on_aws_metric(template: &Alarm, namespace: &str, kind: Kind, resource: Reference) -> Alarm {
+    Alarm { namespace: namespace.to_owned(), watched: Some((kind, resource)), ..template.clone() }
 }
 
 /// Whether the type is known to support the recover action, which CloudWatch refuses for most with instance storage.

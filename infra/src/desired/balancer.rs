@@ -85,15 +85,7 @@ fn load_balancer_key() -> ResourceKey {
 fn add_load_balancer(list: &mut ResourceList<'_>) {
     let network = list.network;
     let group = ResourceKey::new(Kind::SecurityGroup, "lb");
-    let mut needs = vec![internet_gateway_key()];
-    needs.extend(routing::public_routing_dependencies(network.zones()));
-    needs.extend(list.children(Kind::SecurityGroupRule, &group));
-    needs.extend(network.zones().iter().map(|zone| ResourceKey::new(Kind::NetworkAclAssociation, zone.public_role())));
-    // In the nodes' subnets, the load balancer could take the address of a node that does not exist yet.
-    if network.zones().iter().filter_map(|zone| network.subnet_ids(zone)).any(|(private, public)| private == public) {
-        needs.extend(network.nodes().iter().map(|node| ResourceKey::new(Kind::Instance, node.name.as_str())));
-    }
-
+    let needs = balancer_dependencies(list, &group);
     let balancer = LoadBalancer {
         internet_facing: !network.is_internal(),
         subnets: network.zones().iter().map(|zone| list.balancer_subnet(zone)).collect(),
@@ -107,4 +99,20 @@ fn add_load_balancer(list: &mut ResourceList<'_>) {
     if let Some(alias) = network.alias() {
         list.tag(&key, ALIAS_TAG, &alias.to_string());
     }
+}
+
+/// Returns the resources that must exist before the load balancer, whose security group is `group`.
+fn balancer_dependencies(list: &ResourceList<'_>, group: &ResourceKey) -> Vec<ResourceKey> {
+    let network = list.network;
+    let mut needs = vec![internet_gateway_key()];
+    needs.extend(routing::public_routing_dependencies(network.zones()));
+    needs.extend(list.children(Kind::SecurityGroupRule, group));
+    needs.extend(network.zones().iter().map(|zone| ResourceKey::new(Kind::NetworkAclAssociation, zone.public_role())));
+    // In the nodes' subnets, the load balancer could take the address of a node that does not exist yet.
+    let shares_node_subnet =
+        network.zones().iter().filter_map(|zone| network.subnet_ids(zone)).any(|(private, public)| private == public);
+    if shares_node_subnet {
+        needs.extend(network.nodes().iter().map(|node| ResourceKey::new(Kind::Instance, node.name.as_str())));
+    }
+    needs
 }

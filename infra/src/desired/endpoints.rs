@@ -49,15 +49,21 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         services.push("kms");
     }
     for service in services {
-        // In China, EC2 is the only one of these services whose endpoint name has a prefix.
-        let prefix = if service == "ec2" && network.partition() == "aws-cn" { "cn." } else { "" };
-        let spec = InterfaceEndpoint {
-            vpc: vpc_key().into(),
-            service: format!("{prefix}com.amazonaws.{}.{service}", network.region()),
-            subnets: network.zones().iter().map(|zone| public_subnet_key(zone).into()).collect(),
-            groups: [group.clone().into()].into(),
-            private_dns: true,
-        };
-        list.add(service, network.name(&format!("vpce-{service}")), Spec::InterfaceEndpoint(spec), vec![rule.clone()]);
+        add_endpoint(list, service, &group, &rule);
     }
+}
+
+/// Adds the endpoint of `service` in the security group `group`. It is created after `rule`, which admits the nodes.
+fn add_endpoint(list: &mut ResourceList<'_>, service: &str, group: &ResourceKey, rule: &ResourceKey) {
+    let network = list.network;
+    // In China, EC2 is the only one of these services whose endpoint name has a prefix.
+    let prefix = if service == "ec2" && network.partition() == "aws-cn" { "cn." } else { "" };
+    let spec = InterfaceEndpoint {
+        vpc: vpc_key().into(),
+        service: format!("{prefix}com.amazonaws.{}.{service}", network.region()),
+        subnets: network.zones().iter().map(|zone| public_subnet_key(zone).into()).collect(),
+        groups: [group.clone().into()].into(),
+        private_dns: true,
+    };
+    list.add(service, network.name(&format!("vpce-{service}")), Spec::InterfaceEndpoint(spec), vec![rule.clone()]);
 }

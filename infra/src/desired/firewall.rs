@@ -21,6 +21,9 @@ const ALL_PROTOCOLS: &str = "-1";
 const ANYWHERE: &str = "0.0.0.0/0";
 /// Number of the first ACL entry for client CIDR blocks.
 const FIRST_CLIENT_ENTRY: u16 = 100;
+/// Numbers of the ACL entries that open the ports to which replies are sent.
+const TCP_REPLY_ENTRY: u16 = 400;
+const UDP_REPLY_ENTRY: u16 = 410;
 /// The instances' ephemeral port range.
 const EPHEMERAL_PORTS: PortRange = PortRange { from: *EPHEMERAL.start() as i32, to: *EPHEMERAL.end() as i32 };
 
@@ -149,12 +152,12 @@ fn private_entries(list: &ResourceList<'_>) -> Vec<AllowEntry> {
         AllowEntry::new(In, 220, UDP, single_port_range(ports.gossip), &vpc),
         AllowEntry::new(In, 230, TCP, single_port_range(PROMETHEUS_PORT), &vpc),
         AllowEntry::new(In, 240, TCP, single_port_range(NODE_EXPORTER_PORT), &vpc),
-        AllowEntry::new(In, 400, TCP, EPHEMERAL_PORTS, ANYWHERE),
+        AllowEntry::new(In, TCP_REPLY_ENTRY, TCP, EPHEMERAL_PORTS, ANYWHERE),
         // NTP and DNS replies.
-        AllowEntry::new(In, 410, UDP, EPHEMERAL_PORTS, ANYWHERE),
+        AllowEntry::new(In, UDP_REPLY_ENTRY, UDP, EPHEMERAL_PORTS, ANYWHERE),
         AllowEntry::new(Out, 220, UDP, single_port_range(ports.gossip), &vpc),
         // Requests to other nodes and exporters, and replies to clients in the VPC.
-        AllowEntry::new(Out, 400, TCP, HIGH_PORTS, &vpc),
+        AllowEntry::new(Out, TCP_REPLY_ENTRY, TCP, HIGH_PORTS, &vpc),
     ];
     entries.extend(internet_entries(Out, ANYWHERE));
     entries.extend(path_mtu_entries(list, AclSide::Private));
@@ -174,10 +177,10 @@ fn public_entries(list: &ResourceList<'_>) -> Vec<AllowEntry> {
     // Replies to a NAT gateway may arrive on any high port, so all of those are open. If the listener's port is one of
     // them, only its security group restricts the clients.
     entries.extend([
-        AllowEntry::new(In, 400, TCP, HIGH_PORTS, ANYWHERE),
-        AllowEntry::new(In, 410, UDP, HIGH_PORTS, ANYWHERE),
-        AllowEntry::new(Out, 400, TCP, HIGH_PORTS, ANYWHERE),
-        AllowEntry::new(Out, 410, UDP, HIGH_PORTS, &vpc),
+        AllowEntry::new(In, TCP_REPLY_ENTRY, TCP, HIGH_PORTS, ANYWHERE),
+        AllowEntry::new(In, UDP_REPLY_ENTRY, UDP, HIGH_PORTS, ANYWHERE),
+        AllowEntry::new(Out, TCP_REPLY_ENTRY, TCP, HIGH_PORTS, ANYWHERE),
+        AllowEntry::new(Out, UDP_REPLY_ENTRY, UDP, HIGH_PORTS, &vpc),
     ]);
     // The nodes' internet traffic crosses this ACL twice: inbound from the nodes, and outbound from the NAT gateway.
     entries.extend(internet_entries(In, &vpc));

@@ -43,17 +43,18 @@ fn security_groups() -> [ResourceKey; 2] {
     [ClusterGroup::Nodes, ClusterGroup::Monitoring].map(|group| ResourceKey::new(Kind::SecurityGroup, group.role()))
 }
 
+/// Adds the resources of one node. `shared_needs` are the dependencies that all instances have.
 fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared_needs: &[ResourceKey]) {
     let network = list.network;
     let name = node.name.as_str();
-    let volume = Spec::Volume(Volume {
+    let spec = Spec::Volume(Volume {
         zone: zone.name.to_string(),
         gib: network.draft().volume_gib,
         volume_type: "gp3".to_owned(),
         encrypted: true,
         kms_key: network.draft().kms_key.clone(),
     });
-    let volume = list.add(name, network.name(&format!("vol-{name}")), volume, Vec::new());
+    let volume = list.add(name, network.name(&format!("vol-{name}")), spec, Vec::new());
 
     // At boot, the instance needs its secrets and a path to the internet, through its own subnet and that of its NAT
     // gateway.
@@ -66,16 +67,20 @@ fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared_
     let instance = list.add(name, network.name(&format!("node-{name}")), spec, needs);
 
     let device = DATA_DEVICE.to_owned();
-    let attachment = VolumeAttachment { volume: volume.into(), instance: instance.clone().into(), device };
-    let attachment = list.add_by_content(Spec::VolumeAttachment(attachment), Vec::new());
+    let spec = VolumeAttachment { volume: volume.into(), instance: instance.clone().into(), device };
+    let attachment = list.add_by_content(Spec::VolumeAttachment(spec), Vec::new());
 
-    if !network.has_load_balancer() {
-        return;
+    if network.has_load_balancer() {
+        add_target_registration(list, instance, attachment);
     }
+}
+
+/// Registers an instance with the load balancer, after the `attachment` of its data volume.
+fn add_target_registration(list: &mut ResourceList<'_>, instance: ResourceKey, attachment: ResourceKey) {
     // A target gets health checks only once a listener rule refers to its group.
     let mut needs = list.keys(Kind::ListenerRule);
     needs.push(attachment);
-    let port = network.ports().api;
+    let port = list.network.ports().api;
     let target = TargetRegistration { target_group: target_group_key().into(), instance: instance.into(), port };
     list.add_by_content(Spec::TargetRegistration(target), needs);
 }

@@ -36,7 +36,8 @@ impl Hosts {
         self.with_hosts_of(self, others)
     }
 
-    /// Like [`Hosts::with`], but `others` keep the jump host and settings that they have in `known`.
+    /// Returns these hosts plus the departing hosts `others`, which keep the jump host and settings that they have in
+    /// `known`, the running cluster.
     ///
     /// # Errors
     /// See [`Hosts::with`].
@@ -48,17 +49,7 @@ impl Hosts {
         let mut combined = self.draft.clone();
         let mut setup = self.setup.clone();
         for host in others {
-            // A host that used the defaults must now state them, or it would inherit the new cluster-wide settings.
-            let mut ssh_jump = known.jump(host).map(|jump| jump.to_string());
-            if ssh_jump.is_none() && setup.jump.is_some() {
-                ssh_jump = Some(NO_JUMP.to_owned());
-            }
-            let mut data_dir = known.data_dir(host);
-            if data_dir.is_none() && setup.data_dir.is_some() {
-                data_dir = Some(DEFAULT_DATA_DIR.to_owned());
-            }
-            let overrides =
-                HostOverrides { ssh_jump, own_volume: known.own_volume(host), data_dir, ..known.setup_of(host) };
+            let overrides = self.overrides_to_keep(known, host);
             if overrides != HostOverrides::default() {
                 setup.hosts.insert(host.node.api.ip().to_string(), overrides);
             }
@@ -79,6 +70,21 @@ impl Hosts {
         // The zone outage check applies to the old and new layouts, not to the transitional one.
         combined.accept_zone_outage |= !survives_zone_loss(&to_topology_spec(&combined));
         Self::parse_with(combined, setup)
+    }
+
+    /// Returns the overrides with which `host` has the same settings in this cluster as in `known`.
+    fn overrides_to_keep(&self, known: &Self, host: &Host) -> HostOverrides {
+        // A host that used the defaults must now state them, or it would inherit the new cluster-wide settings.
+        let mut ssh_jump = known.jump(host).map(|jump| jump.to_string());
+        if ssh_jump.is_none() && self.setup.jump.is_some() {
+            ssh_jump = Some(NO_JUMP.to_owned());
+        }
+        let mut data_dir = known.data_dir(host);
+        if data_dir.is_none() && self.setup.data_dir.is_some() {
+            data_dir = Some(DEFAULT_DATA_DIR.to_owned());
+        }
+
+        HostOverrides { ssh_jump, own_volume: known.own_volume(host), data_dir, ..known.setup_of(host) }
     }
 }
 

@@ -68,7 +68,7 @@ fn check_layout(draft: &HostsSpec) -> Vec<ValidationError> {
     problems
 }
 
-/// Returns the hosts' addresses in order, omitting those that do not parse.
+/// Checks that each host has a unicast IPv4 address of its own. Returns the addresses that parse, in order.
 fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<Ipv4Addr> {
     let mut parsed: Vec<(String, Ipv4Addr)> = Vec::new();
     for (path, host) in draft.hosts_with_paths() {
@@ -100,7 +100,12 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
         parsed.push((path, address));
     }
 
-    // All hosts on loopback is a valid single-machine test setup. In a mixture, nodes cannot reach each other.
+    check_mixed_loopback(&parsed, problems);
+    parsed.into_iter().map(|(_, address)| address).collect()
+}
+
+/// Reports each loopback address at its path in cluster.yaml, unless all hosts have one, as in a single-machine test.
+fn check_mixed_loopback(parsed: &[(String, Ipv4Addr)], problems: &mut Vec<ValidationError>) {
     let loopback_count = parsed.iter().filter(|(_, address)| address.is_loopback()).count();
     if loopback_count > 0 && loopback_count < parsed.len() {
         for (path, address) in parsed.iter().filter(|(_, address)| address.is_loopback()) {
@@ -108,8 +113,6 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
             problems.push(validation_error(path, reason, "give the address that the others see"));
         }
     }
-
-    parsed.into_iter().map(|(_, address)| address).collect()
 }
 
 /// Returns the node names in order, omitting invalid ones.

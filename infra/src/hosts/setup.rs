@@ -90,17 +90,7 @@ impl JumpHost {
             Some((user, rest)) => (Some(user), rest),
             None => (None, text),
         };
-        let (host, port) = match rest.strip_prefix('[') {
-            // An IPv6 address is in brackets, because it contains colons.
-            Some(bracketed) => match bracketed.split_once(']')? {
-                (host, "") => (host, None),
-                (host, port) => (host, Some(port.strip_prefix(':')?)),
-            },
-            None => match rest.split_once(':') {
-                Some((host, port)) => (host, Some(port)),
-                None => (rest, None),
-            },
-        };
+        let (host, port) = split_host_and_port(rest)?;
         let port = port.map(str::parse::<u16>).transpose().ok()?;
         let is_valid = is_safe_ssh_argument(host) && user.is_none_or(is_safe_ssh_argument) && port != Some(0);
         is_valid.then(|| Self { user: user.map(str::to_owned), host: host.to_owned(), port })
@@ -138,15 +128,7 @@ impl HostsOptions {
             let Some(overrides) = self.hosts.get(&host.address) else { continue };
             check_jump(&format!("{path}.ssh_jump"), overrides.ssh_jump.as_deref(), problems);
             check_data_dir(&format!("{path}.data_dir"), overrides.data_dir.as_deref(), problems);
-            let is_usable = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_multicast() || ip.is_broadcast());
-            if let Some(text) = overrides.listen_address.as_ref().filter(|text| !text.parse().is_ok_and(is_usable)) {
-                let reason = format!("{text:?} is not an IPv4 address that other hosts can be forwarded to");
-                problems.push(validation_error(
-                    format!("{path}.listen_address"),
-                    reason,
-                    "use the host's own, or 0.0.0.0",
-                ));
-            }
+            check_listen_address(&format!("{path}.listen_address"), overrides.listen_address.as_deref(), problems);
         }
     }
 }
@@ -161,6 +143,28 @@ fn check_data_dir(key: &str, text: Option<&str>, problems: &mut Vec<ValidationEr
     if !without_outer_slashes.is_some_and(|path| path.split('/').all(is_name)) {
         let reason = format!("{text:?} is not an absolute path of letters, digits and ._-");
         problems.push(validation_error(key, reason, "for example /srv/kvnode"));
+    }
+}
+
+fn check_listen_address(key: &str, text: Option<&str>, problems: &mut Vec<ValidationError>) {
+    let Some(text) = text else { return };
+    let is_usable = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_multicast() || ip.is_broadcast());
+    if !text.parse().is_ok_and(is_usable) {
+        let reason = format!("{text:?} is not an IPv4 address that other hosts can be forwarded to");
+        problems.push(validation_error(key, reason, "use the host's own, or 0.0.0.0"));
+    }
+}
+
+/// Splits `host[:port]`, where an IPv6 host is in brackets. Returns `None` if the bracketed form is malformed.
+fn split_host_and_port(text: &str) -> Option<(&str, Option<&str>)> {
+    if let Some(bracketed) = text.strip_prefix('[') {
+        let (host, suffix) = bracketed.split_once(']')?;
+        let port = if suffix.is_empty() { None } else { Some(suffix.strip_prefix(':')?) };
+        return Some((host, port));
+    }
+    match text.split_once(':') {
+        Some((host, port)) => Some((host, Some(port))),
+        None => Some((text, None)),
     }
 }
 

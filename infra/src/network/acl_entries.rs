@@ -158,16 +158,7 @@ fn entries_for_rule(vpc: Ipv4Net, number: u16, rule: &TrafficRule) -> Vec<ExtraA
 
     match rule.direction {
         Direction::In => {
-            let is_peer_in_vpc = !peer.is_external;
-            let is_reply_built_in = match own_acl {
-                // The public ACL already lets TCP replies out to anywhere, and UDP replies to the VPC.
-                AclSide::Public => tcp || is_peer_in_vpc,
-                // The private ACL lets out only TCP replies to the VPC.
-                AclSide::Private => tcp && is_peer_in_vpc,
-            };
-            if !is_reply_built_in {
-                required.add(own_acl, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, peer.cidr);
-            }
+            allow_reply_to_peer(&mut required, own_acl, &peer);
             for &side in &peer.acls {
                 required.allow_outbound(side, vpc);
             }
@@ -182,6 +173,20 @@ fn entries_for_rule(vpc: Ipv4Net, number: u16, rule: &TrafficRule) -> Vec<ExtraA
         }
     }
     required.entries
+}
+
+/// Lets the replies to an inbound rule's traffic leave `own_acl`, the ACL of the rule's group.
+fn allow_reply_to_peer(required: &mut RuleEntries, own_acl: AclSide, peer: &PeerLocation) {
+    let is_peer_in_vpc = !peer.is_external;
+    let is_reply_built_in = match own_acl {
+        // The public ACL already lets TCP replies out to anywhere, and UDP replies to the VPC.
+        AclSide::Public => required.tcp || is_peer_in_vpc,
+        // The private ACL lets out only TCP replies to the VPC.
+        AclSide::Private => required.tcp && is_peer_in_vpc,
+    };
+    if !is_reply_built_in {
+        required.add(own_acl, Direction::Out, EntryPurpose::Reply, HIGH_PORTS, peer.cidr);
+    }
 }
 
 /// Where the peer of a rule may be.
@@ -291,7 +296,8 @@ pub(super) fn has_room_for_path_mtu_entry(
     side.built_in_entries(direction, client_count) + extra < MAX_ACL_ENTRIES
 }
 
-/// Rejects rules that need more entries than an ACL can hold.
+/// Records a single error if the rules need more entries than an ACL can hold. Each of the `client_count` client CIDR
+/// blocks takes a built-in entry.
 pub(super) fn check_entry_quota(
     vpc: Ipv4Net,
     rules: &[TrafficRule],

@@ -27,6 +27,12 @@ const RESERVED_BLOCKS: [(&str, [u8; 4], u8); 4] = [
 /// The (private, public) subnets of each zone, in zone order.
 pub(super) type SubnetPairs = Vec<(Ipv4Net, Ipv4Net)>;
 
+/// The subnet blocks in cluster.yaml, in zone order. `None` stands for an unspecified block.
+struct ExplicitBlocks {
+    private: Vec<Option<Ipv4Net>>,
+    public: Vec<Option<Ipv4Net>>,
+}
+
 /// One of a zone's two subnets.
 #[derive(Clone, Copy)]
 enum ZoneSubnet {
@@ -35,8 +41,8 @@ enum ZoneSubnet {
 }
 
 impl NetworkSpec {
-    /// Fills in unspecified blocks from `known`, the current specification. Existing zones keep their blocks. New zones
-    /// avoid those of leaving zones, because both exist while data moves.
+    /// Fills in unspecified blocks from `known`, the current specification, unless the VPC's block has changed.
+    /// Existing zones keep their blocks. New zones avoid those of leaving zones, because both exist while data moves.
     pub fn keep_addresses(&mut self, known: &Self) {
         if known.vpc_cidr != self.vpc_cidr {
             return;
@@ -50,10 +56,13 @@ impl NetworkSpec {
             zone.private_cidr = zone.private_cidr.take().or_else(|| before.private_cidr.clone());
             zone.public_cidr = zone.public_cidr.take().or_else(|| before.public_cidr.clone());
         }
-        if leaving.is_empty() {
-            return;
+        if !leaving.is_empty() {
+            self.allocate_around(leaving);
         }
+    }
 
+    /// Allocates the unspecified blocks now, because `Network::parse` would not know to avoid the `leaving` zones.
+    fn allocate_around(&mut self, leaving: Vec<AwsZoneSpec>) {
         // The leaving zones are included only to reserve their blocks. They come last, so `zip` drops them.
         let with_leaving = Self { zones: [self.zones.clone(), leaving].concat(), ..self.clone() };
         // Errors are ignored here; `Network::parse` reports them.
@@ -115,35 +124,15 @@ pub(super) fn allocate_subnets(
     errors: &mut Vec<ValidationError>,
 ) -> Option<SubnetPairs> {
     // All explicit blocks are collected first, so that the allocator also avoids those of later zones.
-    let errors_before = errors.len();
-    let mut taken: Vec<(String, Ipv4Net)> = Vec::new();
-    let mut parse_explicit = |index: usize, zone: &AwsZoneSpec, subnet: ZoneSubnet| {
-        let (text, name) = match subnet {
-            ZoneSubnet::Private => (&zone.private_cidr, "private_cidr"),
-            ZoneSubnet::Public => (&zone.public_cidr, "public_cidr"),
-        };
-        let path = format!("zones[{index}].{name}");
-        let net = parse_cidr(text.as_deref()?, &path, errors)?;
-        check_subnet(net, vpc, subnet, &path, &taken, errors);
-        taken.push((path, net));
-        Some(net)
-    };
-    let mut explicit_private = Vec::new();
-    let mut explicit_public = Vec::new();
-    for (index, zone) in draft.zones.iter().enumerate() {
-        explicit_private.push(parse_explicit(index, zone, ZoneSubnet::Private));
-        explicit_public.push(parse_explicit(index, zone, ZoneSubnet::Public));
-    }
-    if errors.len() > errors_before {
-        return None;
-    }
+    let explicit = parse_explicit_blocks(draft, vpc, errors)?;
+    let taken = explicit.private.iter().chain(&explicit.public).flatten().copied().collect();
 
     let prefix_len = subnet_prefix_len(vpc, draft.zones.len());
-    let mut allocator = SubnetAllocator { vpc, prefix_len, taken: taken.into_iter().map(|(_, net)| net).collect() };
+    let mut allocator = SubnetAllocator { vpc, prefix_len, taken };
     let private: Vec<_> =
-        explicit_private.into_iter().map(|block| block.or_else(|| allocator.take(MAX_PRIVATE_PREFIX))).collect();
+        explicit.private.into_iter().map(|block| block.or_else(|| allocator.take(MAX_PRIVATE_PREFIX))).collect();
     let public: Vec<_> =
-        explicit_public.into_iter().map(|block| block.or_else(|| allocator.take(MAX_PUBLIC_PREFIX))).collect();
+        explicit.public.into_iter().map(|block| block.or_else(|| allocator.take(MAX_PUBLIC_PREFIX))).collect();
 
     // A block that is still missing did not fit, and fails the whole allocation.
     let pairs: Option<SubnetPairs> =
@@ -157,6 +146,35 @@ pub(super) fn allocate_subnets(
         ));
     }
     pairs
+}
+
+/// Returns the subnet blocks that `draft` specifies, or `None` after recording their errors.
+fn parse_explicit_blocks(
+    draft: &NetworkSpec,
+    vpc: Ipv4Net,
+    errors: &mut Vec<ValidationError>,
+) -> Option<ExplicitBlocks> {
+    let errors_before = errors.len();
+    let mut taken: Vec<(String, Ipv4Net)> = Vec::new();
+    let mut parse_explicit = |index: usize, zone: &AwsZoneSpec, subnet: ZoneSubnet| {
+        let (text, name) = match subnet {
+            ZoneSubnet::Private => (&zone.private_cidr, "private_cidr"),
+            ZoneSubnet::Public => (&zone.public_cidr, "public_cidr"),
+        };
+        let path = format!("zones[{index}].{name}");
+        let net = parse_cidr(text.as_deref()?, &path, errors)?;
+        check_subnet(net, vpc, subnet, &path, &taken, errors);
+        taken.push((path, net));
+        Some(net)
+    };
+
+    let mut private = Vec::new();
+    let mut public = Vec::new();
+    for (index, zone) in draft.zones.iter().enumerate() {
+        private.push(parse_explicit(index, zone, ZoneSubnet::Private));
+        public.push(parse_explicit(index, zone, ZoneSubnet::Public));
+    }
+    (errors.len() == errors_before).then_some(ExplicitBlocks { private, public })
 }
 
 /// Checks that `net` is inside the VPC, is large enough, and overlaps none of the `taken` blocks, which are listed with

@@ -32,48 +32,21 @@ const RETENTION_DAYS: [u32; 22] =
 /// Largest volume of type gp3 in GiB.
 const MAX_VOLUME_GIB: u32 = 65536;
 
+/// Validates all settings and builds the network. Checks that need a valid VPC block are skipped without one.
 pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Result<Network, Vec<ValidationError>> {
     let mut errors = Vec::new();
     choose_image(&mut draft);
     check_names(&draft, &mut errors);
-    check_region(&draft, &mut errors);
+    check_region_and_account(&draft, &mut errors);
     let vpc = addresses::parse_vpc_cidr(&draft, &mut errors);
     check_zones(&draft, &mut errors);
 
-    // Subnets can be allocated only for a valid number of zones.
-    let is_zone_count_valid = (1..=MAX_ZONES).contains(&draft.zones.len());
-    let owns_vpc = existing.vpc_id.is_none();
-    let subnets = match vpc {
-        Some(vpc) if is_zone_count_valid && owns_vpc => addresses::allocate_subnets(&draft, vpc, &mut errors),
-        Some(_) if is_zone_count_valid => existing_vpc::parse_subnets(&draft, &existing, &mut errors),
-        _ => None,
-    };
-    existing_vpc::check(&draft, &existing, &mut errors);
-    if owns_vpc && let Some(subnets) = &subnets {
-        check_subnet_capacity(&draft, subnets, &mut errors);
-    }
-
+    let subnets = resolve_subnets(&draft, &existing, vpc, &mut errors);
     check_replicas_and_ports(&draft, &mut errors);
     check_instances(&draft, &mut errors);
 
     let clients = parse_client_cidrs(&draft, &mut errors);
-    let built_in = match vpc {
-        Some(vpc) => {
-            let own_vpc = owns_vpc.then_some(vpc);
-            rules::built_in_rules(&draft, own_vpc, &clients)
-        }
-        None => Vec::new(),
-    };
-    let extra = rules::parse_extra(&draft, &built_in, &mut errors);
-    // kvctl writes ACLs only in its own VPC. If there are too many rules, `parse_extra` has reported that, and a quota
-    // error would repeat it.
-    if let Some(vpc) = vpc
-        && owns_vpc
-        && extra.len() <= rules::MAX_EXTRA_RULES
-    {
-        acl_entries::check_entry_quota(vpc, &extra, clients.len(), &mut errors);
-    }
-
+    let rules = parse_rules(&draft, &existing, vpc, &clients, &mut errors);
     tags::check(&draft, &mut errors);
     let joined_routes = routes::parse(&draft, vpc, &mut errors);
     let denied = denied::parse(&draft, &mut errors);
@@ -87,13 +60,56 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     if !errors.is_empty() {
         return Err(errors);
     }
-    let rules = [built_in, extra].concat();
     let network =
         build(draft, existing, vpc, &subnets, TrafficSettings { rules, joined_routes, denied, waivers, clients })?;
 
     // Checked last, because the addresses of a group's members are known only once the network is built.
     let contradictions = denied::find_contradictions(&network);
     if contradictions.is_empty() { Ok(network) } else { Err(contradictions) }
+}
+
+/// Allocates the subnets of a VPC that kvctl creates, or parses those of an existing one, and checks the related
+/// settings. Returns `None` if the subnets, the zone count or the VPC's block (`vpc` is `None`) are invalid.
+fn resolve_subnets(
+    draft: &NetworkSpec,
+    existing: &ExistingResources,
+    vpc: Option<Ipv4Net>,
+    errors: &mut Vec<ValidationError>,
+) -> Option<addresses::SubnetPairs> {
+    let is_zone_count_valid = (1..=MAX_ZONES).contains(&draft.zones.len());
+    let owns_vpc = existing.vpc_id.is_none();
+    let subnets = match vpc {
+        Some(vpc) if is_zone_count_valid && owns_vpc => addresses::allocate_subnets(draft, vpc, errors),
+        Some(_) if is_zone_count_valid => existing_vpc::parse_subnets(draft, existing, errors),
+        _ => None,
+    };
+
+    existing_vpc::check(draft, existing, errors);
+    if owns_vpc && let Some(subnets) = &subnets {
+        check_subnet_capacity(draft, subnets, errors);
+    }
+    subnets
+}
+
+/// Returns the built-in rules, then the extra ones from cluster.yaml. `vpc` is `None` if its block is invalid.
+fn parse_rules(
+    draft: &NetworkSpec,
+    existing: &ExistingResources,
+    vpc: Option<Ipv4Net>,
+    clients: &[Ipv4Net],
+    errors: &mut Vec<ValidationError>,
+) -> Vec<rules::TrafficRule> {
+    let own_vpc = if existing.vpc_id.is_none() { vpc } else { None };
+    let built_in = if vpc.is_some() { rules::built_in_rules(draft, own_vpc, clients) } else { Vec::new() };
+    let extra = rules::parse_extra(draft, &built_in, errors);
+    // kvctl writes ACLs only in its own VPC. If there are too many rules, `parse_extra` has reported that, and a quota
+    // error would repeat it.
+    if let Some(vpc) = own_vpc
+        && extra.len() <= rules::MAX_EXTRA_RULES
+    {
+        acl_entries::check_entry_quota(vpc, &extra, clients.len(), errors);
+    }
+    [built_in, extra].concat()
 }
 
 /// The parsed traffic settings of a network.
@@ -123,20 +139,21 @@ fn build(
         let zone: topology::ZoneName = zone_spec.name.parse().map_err(|error| invalid_name("zones", &error))?;
         for (node, ordinal) in zone_spec.node_names(&draft.region).zip(1_u8..) {
             let node = node.parse().map_err(|error| invalid_name("zones", &error))?;
-            let index = usize::from(ordinal) - 1;
-            let listed_address = existing.zones.get(&zone_spec.name).and_then(|known| known.addresses.get(index));
-            let explicit_address = listed_address.and_then(|text| text.parse().ok());
-            nodes.push(AwsNode {
-                name: node,
-                zone: zone.clone(),
-                address: explicit_address.unwrap_or_else(|| node_address(*private, ordinal)),
-            });
+            let address = explicit_address(&existing, &zone_spec.name, ordinal)
+                .unwrap_or_else(|| node_address(*private, ordinal));
+            nodes.push(AwsNode { name: node, zone: zone.clone(), address });
         }
         zones.push(AwsZone { name: zone, private: *private, public: *public });
     }
 
     let TrafficSettings { rules, joined_routes, denied, waivers, clients } = traffic;
     Ok(Network { draft, existing, cluster, vpc, zones, nodes, rules, joined_routes, denied, waivers, clients })
+}
+
+/// Returns the address that `existing` lists for a node of `zone`. The zone's first node has `ordinal` 1.
+fn explicit_address(existing: &ExistingResources, zone: &str, ordinal: u8) -> Option<Ipv4Addr> {
+    let addresses = &existing.zones.get(zone)?.addresses;
+    addresses.get(usize::from(ordinal) - 1)?.parse().ok()
 }
 
 fn node_address(subnet: Ipv4Net, ordinal: u8) -> Ipv4Addr {
@@ -196,7 +213,7 @@ fn is_region(text: &str) -> bool {
         && text.len() <= MAX_REGION_LENGTH
 }
 
-fn check_region(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+fn check_region_and_account(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     if !is_region(&draft.region) {
         errors.push(validation_error("region", format!("{:?} is not a region", draft.region), "for example us-east-1"));
     }
@@ -340,6 +357,16 @@ fn check_node_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
 }
 
 fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+    check_instance_type(draft, errors);
+    check_image(draft, errors);
+    if draft.volume_gib == 0 || draft.volume_gib > MAX_VOLUME_GIB {
+        let reason = format!("{} GiB is out of range; a gp3 volume has 1 to {MAX_VOLUME_GIB} GiB", draft.volume_gib);
+        errors.push(validation_error("volume_gib", reason, "for example 100"));
+    }
+}
+
+/// Checks that the type has the form `family.size`, and that its CPU matches any architecture in the image's name.
+fn check_instance_type(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let instance_type = &draft.instance_type;
     let image = &draft.image;
     let is_word = |text: &str| {
@@ -364,7 +391,11 @@ fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         }
         Some(_) => {}
     }
+}
 
+/// Checks that `image` is an AMI id or the path of an SSM parameter.
+fn check_image(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+    let image = &draft.image;
     // AWS ids have 17 hexadecimal digits, and older ones have 8.
     let is_hex_id = |id: &str| matches!(id.len(), 8 | 17) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_parameter =
@@ -372,11 +403,6 @@ fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     if !is_parameter && !image.strip_prefix("ami-").is_some_and(is_hex_id) {
         let reason = format!("{image:?} is neither an AMI ID nor an SSM parameter");
         errors.push(validation_error("image", reason, "ami-0123456789abcdef0, or /aws/service/…"));
-    }
-
-    if draft.volume_gib == 0 || draft.volume_gib > MAX_VOLUME_GIB {
-        let reason = format!("{} GiB is out of range; a gp3 volume has 1 to {MAX_VOLUME_GIB} GiB", draft.volume_gib);
-        errors.push(validation_error("volume_gib", reason, "for example 100"));
     }
 }
 
@@ -402,14 +428,26 @@ fn parse_client_cidrs(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) ->
     clients
 }
 
+/// Checks the settings of the flow log and of the load balancer's HTTPS endpoint.
 fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
+    check_flow_log_retention(draft, errors);
+    check_tls_policy(draft, errors);
+    check_certificate_arn(draft, errors);
+    if let Some(domain) = draft.domain.as_deref().filter(|domain| !is_hostname(domain)) {
+        errors.push(validation_error("domain", format!("{domain:?} is not a host name"), "for example kv.example.com"));
+    }
+}
+
+fn check_flow_log_retention(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     if !RETENTION_DAYS.contains(&draft.flow_log_days) {
         let nearest =
             RETENTION_DAYS.into_iter().min_by_key(|days| days.abs_diff(draft.flow_log_days)).unwrap_or_default();
         let reason = format!("CloudWatch does not support a retention of {} days", draft.flow_log_days);
         errors.push(validation_error("flow_log_days", reason, format!("the nearest supported value is {nearest}")));
     }
+}
 
+fn check_tls_policy(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     let policy = &draft.tls_policy;
     let requires_tls_1_2 =
         ["TLS13-1-2", "TLS13-1-3", "TLS-1-2", "FS-1-2"].iter().any(|version| policy.contains(version));
@@ -417,7 +455,9 @@ fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         let reason = format!("{policy:?} is not a policy that requires TLS 1.2 or later");
         errors.push(validation_error("tls_policy", reason, format!("for example {}", super::DEFAULT_TLS_POLICY)));
     }
+}
 
+fn check_certificate_arn(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     if let Some(arn) = draft.certificate_arn() {
         let prefix = format!("arn:{}:acm:{}:", aws_partition(&draft.region), draft.region);
         let parts = arn.strip_prefix(&prefix).and_then(|rest| rest.split_once(":certificate/"));
@@ -429,10 +469,6 @@ fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
                 format!("use {prefix}ACCOUNT:certificate/ID or acm, or omit it"),
             ));
         }
-    }
-
-    if let Some(domain) = draft.domain.as_deref().filter(|domain| !is_hostname(domain)) {
-        errors.push(validation_error("domain", format!("{domain:?} is not a host name"), "for example kv.example.com"));
     }
 }
 

@@ -60,10 +60,11 @@ fn named_groups(name: &str) -> Vec<ClusterGroup> {
 pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> Vec<DeniedTraffic> {
     let mut denied = Vec::new();
     // Each row of the file is expanded to one entry for each of its port ranges and destination groups.
-    for (index, rows) in parse_rows(draft, errors, parse_row).into_iter().enumerate() {
-        for row in rows {
+    for (index, rows_per_port_range) in parse_rows(draft, errors, parse_row).into_iter().enumerate() {
+        for row in rows_per_port_range {
             // A source is written like a rule's peer, except for `internet`, which becomes 0.0.0.0/0.
-            let from = rules::parse_peer(&row.from.to_string()).unwrap_or(RulePeer::Cidr(Ipv4Net::default()));
+            let internet = RulePeer::Cidr(Ipv4Net::default());
+            let from = rules::parse_peer(&row.from.to_string()).unwrap_or(internet);
             for to in named_groups(&row.to) {
                 denied.push(DeniedTraffic {
                     from,
@@ -79,23 +80,24 @@ pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> V
     denied
 }
 
-/// Parses each row of a draft with `row`, which is given the row's path.
+/// Checks the number of `denied` rows, and returns those that `row_parser` accepts. It is given each row and its path.
 pub(super) fn parse_rows<T>(
     draft: &NetworkSpec,
     errors: &mut Vec<ValidationError>,
-    row: fn(&DeniedSpec, &str, &mut Vec<ValidationError>) -> Option<T>,
+    row_parser: fn(&DeniedSpec, &str, &mut Vec<ValidationError>) -> Option<T>,
 ) -> Vec<T> {
     if draft.denied.len() > MAX_DENIED {
         let reason = format!("found {} rows; the limit is {MAX_DENIED}", draft.denied.len());
         errors.push(validation_error("denied", reason, "merge them into wider port or address ranges"));
     }
     let rows = draft.denied.iter().enumerate();
-    rows.filter_map(|(index, spec)| row(spec, &format!("denied[{index}]"), errors)).collect()
+    rows.filter_map(|(index, spec)| row_parser(spec, &format!("denied[{index}]"), errors)).collect()
 }
 
-/// A cluster's row may name only the cluster's own groups, and IPv4 blocks.
+/// Parses one row of the file into a [`DeniedRow`] for each port range. Unlike the general parser in `policy`, it
+/// accepts only the cluster's own groups and IPv4 blocks.
 fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Vec<DeniedRow>> {
-    let first_error = errors.len();
+    let errors_before = errors.len();
     check_source(&spec.from, path, errors);
     check_destination(&spec.to, path, errors);
     for (index, exception) in spec.except.iter().enumerate() {
@@ -111,9 +113,10 @@ fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -
     // The general parser checks the rest. A field that already has an error does not get a second one.
     let mut general_errors = Vec::new();
     let row = policy::parse_row(spec, path, &mut general_errors);
-    general_errors.retain(|error| errors[first_error..].iter().all(|reported| reported.path != error.path));
+    let is_reported = |field: &str| errors[errors_before..].iter().any(|error| error.path == field);
+    general_errors.retain(|error| !is_reported(&error.path));
     errors.append(&mut general_errors);
-    if errors.len() == first_error { row } else { None }
+    if errors.len() == errors_before { row } else { None }
 }
 
 fn check_source(from: &str, path: &str, errors: &mut Vec<ValidationError>) {

@@ -29,7 +29,8 @@ impl DeniedRow {
         senders(&self.from, names).intersection(&to_ports(self.packets)).difference(&self.excepted(names))
     }
 
-    /// The packets that the row's exceptions allow.
+    /// The packets that the row's exceptions allow, plus path MTU discovery if its source is the internet. An exception
+    /// without `to` or `from` applies to every destination or source.
     pub(crate) fn excepted(&self, names: &GroupNames<'_>) -> PacketSet {
         let mut allowed = Vec::new();
         for exception in &self.except {

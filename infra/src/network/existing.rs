@@ -67,7 +67,7 @@ impl Network {
     }
 }
 
-/// Checks the names of the existing instance profile and flow log role.
+/// Checks the names of the existing instance profile and flow log role, and refuses `node_policies` for that profile.
 pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &mut Vec<ValidationError>) {
     if existing.instance_profile.is_some() && !draft.node_policies.is_empty() {
         let reason = "kvctl does not change the role of an existing instance_profile".to_owned();
@@ -75,21 +75,24 @@ pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &
     }
 
     let generated_name = |kind: &str| format!("{}-{}-{kind}-{}", draft.project, draft.environment, draft.region);
-    let max_profile_name_length = 128;
-    let max_role_name_length = 64;
-    let names = [
-        ("instance_profile", &existing.instance_profile, max_profile_name_length, generated_name("profile-nodes")),
-        ("flow_log_role", &existing.flow_log_role, max_role_name_length, generated_name("role-flow-logs")),
-    ];
-    for (key, name, max_length, reserved_name) in names {
-        let Some(name) = name else { continue };
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte));
-        if !is_plain || !(1..=max_length).contains(&name.len()) {
-            let fix = "write the name only, which is the last part of the ARN";
-            errors.push(validation_error(key, format!("{name:?} is not an IAM name"), fix));
-        } else if *name == reserved_name {
-            let reason = format!("{name} is the name that kvctl gives to the one it creates and deletes");
-            errors.push(validation_error(key, reason, "use another name, or omit the key"));
-        }
+    if let Some(name) = &existing.instance_profile {
+        let max_length = 128;
+        check_iam_name("instance_profile", name, max_length, &generated_name("profile-nodes"), errors);
+    }
+    if let Some(name) = &existing.flow_log_role {
+        let max_length = 64;
+        check_iam_name("flow_log_role", name, max_length, &generated_name("role-flow-logs"), errors);
+    }
+}
+
+/// Checks that the setting `key` is an IAM name other than `reserved_name`, which kvctl generates.
+fn check_iam_name(key: &str, name: &str, max_length: usize, reserved_name: &str, errors: &mut Vec<ValidationError>) {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte));
+    if !is_plain || !(1..=max_length).contains(&name.len()) {
+        let fix = "write the name only, which is the last part of the ARN";
+        errors.push(validation_error(key, format!("{name:?} is not an IAM name"), fix));
+    } else if name == reserved_name {
+        let reason = format!("{name} is the name that kvctl gives to the one it creates and deletes");
+        errors.push(validation_error(key, reason, "use another name, or omit the key"));
     }
 }

@@ -140,6 +140,8 @@ fn check_subnet_ids(
     }
 }
 
+/// Checks that a zone's node addresses are valid, distinct and assignable in its private `subnet`. The last check is
+/// skipped if the subnet's block is invalid or not known yet (`None`).
 fn check_addresses(addresses: &[String], subnet: Option<Ipv4Net>, path: &str, errors: &mut Vec<ValidationError>) {
     for (index, text) in addresses.iter().enumerate() {
         let reason = match (text.parse::<Ipv4Addr>(), subnet) {

@@ -49,7 +49,8 @@ pub struct SubnetLayout {
 }
 
 impl ExistingResources {
-    /// Copies the blocks and addresses that cluster.yaml leaves open from `known`, the cluster as it was last applied.
+    /// Carries CIDR blocks and node addresses over from `known`, the cluster as it was last applied, if the VPC is the
+    /// same. The blocks of an existing VPC were read from AWS, so they overwrite those in `draft`.
     pub fn keep_addresses(&mut self, draft: &mut NetworkSpec, known: &Network) {
         if self.vpc_id != known.existing.vpc_id {
             return;
@@ -62,20 +63,23 @@ impl ExistingResources {
 
         draft.vpc_cidr.clone_from(&known.draft.vpc_cidr);
         for zone in &mut draft.zones {
-            let Some(previous_spec) = known.draft.zones.iter().find(|old| old.name == zone.name) else { continue };
-            let Some(previous) = known.existing.zones.get(&zone.name) else { continue };
-            let Some(current) = self.zones.get_mut(&zone.name) else { continue };
+            self.keep_zone_addresses(zone, known);
+        }
+    }
 
-            if current.private_subnet == previous.private_subnet {
-                zone.private_cidr.clone_from(&previous_spec.private_cidr);
-                // Addresses are in node order. The nodes after those that the file lists keep their previous ones.
-                let explicit_count = current.addresses.len();
-                let addresses_of_staying_nodes = previous.addresses.iter().take(zone.nodes.into());
-                current.addresses.extend(addresses_of_staying_nodes.skip(explicit_count).cloned());
-            }
-            if current.public_subnet == previous.public_subnet {
-                zone.public_cidr.clone_from(&previous_spec.public_cidr);
-            }
+    /// Copies from `applied` the block of each subnet that `zone` still uses, and the node addresses that cluster.yaml
+    /// omits. A new zone has nothing to copy.
+    fn keep_zone_addresses(&mut self, zone: &mut AwsZoneSpec, applied: &Network) {
+        let Some(applied_blocks) = applied.draft.zones.iter().find(|old| old.name == zone.name) else { return };
+        let Some(applied_subnets) = applied.existing.zones.get(&zone.name) else { return };
+        let Some(wanted_subnets) = self.zones.get_mut(&zone.name) else { return };
+
+        if wanted_subnets.private_subnet == applied_subnets.private_subnet {
+            zone.private_cidr.clone_from(&applied_blocks.private_cidr);
+            fill_omitted_addresses(&mut wanted_subnets.addresses, &applied_subnets.addresses, zone.nodes);
+        }
+        if wanted_subnets.public_subnet == applied_subnets.public_subnet {
+            zone.public_cidr.clone_from(&applied_blocks.public_cidr);
         }
     }
 
@@ -97,6 +101,12 @@ impl ExistingResources {
     }
 }
 
+/// Extends the addresses `listed` in cluster.yaml with the `applied` ones, up to `node_count`. Both are in node order.
+fn fill_omitted_addresses(listed: &mut Vec<String>, applied: &[String], node_count: u8) {
+    let omitted = applied.iter().take(node_count.into()).skip(listed.len());
+    listed.extend(omitted.cloned());
+}
+
 impl VpcLayout {
     /// The network with this VPC's blocks and an address for every node.
     ///
@@ -116,24 +126,15 @@ impl VpcLayout {
         if errors.is_empty() { Network::parse_with(draft, existing) } else { Err(errors) }
     }
 
-    /// Fills in the zone's CIDR blocks and its nodes' missing addresses. The error is a reason and a suggested fix.
+    /// Fills in the zone's CIDR blocks and its nodes' missing addresses, and checks that enough addresses remain for
+    /// the load balancer. The error is a reason and a suggested fix.
     fn place_zone(
         &self,
         network: &Network,
         zone: &mut AwsZoneSpec,
         existing: &mut ExistingZone,
     ) -> Result<(), (String, &'static str)> {
-        let subnet = |id: &str| match self.subnets.iter().find(|subnet| subnet.id == id) {
-            None => Err((
-                format!("{} has no IPv4 subnet {id} that this account can use", self.id),
-                "check the ID, and that the subnet is shared with this account",
-            )),
-            Some(subnet) if subnet.zone != zone.name => Err((
-                format!("{id} is in {}, not in {}", subnet.zone, zone.name),
-                "use this account's name for the zone",
-            )),
-            Some(subnet) => Ok(subnet),
-        };
+        let subnet = |id: &str| self.subnet_in_zone(id, &zone.name);
         let private = subnet(existing.private_subnet.as_deref().unwrap_or_default())?;
         let public = existing.public_subnet.as_deref().map(subnet).transpose()?;
         zone.private_cidr = Some(private.cidr.to_string());
@@ -154,6 +155,20 @@ impl VpcLayout {
             return Err((reason, "name a larger subnet as public_subnet"));
         }
         Ok(())
+    }
+
+    /// Finds the subnet `id`, which must be in `zone`. The error is a reason and a suggested fix.
+    fn subnet_in_zone(&self, id: &str, zone: &str) -> Result<&SubnetLayout, (String, &'static str)> {
+        match self.subnets.iter().find(|subnet| subnet.id == id) {
+            None => Err((
+                format!("{} has no IPv4 subnet {id} that this account can use", self.id),
+                "check the ID, and that the subnet is shared with this account",
+            )),
+            Some(subnet) if subnet.zone != zone => {
+                Err((format!("{id} is in {}, not in {zone}", subnet.zone), "use this account's name for the zone"))
+            }
+            Some(subnet) => Ok(subnet),
+        }
     }
 
     /// Extends `existing.addresses`, which is in node order, to all nodes of the zone, and checks that nothing else
@@ -183,15 +198,20 @@ impl VpcLayout {
                 existing.addresses.push(address.to_string());
             }
 
-            let address = &existing.addresses[index];
-            if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
-                return Err((
-                    format!("the address {address} of {node} is in use by {holder}"),
-                    "free it, or set another one in `addresses`",
-                ));
-            }
+            self.check_address_unused(&existing.addresses[index], &node)?;
         }
         Ok(free_count)
+    }
+
+    /// Fails with a reason and a suggested fix if anything but the cluster's instances uses the `address` of `node`.
+    fn check_address_unused(&self, address: &str, node: &str) -> Result<(), (String, &'static str)> {
+        if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
+            return Err((
+                format!("the address {address} of {node} is in use by {holder}"),
+                "free it, or set another one in `addresses`",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the lowest address that is neither in use nor `chosen` for another node. The subnet's first addresses
@@ -211,22 +231,19 @@ impl VpcLayout {
         self.subnets.iter().filter(|subnet| matches(subnet)).max_by_key(|subnet| (subnet.free, &subnet.id))
     }
 
-    /// A first specification for this VPC: in each zone, the private and the public subnet with the most free
-    /// addresses. Unless `zones_are_fixed`, zones without a private subnet are replaced by others that have one.
+    /// Returns a first specification for this VPC, with the subnets that have the most free addresses and the settings
+    /// that they require. Unless `zones_are_fixed`, zones without a private subnet are replaced by others.
     ///
     /// # Errors
     /// A zone has no private subnet, or the draft is not valid.
     pub fn suggest(&self, mut draft: NetworkSpec, zones_are_fixed: bool) -> Result<Network, Vec<ValidationError>> {
-        let best_private = |zone: &str| self.emptiest_subnet(|subnet| subnet.zone == zone && !subnet.is_public);
-        let best_public = |zone: &str| self.emptiest_subnet(|subnet| subnet.zone == zone && subnet.is_public);
-
         if !zones_are_fixed {
             self.move_to_usable_zones(&mut draft);
         }
 
         draft.vpc_cidr = self.cidr.to_string();
         let has_public_balancer =
-            draft.zones.len() > 1 && draft.zones.iter().all(|zone| best_public(&zone.name).is_some());
+            draft.zones.len() > 1 && draft.zones.iter().all(|zone| self.emptiest_public_subnet(&zone.name).is_some());
         if draft.zones.len() == 1 {
             // Without a load balancer, clients must be admitted by the nodes themselves.
             draft.client_cidrs = vec![self.cidr.to_string()];
@@ -234,12 +251,23 @@ impl VpcLayout {
             draft.load_balancer = Some("internal".to_owned());
         }
         // An isolated subnet has no default route, so the cluster must work without the internet.
-        if draft.zones.iter().any(|zone| best_private(&zone.name).is_some_and(|subnet| subnet.is_isolated)) {
+        let mut node_subnets = draft.zones.iter().filter_map(|zone| self.emptiest_private_subnet(&zone.name));
+        if node_subnets.any(|subnet| subnet.is_isolated) {
             draft.nat = Some("none".to_owned());
         }
 
+        let existing = self.choose_subnets(&draft, has_public_balancer)?;
+        Network::parse_with(draft, existing)
+    }
+
+    /// Chooses each zone's private subnet, and also a public one if the cluster has a public load balancer.
+    fn choose_subnets(
+        &self,
+        draft: &NetworkSpec,
+        has_public_balancer: bool,
+    ) -> Result<ExistingResources, Vec<ValidationError>> {
         let mut existing = ExistingResources { vpc_id: Some(self.id.clone()), ..ExistingResources::default() };
-        for zone in &mut draft.zones {
+        for zone in &draft.zones {
             let missing = || {
                 vec![validation_error(
                     "zones",
@@ -247,8 +275,8 @@ impl VpcLayout {
                     "choose the zones with --zones",
                 )]
             };
-            let private = best_private(&zone.name).ok_or_else(missing)?;
-            let public = if has_public_balancer { best_public(&zone.name) } else { None };
+            let private = self.emptiest_private_subnet(&zone.name).ok_or_else(missing)?;
+            let public = if has_public_balancer { self.emptiest_public_subnet(&zone.name) } else { None };
             let subnet_ids = ExistingZone {
                 private_subnet: Some(private.id.clone()),
                 public_subnet: public.map(|subnet| subnet.id.clone()),
@@ -256,8 +284,15 @@ impl VpcLayout {
             };
             existing.zones.insert(zone.name.clone(), subnet_ids);
         }
+        Ok(existing)
+    }
 
-        Network::parse_with(draft, existing)
+    fn emptiest_private_subnet(&self, zone: &str) -> Option<&SubnetLayout> {
+        self.emptiest_subnet(|subnet| subnet.zone == zone && !subnet.is_public)
+    }
+
+    fn emptiest_public_subnet(&self, zone: &str) -> Option<&SubnetLayout> {
+        self.emptiest_subnet(|subnet| subnet.zone == zone && subnet.is_public)
     }
 
     /// Renames the draft's zones to the first ones that have a private subnet, if there are enough of those.

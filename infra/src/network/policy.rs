@@ -92,20 +92,7 @@ impl GroupPolicy {
         // A `Network` is already validated, so parsing its rows again yields no errors.
         let mut denied = denied::parse_rows(network.draft(), &mut Vec::new(), parse_row).concat();
         for row in &mut denied {
-            // A group can be named as the source or the destination, of the row or of any exception.
-            let mut names = vec![&mut row.to];
-            let mut sources = vec![&mut row.from];
-            for exception in &mut row.except {
-                names.extend(&mut exception.to);
-                sources.extend(&mut exception.from);
-            }
-            for source in sources {
-                if let DeniedSource::Group(name) = source {
-                    names.push(name);
-                }
-            }
-
-            for name in names.into_iter().filter(|name| ClusterGroup::from_name(name).is_some()) {
+            for name in group_names_mut(row).into_iter().filter(|name| ClusterGroup::from_name(name).is_some()) {
                 *name = network.name(&format!("sg-{name}"));
             }
         }
@@ -128,11 +115,7 @@ pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<Validati
         refuse("except", reason, "merge them into wider port or address ranges");
     }
 
-    // All exceptions are parsed before the first error ends the row, so that each is reported.
-    let parse = |(index, exception)| parse_exception(exception, &format!("{path}.except[{index}]"), errors);
-    let except: Vec<Option<Vec<DeniedException>>> = spec.except.iter().enumerate().map(parse).collect();
-    let except = except.into_iter().collect::<Option<Vec<_>>>()?.concat();
-
+    let except = parse_exceptions(spec, path, errors)?;
     let from = from?;
     let reason = reason?;
     let row_for = |packets| DeniedRow {
@@ -143,6 +126,19 @@ pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<Validati
         except: except.clone(),
     };
     Some(packets?.into_iter().map(row_for).collect())
+}
+
+/// Parses a row's exceptions. Returns `None` if any is invalid, after recording the errors of all of them.
+fn parse_exceptions(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Vec<DeniedException>> {
+    let mut exceptions = Vec::new();
+    let mut are_all_valid = true;
+    for (index, exception) in spec.except.iter().enumerate() {
+        match parse_exception(exception, &format!("{path}.except[{index}]"), errors) {
+            Some(parsed) => exceptions.extend(parsed),
+            None => are_all_valid = false,
+        }
+    }
+    are_all_valid.then_some(exceptions)
 }
 
 fn parse_exception(
@@ -175,9 +171,11 @@ fn parse_exception(
     Some(packets.into_iter().map(|packets| DeniedException { from: from.clone(), to: to.clone(), packets }).collect())
 }
 
+/// Parses `from`: a CIDR block without host bits, `internet`, or a security group. Other text that looks like a block
+/// is refused, so that a mistyped block is not taken for a group's name.
 fn parse_source(text: &str, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<DeniedSource> {
-    let is_address = |letter: char| letter.is_ascii_hexdigit() || ".:/".contains(letter);
-    let looks_like_block = text.contains(['.', ':']) && text.chars().all(is_address);
+    let is_address_character = |letter: char| letter.is_ascii_hexdigit() || ".:/".contains(letter);
+    let looks_like_block = text.contains(['.', ':']) && text.chars().all(is_address_character);
     match text.parse::<IpNet>() {
         Ok(block) if block.trunc() == block => Some(DeniedSource::Addresses(block)),
         _ if looks_like_block || text.is_empty() => {
@@ -188,4 +186,20 @@ fn parse_source(text: &str, refuse: &mut dyn FnMut(&str, String, &str)) -> Optio
         _ if text == INTERNET => Some(DeniedSource::Internet),
         _ => Some(DeniedSource::Group(text.to_owned())),
     }
+}
+
+/// Returns every group name in the sources and destinations of `row` and of its exceptions.
+fn group_names_mut(row: &mut DeniedRow) -> Vec<&mut String> {
+    let mut names = vec![&mut row.to];
+    let mut sources = vec![&mut row.from];
+    for exception in &mut row.except {
+        names.extend(&mut exception.to);
+        sources.extend(&mut exception.from);
+    }
+    for source in sources {
+        if let DeniedSource::Group(name) = source {
+            names.push(name);
+        }
+    }
+    names
 }

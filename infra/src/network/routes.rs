@@ -54,29 +54,41 @@ fn parse_route(
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
 
+    let destination = parse_destination(spec, vpc, &mut refuse);
+
+    // AWS ids have 17 hexadecimal digits, and older ones have 8.
+    let is_hex_id = |rest: &str| matches!(rest.len(), 8 | 17) && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_valid_target = TARGET_PREFIXES.iter().any(|prefix| spec.target.strip_prefix(prefix).is_some_and(is_hex_id));
+    if !is_valid_target {
+        let reason = format!("{:?} is not a peering connection, transit gateway or VPN gateway", spec.target);
+        refuse("target", reason, "use its ID: pcx-…, tgw-… or vgw-…");
+        return None;
+    }
+
+    Some(ExternalRoute { destination: destination?, target: spec.target.clone() })
+}
+
+/// Parses a route's destination, which must not overlap the VPC. `vpc` is `None` if its own block is invalid.
+fn parse_destination(
+    spec: &RouteSpec,
+    vpc: Option<Ipv4Net>,
+    refuse: &mut dyn FnMut(&str, String, &str),
+) -> Option<Ipv4Net> {
     let cidr = spec.destination.parse::<Ipv4Net>().ok().filter(|cidr| cidr.trunc() == *cidr);
     let overlaps_vpc = |cidr: &Ipv4Net| vpc.is_some_and(|vpc| vpc.contains(cidr) || cidr.contains(&vpc));
     match cidr {
         None => {
             let reason = format!("{:?} is not an IPv4 CIDR block without host bits", spec.destination);
             refuse("destination", reason, "for example 172.16.0.0/12");
+            None
         }
         Some(cidr) if overlaps_vpc(&cidr) => {
             let reason = format!("{cidr} overlaps the cluster's own VPC, which needs no route");
             refuse("destination", reason, "use the address range of the other network");
+            None
         }
-        Some(_) => {}
+        Some(cidr) => Some(cidr),
     }
-
-    let is_hex_id = |rest: &str| matches!(rest.len(), 8 | 17) && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let is_valid_target = TARGET_PREFIXES.iter().any(|prefix| spec.target.strip_prefix(prefix).is_some_and(is_hex_id));
-    if !is_valid_target {
-        let reason = format!("{:?} is not a peering connection, transit gateway or VPN gateway", spec.target);
-        refuse("target", reason, "use its ID: pcx-…, tgw-… or vgw-…");
-    }
-
-    let destination = cidr.filter(|cidr| is_valid_target && !overlaps_vpc(cidr))?;
-    Some(ExternalRoute { destination, target: spec.target.clone() })
 }
 
 #[cfg(test)]

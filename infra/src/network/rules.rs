@@ -183,6 +183,21 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clie
         ),
     ]);
 
+    rules.extend(balancer_rules(draft, clients));
+
+    let anywhere = RulePeer::Cidr(Ipv4Net::default());
+    rules.extend(ClusterGroup::ALL.map(|group| TrafficRule {
+        group,
+        direction: Direction::Out,
+        packets: ProtocolPorts::All,
+        other: anywhere,
+        description: "everything out".to_owned(),
+    }));
+    rules
+}
+
+/// The built-in inbound rules of the load balancer.
+fn balancer_rules(draft: &NetworkSpec, clients: &[Ipv4Net]) -> Vec<TrafficRule> {
     let listener_rules = clients.iter().map(|client| {
         TrafficRule::inbound(
             ClusterGroup::LoadBalancer,
@@ -191,7 +206,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clie
             "REST from clients",
         )
     });
-    rules.extend(listener_rules);
+    let mut rules: Vec<TrafficRule> = listener_rules.collect();
 
     // Any router on the path to a client may send "fragmentation needed".
     let anywhere = RulePeer::Cidr(Ipv4Net::default());
@@ -201,14 +216,6 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, own_vpc: Option<Ipv4Net>, clie
         anywhere,
         "packets too large for their way",
     ));
-
-    rules.extend(ClusterGroup::ALL.map(|group| TrafficRule {
-        group,
-        direction: Direction::Out,
-        packets: ProtocolPorts::All,
-        other: anywhere,
-        description: "everything out".to_owned(),
-    }));
     rules
 }
 
@@ -278,6 +285,7 @@ fn reject_public_peer_ports(draft: &NetworkSpec, rule: &TrafficRule, path: &str,
     }
 }
 
+/// Parses an extra rule, or returns `None` after recording an error for each invalid field.
 fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<TrafficRule> {
     let errors_before = errors.len();
     let mut refuse =
@@ -288,19 +296,10 @@ fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) ->
         refuse("group", format!("unknown security group {:?}", spec.group), "nodes, lb or monitoring");
     }
 
-    let direction = match spec.direction.as_str() {
-        "in" => Direction::In,
-        "out" => Direction::Out,
-        other => {
-            refuse("direction", format!("{other:?} is not a direction"), "in or out");
-            // Any direction will do, because the recorded error discards the rule.
-            Direction::In
-        }
-    };
-
+    let direction = parse_direction(&spec.direction, &mut refuse);
     let packets = parse_packets(spec, &mut refuse);
-    let other = parse_peer(&spec.peer).or_else(|| GroupId::parse(&spec.peer).map(RulePeer::Foreign));
-    if other.is_none() {
+    let peer = parse_peer(&spec.peer).or_else(|| GroupId::parse(&spec.peer).map(RulePeer::Foreign));
+    if peer.is_none() {
         let reason = format!("{:?} is neither a security group nor a CIDR block", spec.peer);
         refuse(
             "peer",
@@ -315,12 +314,23 @@ fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) ->
 
     let rule = TrafficRule {
         group: group?,
-        direction,
+        direction: direction?,
         packets: packets?,
-        other: other?,
+        other: peer?,
         description: spec.description.clone(),
     };
     (errors.len() == errors_before).then_some(rule)
+}
+
+fn parse_direction(text: &str, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<Direction> {
+    match text {
+        "in" => Some(Direction::In),
+        "out" => Some(Direction::Out),
+        _ => {
+            refuse("direction", format!("{text:?} is not a direction"), "in or out");
+            None
+        }
+    }
 }
 
 fn parse_packets(spec: &RuleSpec, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<ProtocolPorts> {

@@ -30,16 +30,16 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         let lower = key.to_lowercase();
         let is_reserved = RESERVED_PREFIXES.iter().any(|prefix| lower.starts_with(prefix));
         let is_duplicate = !seen.insert(lower);
-        let (reason, fix) = if is_reserved || is_duplicate {
-            ("this tag name is reserved by kvctl or AWS, or is used twice".to_owned(), "choose another name")
+
+        let path = format!("tags.{key}");
+        if is_reserved || is_duplicate {
+            let reason = "this tag name is reserved by kvctl or AWS, or is used twice";
+            errors.push(validation_error(path, reason, "choose another name"));
         } else if !is_valid_tag_text(key, MAX_KEY_LENGTH) || !is_valid_tag_text(value, MAX_VALUE_LENGTH) {
             let reason =
                 format!("a tag name must have 1 to {MAX_KEY_LENGTH} characters, and a value 1 to {MAX_VALUE_LENGTH}");
-            (reason, "letters, digits, spaces and _.:/=+-@")
-        } else {
-            continue;
-        };
-        errors.push(validation_error(format!("tags.{key}"), reason, fix));
+            errors.push(validation_error(path, reason, "letters, digits, spaces and _.:/=+-@"));
+        }
     }
 }
 

@@ -75,9 +75,9 @@ pub struct Waiver {
 }
 
 impl Waiver {
-    /// Splits a resource such as `bastion/tcp/22/from/CIDR+CIDR` into the part before `/from/` and the source blocks.
-    /// Only one check has sources; the resource of any other `check` is returned whole. The error is the text of a
-    /// block that is malformed or has host bits set.
+    /// Splits a waiver's resource, such as `bastion/tcp/22/from/CIDR+CIDR`, into the part before `/from/` and the
+    /// source blocks. A resource without `/from/`, or of a check other than `CHECK_WITH_SOURCES`, is returned whole
+    /// with `None`. The error is the text of a block that is malformed or has host bits set.
     pub(crate) fn split_sources<'a>(check: &str, resource: &'a str) -> Result<(&'a str, Option<Vec<IpNet>>), &'a str> {
         if check != CHECK_WITH_SOURCES {
             return Ok((resource, None));
@@ -113,16 +113,9 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
     }
 
     let resource = spec.resource.trim();
-    let reason = spec.reason.trim();
-    if resource.is_empty() || resource.chars().count() > MAX_RESOURCE_LENGTH {
-        let fix = "parts of the fingerprint such as instance/a1, a name, or \"*\"";
-        refuse("resource", format!("a resource must have 1 to {MAX_RESOURCE_LENGTH} characters"), fix);
-    }
-    if let Err(block) = Waiver::split_sources(&spec.check, resource) {
-        let fix = "for example bastion/tcp/22/from/198.50.0.0/15+192.0.2.7/32";
-        refuse("resource", format!("{block:?} is not a CIDR block"), fix);
-    }
+    check_resource(&spec.check, resource, &mut refuse);
 
+    let reason = spec.reason.trim();
     if reason.is_empty() || reason.chars().count() > MAX_REASON_LENGTH {
         refuse(
             "reason",
@@ -137,10 +130,23 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
         refuse("until", format!("{:?} is not a date", spec.until), "for example 2026-12-31");
     }
 
-    let resource = (resource != "*").then(|| resource.to_owned());
+    let covers_all_resources = resource == "*";
+    let resource = if covers_all_resources { None } else { Some(resource.to_owned()) };
     let reason = reason.to_owned();
     let waiver = Waiver { check: spec.check.clone(), resource, reason, until: until? };
     (errors.len() == errors_before).then_some(waiver)
+}
+
+/// Checks the length of a waiver's resource, and any source blocks in it.
+fn check_resource(check_id: &str, resource: &str, refuse: &mut dyn FnMut(&str, String, &str)) {
+    if resource.is_empty() || resource.chars().count() > MAX_RESOURCE_LENGTH {
+        let fix = "parts of the fingerprint such as instance/a1, a name, or \"*\"";
+        refuse("resource", format!("a resource must have 1 to {MAX_RESOURCE_LENGTH} characters"), fix);
+    }
+    if let Err(block) = Waiver::split_sources(check_id, resource) {
+        let fix = "for example bastion/tcp/22/from/198.50.0.0/15+192.0.2.7/32";
+        refuse("resource", format!("{block:?} is not a CIDR block"), fix);
+    }
 }
 
 /// Returns whether `id` has the form of a check id, such as `KV-SG-004`.

@@ -2,7 +2,7 @@
 //!
 //! It combines the actions from `decide` and the dependencies from `order` into steps, and adds the blockers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use super::decide::{PlanDecisions, PlannedAction};
 use super::matching::{MatchStatus, Matching, is_default_group};
@@ -69,14 +69,7 @@ impl Plan {
 
         // The ids of the resources that stay are collected last, because `order_steps` can turn an update into a
         // replacement.
-        let mut ids = Vec::new();
-        for (index, resource) in desired.iter().enumerate() {
-            if decisions.actions[index].keeps_resource()
-                && let Some(found) = matching.kept[index]
-            {
-                ids.push((resource.key.clone(), owned.found[found].id.clone()));
-            }
-        }
+        let ids = kept_ids(&decisions);
 
         Self {
             format: FORMAT,
@@ -139,10 +132,10 @@ fn order_steps(decisions: &mut PlanDecisions<'_>) -> Vec<PlanStep> {
     build_steps(decisions, &graph, &order)
 }
 
-/// Turns the updates in a dependency cycle into replacements, and returns whether there were any. Volumes are exempt,
-/// because a replacement would lose their data.
+/// Turns the updates in a dependency cycle into replacements, cascades those to their dependents, and returns whether
+/// there were any. Volumes are exempt, because a replacement would lose their data.
 fn replace_updates_in_cycle(decisions: &mut PlanDecisions<'_>, cycle: &[StepNode]) -> bool {
-    let mut changed = false;
+    let mut replaced_any = false;
     for node in cycle {
         if let StepNode::Make(index) = node
             && let PlannedAction::Update(changes) = &decisions.actions[*index]
@@ -151,13 +144,14 @@ fn replace_updates_in_cycle(decisions: &mut PlanDecisions<'_>, cycle: &[StepNode
             let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
             let why = format!("changing {} requires replacing the resource", fields.join(", "));
             decisions.actions[*index] = PlannedAction::Replace(why);
-            changed = true;
+            replaced_any = true;
         }
     }
     decisions.cascade();
-    changed
+    replaced_any
 }
 
+/// Builds a step for each index into `graph.nodes` that `order` lists. A step's id is its position in `order`.
 fn build_steps(decisions: &PlanDecisions<'_>, graph: &StepGraph<'_, '_>, order: &[usize]) -> Vec<PlanStep> {
     let mut step_ids: Vec<StepId> = vec![0; graph.nodes.len()];
     for (id, node) in order.iter().enumerate() {
@@ -175,6 +169,19 @@ fn build_steps(decisions: &PlanDecisions<'_>, graph: &StepGraph<'_, '_>, order: 
             }
         })
         .collect()
+}
+
+/// Returns the key and cloud id of each desired resource that exists and is not replaced.
+fn kept_ids(decisions: &PlanDecisions<'_>) -> Vec<(ResourceKey, String)> {
+    let mut ids = Vec::new();
+    for (index, resource) in decisions.desired.iter().enumerate() {
+        if decisions.actions[index].keeps_resource()
+            && let Some(found) = decisions.matching.kept[index]
+        {
+            ids.push((resource.key.clone(), decisions.owned.found[found].id.clone()));
+        }
+    }
+    ids
 }
 
 /// Builds the step that creates, updates or awaits the desired resource at `index`.
@@ -222,8 +229,8 @@ fn delete_step(decisions: &PlanDecisions<'_>, index: ObservedIndex, after: BTree
     }
 }
 
-/// Returns whether a resource is a duplicate that is used only by its own children and by unused duplicates. The
-/// recursion ends because references point to earlier kinds.
+/// Returns whether a resource is a duplicate or a default security group, and is used only by its own unused children
+/// and by other such resources. The recursion ends because references point only to earlier variants of `Kind`.
 fn is_unused_duplicate(decisions: &PlanDecisions<'_>, index: ObservedIndex) -> bool {
     let owned = decisions.owned;
     let is_duplicate = matches!(decisions.matching.statuses[index], MatchStatus::Duplicate(_));
@@ -275,27 +282,34 @@ fn name_conflicts(
     matching: &Matching,
     cluster: &str,
 ) -> Vec<Blocker> {
-    // For some kinds, such as roles, the AWS name is the id, so resources are indexed under both.
-    let by_name: std::collections::HashMap<(Kind, &str), &ObservedResource> = owned
-        .foreign
-        .iter()
-        .flat_map(|found| [((found.kind(), found.name.as_str()), *found), ((found.kind(), found.id.as_str()), *found)])
-        .collect();
+    let mut foreign_by_name = HashMap::new();
+    for found in &owned.foreign {
+        foreign_by_name.insert((found.kind(), found.name.as_str()), *found);
+        // For some kinds, such as roles, the AWS name is the id.
+        foreign_by_name.insert((found.kind(), found.id.as_str()), *found);
+    }
 
-    let missing = desired.iter().zip(&matching.kept).filter(|(_, kept)| kept.is_none());
-    let named = missing.filter(|(resource, _)| resource.key.kind.identity() == IdentifiedBy::Name);
-    named
-        .filter_map(|(resource, _)| {
-            let found = by_name.get(&(resource.key.kind, resource.name.as_str()))?;
+    let mut blockers = Vec::new();
+    for (resource, kept) in desired.iter().zip(&matching.kept) {
+        let is_missing = kept.is_none();
+        let needs_unique_name = resource.key.kind.identity() == IdentifiedBy::Name;
+        if is_missing
+            && needs_unique_name
+            && let Some(found) = foreign_by_name.get(&(resource.key.kind, resource.name.as_str()))
+        {
             let why = match found.cluster() {
                 None => format!("it has no tag {CLUSTER_TAG}"),
                 Some(other) => format!("its tag {CLUSTER_TAG} is {other}, not {cluster}"),
             };
-            let name = resource.name.clone();
-            let id = found.id.clone();
-            Some(Blocker::Foreign { key: resource.key.clone(), name, id, why })
-        })
-        .collect()
+            blockers.push(Blocker::Foreign {
+                key: resource.key.clone(),
+                name: resource.name.clone(),
+                id: found.id.clone(),
+                why,
+            });
+        }
+    }
+    blockers
 }
 
 const fn conflicting_resource_key(blocker: &Blocker) -> Option<&ResourceKey> {

@@ -35,16 +35,23 @@ pub(super) fn differences(desired: &DesiredResource, found: &ObservedResource, s
         })
         .collect();
 
-    // User data was compared as a field. Rewriting its digest tag would hide that the instance booted with other data.
+    differences.extend(tag_differences(desired, found));
+    differences
+}
+
+/// Returns the desired tags that `found` lacks or has with another value.
+fn tag_differences(desired: &DesiredResource, found: &ObservedResource) -> Vec<FieldDifference> {
+    // User data is compared as a field. Rewriting its digest tag would hide that the instance booted with other data.
     let wrong_tags =
         desired.tags.iter().filter(|(tag, value)| *tag != USER_DATA_TAG && found.tags.get(*tag) != Some(*value));
-    differences.extend(wrong_tags.map(|(tag, value)| FieldDifference {
-        field: format!("tag {tag}"),
-        from: found.tags.get(tag).cloned().unwrap_or_else(|| "none".to_owned()),
-        to: value.clone(),
-        on_change: OnChange::Configure,
-    }));
-    differences
+    wrong_tags
+        .map(|(tag, value)| FieldDifference {
+            field: format!("tag {tag}"),
+            from: found.tags.get(tag).cloned().unwrap_or_else(|| "none".to_owned()),
+            to: value.clone(),
+            on_change: OnChange::Configure,
+        })
+        .collect()
 }
 
 /// Volumes can only grow, so an attempt to shrink one would fail on every run.

@@ -297,13 +297,22 @@ impl<'a> PlanDecisions<'a> {
         // A deleted resource that is still desired is being replaced, so the fields that refer to it need its new id.
         let MatchStatus::Kept(replaced) = self.matching.statuses[deleted] else { return None };
         let reference = Reference::Key(self.desired[replaced].key.clone());
+        let Some(changes) = self.reference_updates(user, &reference) else {
+            return Some(format!("it refers to {deleted_name}, which is being replaced"));
+        };
+        self.add_changes(desired_user, changes);
+        None
+    }
+
+    /// Returns the updates of the fields of `user` that hold `reference`, or `None` if one cannot change in place.
+    fn reference_updates(&self, user: ObservedIndex, reference: &Reference) -> Option<Vec<FieldDifference>> {
         // The reference is matched by key, but the change shows the observed id as its old value.
         let fields_with_keys = self.specs[user].fields();
         let field_pairs = fields_with_keys.iter().zip(self.owned.found[user].spec.fields());
         let mut changes = Vec::new();
-        for (field, observed) in field_pairs.filter(|(field, _)| refers_to(&field.value, &reference)) {
+        for (field, observed) in field_pairs.filter(|(field, _)| refers_to(&field.value, reference)) {
             match field.on_change {
-                OnChange::Replace => return Some(format!("it refers to {deleted_name}, which is being replaced")),
+                OnChange::Replace => return None,
                 OnChange::Configure => changes.push(FieldDifference {
                     field: field.name.to_owned(),
                     from: observed.value.to_string(),
@@ -313,9 +322,7 @@ impl<'a> PlanDecisions<'a> {
                 OnChange::Leave => {}
             }
         }
-
-        self.add_changes(desired_user, changes);
-        None
+        Some(changes)
     }
 
     /// Plans `changes` as an update of a resource. A field that already has a planned change keeps that one.

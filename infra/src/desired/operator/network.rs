@@ -27,7 +27,10 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         .map(|kind| scope.regional_arn("elasticloadbalancing", &format!("{kind}/app/{}/*", network.name("alb"))));
     let log_group = scope.regional_arn("logs", &format!("log-group:{}", network.name("lg-flow-logs")));
 
-    let mut statements = network.vpc_id().map_or_else(|| own_vpc(scope), |vpc| existing_vpc(scope, vpc));
+    let mut statements = match network.vpc_id() {
+        Some(vpc) => existing_vpc(scope, vpc),
+        None => own_vpc(scope),
+    };
     statements.extend([
         scope.on_tagged("ChangeGroupsAndFlowLog", "ec2", &format!("{GROUP_CHANGES} {RULE_CHANGES} DeleteFlowLogs")),
         Statement::new("ChangeRulesOfThoseGroups", [scope.ec2_arn("security-group-rule/*")])
@@ -45,16 +48,19 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     ]);
 
     statements.extend(certificate_request(scope));
-    statements.extend(network.alias().map(|alias| {
-        // ACM's validation record has 32 digits after its underscore. `_*` would include `_dmarc` and subdomains.
-        let names = vec![format!("_{}.{}", "?".repeat(32), alias.name), alias.name];
-        Statement::new("ChangeDnsName", scope.hosted_zone()).allow("route53", "ChangeResourceRecordSets").when(
-            "ForAllValues:StringLike",
-            "route53:ChangeResourceRecordSetsNormalizedRecordNames",
-            names,
-        )
-    }));
+    statements.extend(change_dns_name(scope));
     statements
+}
+
+/// Allows changing the cluster's DNS record and its certificate's validation record, if it has a name in Route 53.
+fn change_dns_name(scope: &PolicyScope<'_>) -> Option<Statement> {
+    let alias = scope.network.alias()?;
+    // ACM's validation record has 32 digits after its underscore. `_*` would include `_dmarc` and subdomains.
+    let names = vec![format!("_{}.{}", "?".repeat(32), alias.name), alias.name];
+    let statement = Statement::new("ChangeDnsName", scope.hosted_zone())
+        .allow("route53", "ChangeResourceRecordSets")
+        .when("ForAllValues:StringLike", "route53:ChangeResourceRecordSetsNormalizedRecordNames", names);
+    Some(statement)
 }
 
 /// ACM issues a certificate for any name that the account has validated before, so the name must be the cluster's.

@@ -18,22 +18,6 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
 }
 
 fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
-    let draft = scope.network.draft();
-    let zones = &scope.network.existing().zones;
-
-    let subnets = zones.values().filter_map(|zone| zone.private_subnet.as_ref());
-    // A launch may use these resources although they lack the cluster's tag: Terraform cannot tag an instance's
-    // interface, for example. The launch still needs the cluster's subnet and security groups.
-    let mut untagged = vec!["network-interface/*".to_owned(), "volume/*".to_owned()];
-    untagged.extend(subnets.map(|id| format!("subnet/{id}")));
-    // `LaunchAmazonImages` below covers Amazon Linux. Any other SSM parameter may resolve to any image id.
-    let is_amazon_linux = draft.image.starts_with("/aws/service/ami-amazon-linux");
-    if !is_amazon_linux {
-        let is_parameter = draft.image.starts_with('/');
-        let image_id = if is_parameter { "*" } else { &draft.image };
-        untagged.push(format!("image/{image_id}"));
-    }
-
     vec![
         scope
             .on_new("CreateWithClusterTag")
@@ -43,7 +27,7 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("TagOnlyAtCreation", ["*"]).allow("ec2", "CreateTags").when("Null", "ec2:CreateAction", "false"),
         scope.on_tagged("ChangeInstancesAndVolumes", "ec2", INSTANCE_CHANGES),
         scope.on_tagged("ChangeCertificates", "acm", CERTIFICATE_CHANGES),
-        Statement::new("Launch", untagged.iter().map(|resource| scope.ec2_arn(resource))).allow("ec2", "RunInstances"),
+        launch_with_untagged_resources(scope),
         // Despite the `*`, this matches only images and their snapshots, because nothing else has `ec2:Owner`.
         Statement::new("LaunchAmazonImages", ["*"]).allow("ec2", "RunInstances").when(
             "StringEquals",
@@ -60,11 +44,30 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("elasticloadbalancing", "DeregisterTargets RegisterTargets")
             .condensed_to("elasticloadbalancing:*"),
         // EC2 uses the key on the caller's behalf.
-        Statement::new("EncryptVolumes", &draft.kms_key)
+        Statement::new("EncryptVolumes", &scope.network.draft().kms_key)
             .allow("kms", "CreateGrant Decrypt DescribeKey GenerateDataKeyWithoutPlaintext ReEncryptFrom ReEncryptTo")
             .when("StringLike", "kms:ViaService", "ec2.*")
             .condensed_to("kms:*"),
     ]
+}
+
+/// Lets a launch use resources that lack the cluster's tag: Terraform cannot tag an instance's interface, for example.
+/// The launch still needs the cluster's subnet and security groups.
+fn launch_with_untagged_resources(scope: &PolicyScope<'_>) -> Statement {
+    let draft = scope.network.draft();
+    let zones = &scope.network.existing().zones;
+    let subnets = zones.values().filter_map(|zone| zone.private_subnet.as_ref());
+    let mut untagged = vec!["network-interface/*".to_owned(), "volume/*".to_owned()];
+    untagged.extend(subnets.map(|id| format!("subnet/{id}")));
+
+    // `LaunchAmazonImages` covers Amazon Linux. Any other SSM parameter may resolve to any image id.
+    let is_amazon_linux = draft.image.starts_with("/aws/service/ami-amazon-linux");
+    if !is_amazon_linux {
+        let is_parameter = draft.image.starts_with('/');
+        let image_id = if is_parameter { "*" } else { &draft.image };
+        untagged.push(format!("image/{image_id}"));
+    }
+    Statement::new("Launch", untagged.iter().map(|resource| scope.ec2_arn(resource))).allow("ec2", "RunInstances")
 }
 
 fn alerts(scope: &PolicyScope<'_>) -> Vec<Statement> {

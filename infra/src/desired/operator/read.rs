@@ -30,12 +30,6 @@ const BUCKET_READS: &str = "GetAccelerateConfiguration GetBucketAcl GetBucketCOR
 
 pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let [alarms, topic] = scope.alerts();
-    // A reader gets only the binaries in the artifact bucket, because the bucket may also hold backups.
-    let objects = [("artifacts", "kvnode/*"), ("state", "state.json")];
-    // Terraform polls the Route 53 change until it has reached all name servers.
-    let dns = scope.hosted_zone().into_iter().flat_map(|zone| [zone, scope.arn("route53", "", "", "change/*")]);
-    let owns_profile = scope.network.existing().instance_profile.is_none();
-    let profile_reads = if owns_profile { "ListInstanceProfileTags" } else { "" };
     let existing_topic = scope.network.draft().alerts.iter().filter(|recipient| recipient.starts_with("arn:"));
 
     vec![
@@ -50,20 +44,12 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("ssm", "DescribeParameters ListTagsForResource")
             .condensed_to(CONDENSED_LISTINGS),
         scope.on_tagged("ReadInstances", "ec2", "DescribeInstanceAttribute GetConsoleOutput"),
-        Statement::new("ReadRoles", scope.own_identities())
-            .allow("iam", "GetRolePolicy ListAttachedRolePolicies ListInstanceProfilesForRole ListRolePolicies")
-            .allow("iam", profile_reads)
-            .condensed_to("iam:List*"),
+        read_roles(scope),
         Statement::new("ReadBucketSettings", scope.own_buckets()).allow("s3", BUCKET_READS).condensed_to("s3:*"),
         Statement::new("ReadTerraformBucketSettings", [scope.terraform_bucket()])
             .allow("s3", BUCKET_READS)
             .condensed_to("s3:Get* s3:List*"),
-        Statement::new(
-            "ReadBinariesAndClusterRecord",
-            objects.map(|(bucket, key)| format!("{}/{key}", scope.bucket(bucket))),
-        )
-        .allow("s3", "GetObject GetObjectTagging")
-        .condensed_to("s3:*"),
+        read_objects(scope),
         Statement::new("ReadAlarms", [alarms])
             .allow("cloudwatch", "ListTagsForResource")
             .condensed_to("cloudwatch:*Resource"),
@@ -75,10 +61,36 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("ResolveImage", image_parameters(scope)).allow("ssm", "GetParameter"),
         // Terraform calls this action with an image's id in place of an instance's, hence the odd ARN.
         Statement::new("ReadImageFirmware", [scope.ec2_arn("instance/ami-*")]).allow("ec2", "GetInstanceUefiData"),
-        Statement::new("ReadDns", dns)
-            .allow("route53", "GetChange GetHostedZone ListResourceRecordSets")
-            .condensed_to("route53:Get* route53:List*"),
+        read_dns(scope),
     ]
+}
+
+fn read_roles(scope: &PolicyScope<'_>) -> Statement {
+    let owns_profile = scope.network.existing().instance_profile.is_none();
+    let profile_reads = if owns_profile { "ListInstanceProfileTags" } else { "" };
+    Statement::new("ReadRoles", scope.own_identities())
+        .allow("iam", "GetRolePolicy ListAttachedRolePolicies ListInstanceProfilesForRole ListRolePolicies")
+        .allow("iam", profile_reads)
+        .condensed_to("iam:List*")
+}
+
+fn read_objects(scope: &PolicyScope<'_>) -> Statement {
+    // A reader gets only the binaries in the artifact bucket, because the bucket may also hold backups.
+    let objects = [("artifacts", "kvnode/*"), ("state", "state.json")];
+    Statement::new(
+        "ReadBinariesAndClusterRecord",
+        objects.map(|(bucket, key)| format!("{}/{key}", scope.bucket(bucket))),
+    )
+    .allow("s3", "GetObject GetObjectTagging")
+    .condensed_to("s3:*")
+}
+
+fn read_dns(scope: &PolicyScope<'_>) -> Statement {
+    // Terraform polls the Route 53 change until it has reached all name servers.
+    let dns = scope.hosted_zone().into_iter().flat_map(|zone| [zone, scope.arn("route53", "", "", "change/*")]);
+    Statement::new("ReadDns", dns)
+        .allow("route53", "GetChange GetHostedZone ListResourceRecordSets")
+        .condensed_to("route53:Get* route53:List*")
 }
 
 /// Returns the ARNs of the SSM parameters that may hold the id of the nodes' image.

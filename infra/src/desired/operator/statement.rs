@@ -102,16 +102,21 @@ pub(super) fn condense(statements: impl Iterator<Item = Statement>) -> Vec<State
     let mut merged: Vec<_> =
         statements.filter(|statement| !statement.resources.is_empty()).map(Statement::with_wildcards).collect();
     for can_merge in merge_rules {
-        // Each rule makes one pass over the result of the previous rule.
-        let candidates = std::mem::take(&mut merged);
-        for next in candidates {
-            match merged.iter_mut().find(|earlier| earlier.conditions == next.conditions && can_merge(earlier, &next)) {
-                Some(earlier) => {
-                    earlier.actions.extend(next.actions);
-                    earlier.resources.extend(next.resources);
-                }
-                None => merged.push(next),
+        merged = merge_where(merged, can_merge);
+    }
+    merged
+}
+
+/// Merges each statement into the first earlier one that has the same conditions and that `can_merge` accepts.
+fn merge_where(candidates: Vec<Statement>, can_merge: fn(&Statement, &Statement) -> bool) -> Vec<Statement> {
+    let mut merged: Vec<Statement> = Vec::new();
+    for next in candidates {
+        match merged.iter_mut().find(|earlier| earlier.conditions == next.conditions && can_merge(earlier, &next)) {
+            Some(earlier) => {
+                earlier.actions.extend(next.actions);
+                earlier.resources.extend(next.resources);
             }
+            None => merged.push(next),
         }
     }
     merged
