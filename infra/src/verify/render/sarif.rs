@@ -54,9 +54,10 @@ pub fn render_sarif(document: &VerifyDocument) -> String {
     format!("{log:#}")
 }
 
-fn rule(document: &VerifyDocument, check: &CheckResult, known: &[Explanation]) -> Value {
+/// Describes a check as a SARIF rule. A check without an explanation has only its id and title.
+fn rule(document: &VerifyDocument, check: &CheckResult, explanations: &[Explanation]) -> Value {
     let mut rule = json!({ "id": check.id, "shortDescription": { "text": check.title } });
-    if let Some(explanation) = known.iter().find(|explanation| explanation.id == check.id) {
+    if let Some(explanation) = explanations.iter().find(|explanation| explanation.id == check.id) {
         rule["fullDescription"] = json!({ "text": explanation.rationale });
         rule["help"] = json!({ "text": explanation.fix });
         rule["defaultConfiguration"] = json!({ "level": level(explanation.severity) });
@@ -71,16 +72,17 @@ fn rule(document: &VerifyDocument, check: &CheckResult, known: &[Explanation]) -
     rule
 }
 
+/// Describes a finding as a SARIF result. One without a location points at the first line of the specification.
 fn result(document: &VerifyDocument, finding: &Finding) -> Value {
-    let open = finding.status == FindingStatus::Unknown;
+    let is_undetermined = finding.status == FindingStatus::Unknown;
     let subject = &finding.resource;
     let name = if subject.name.is_empty() { &subject.id } else { &subject.name };
     let (file, line) = finding.location.as_ref().map_or((&document.specification, 1), |at| (&at.file, at.line));
 
     let mut result = json!({
         "ruleId": finding.id,
-        "kind": if open { "open" } else { "fail" },
-        "level": if open { "none" } else { level(finding.severity) },
+        "kind": if is_undetermined { "open" } else { "fail" },
+        "level": if is_undetermined { "none" } else { level(finding.severity) },
         "message": { "text": message(finding) },
         "locations": [{
             "physicalLocation": {

@@ -27,10 +27,7 @@ pub fn render_screen(
     let mut blocks = finding_blocks(document, paint);
     blocks.sort_by_key(|block| screen_rank(block.finding));
 
-    // The table's headline pads its columns. Here they are only two spaces apart.
-    let padded = headline(document, paint);
-    let columns: Vec<&str> = padded.split("  ").map(str::trim).filter(|column| !column.is_empty()).collect();
-    let headline = columns.join("  ");
+    let headline = without_padding(&headline(document, paint));
     let changes = changes_section(document);
 
     // The section starts with a line break, so its first row is the last row of the findings.
@@ -41,16 +38,28 @@ pub fn render_screen(
     let render = |listed, detailed| format!("{headline}{}", render_blocks(&blocks, listed, detailed));
     let fits = |listed, detailed| (room.count_rows)(&render(listed, detailed)) <= rows;
 
-    // As many findings as possible are listed. Only the rows that then remain are used for detailed evidence.
-    let mut listed = blocks.len();
-    let mut detailed = blocks.len();
-    if !fits(listed, detailed) {
-        let always_shown = blocks.len().min(1);
-        let max_listed = blocks.len().min(rows);
-        listed = (always_shown..=max_listed).rfind(|count| fits(*count, always_shown)).unwrap_or(always_shown);
-        detailed = (always_shown..=listed).rfind(|count| fits(listed, *count)).unwrap_or(always_shown);
-    }
+    let (listed, detailed) = fitting_counts(blocks.len(), rows, fits);
     render(listed, detailed) + &changes
+}
+
+/// Puts the columns of a padded line two spaces apart.
+fn without_padding(line: &str) -> String {
+    let columns: Vec<&str> = line.split("  ").map(str::trim).filter(|column| !column.is_empty()).collect();
+    columns.join("  ")
+}
+
+/// Returns how many of `total` findings to list in `rows`, and how many of those to show in detail. As many as possible
+/// are listed, and only the remaining rows are used for details. `fits` takes the same two counts.
+fn fitting_counts(total: usize, rows: usize, fits: impl Fn(usize, usize) -> bool) -> (usize, usize) {
+    if fits(total, total) {
+        return (total, total);
+    }
+
+    let always_shown = total.min(1);
+    let max_listed = total.min(rows);
+    let listed = (always_shown..=max_listed).rfind(|count| fits(*count, always_shown)).unwrap_or(always_shown);
+    let detailed = (always_shown..=listed).rfind(|count| fits(listed, *count)).unwrap_or(always_shown);
+    (listed, detailed)
 }
 
 /// Ranks a finding for a terminal, lowest first: reachable ones, then the others, then accepted ones.

@@ -46,26 +46,15 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
         return;
     }
 
-    let number = |name: &str| u32::try_from(item.values.get(name)?.as_u64()?).ok();
-    let mut text = |name: &str| reader.text(item, Kind::Alarm, name);
-    let namespace = text("namespace");
-    let rule = AlarmRule {
-        metric: text("metric_name"),
-        statistic: text("statistic"),
-        comparison: text("comparison_operator"),
-        threshold: number("threshold"),
-        period_seconds: number("period").unwrap_or_default(),
-        periods: number("evaluation_periods").unwrap_or_default(),
-        missing_data: text("treat_missing_data"),
-        description: text("alarm_description"),
-    };
+    let namespace = reader.text(item, Kind::Alarm, "namespace");
+    let rule = read_alarm_rule(reader, item);
 
     // The dimension that names the watched resource becomes a reference, and the others stay text.
     let mut dimensions = item.values.get("dimensions").and_then(Value::as_object).cloned().unwrap_or_default();
     let mut watched = None;
-    let mut watchable = WATCHED_TYPES.into_iter().zip(RESOURCE_DIMENSIONS);
-    let in_namespace = watchable.find(|((known_namespace, _), _)| *known_namespace == namespace);
-    if let Some(((_, resource_type), (kind, dimension))) = in_namespace {
+    if let Some(index) = WATCHED_TYPES.iter().position(|(known_namespace, _)| *known_namespace == namespace) {
+        let (_, resource_type) = WATCHED_TYPES[index];
+        let (kind, dimension) = RESOURCE_DIMENSIONS[index];
         dimensions.remove(dimension);
         let resource = reader.required_reference(item, Kind::Alarm, &["dimensions", dimension], &[resource_type]);
         watched = Some((kind, resource));
@@ -88,4 +77,19 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
         actions_enabled: reader.flag_or(item, "actions_enabled", true),
     };
     reader.add(item, Spec::Alarm(alarm));
+}
+
+fn read_alarm_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) -> AlarmRule {
+    let number = |name: &str| u32::try_from(item.values.get(name)?.as_u64()?).ok();
+    let mut text = |name: &str| reader.text(item, Kind::Alarm, name);
+    AlarmRule {
+        metric: text("metric_name"),
+        statistic: text("statistic"),
+        comparison: text("comparison_operator"),
+        threshold: number("threshold"),
+        period_seconds: number("period").unwrap_or_default(),
+        periods: number("evaluation_periods").unwrap_or_default(),
+        missing_data: text("treat_missing_data"),
+        description: text("alarm_description"),
+    }
 }

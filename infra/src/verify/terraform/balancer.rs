@@ -101,15 +101,12 @@ fn read_target_group<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRes
 fn read_load_balancer<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let kind = Kind::LoadBalancer;
     let mut subnets = reader.references(item, kind, &["subnets"], SUBNET);
-    let mappings = item.values.get("subnet_mapping").and_then(Value::as_array).map_or(0, Vec::len);
-    for at in 0..mappings {
-        subnets.extend(reader.optional_reference(
-            item,
-            kind,
-            &["subnet_mapping", &at.to_string(), "subnet_id"],
-            SUBNET,
-        ));
+    let mapping_count = item.values.get("subnet_mapping").and_then(Value::as_array).map_or(0, Vec::len);
+    for index in 0..mapping_count {
+        let index = index.to_string();
+        subnets.extend(reader.optional_reference(item, kind, &["subnet_mapping", &index, "subnet_id"], SUBNET));
     }
+
     let spec = LoadBalancer {
         internet_facing: !reader.flag_or(item, "internal", false),
         subnets,
@@ -121,25 +118,30 @@ fn read_load_balancer<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRe
     reader.add(item, Spec::LoadBalancer(spec));
 }
 
-/// Whether a DNS record with this name points to the load balancer. Before the apply, only its reference shows that.
+/// Whether an `A` record with the zone and the name of `alias` points to the load balancer.
 fn has_record<'a>(reader: &ResourceReader<'a>, balancer: &'a TerraformResource, alias: &Alias) -> bool {
-    let text =
-        |item: &'a TerraformResource, name: &str| item.values.get(name).and_then(Value::as_str).unwrap_or_default();
-    let points_to_balancer =
-        |record: &'a TerraformResource| match record.values.get("alias").and_then(|to| to.pointer("/0/name")) {
-            Some(target) => target.as_str().is_some_and(|host| Alias::same_host(host, text(balancer, "dns_name"))),
-            None => {
-                let candidates = reader.candidates(record, &["alias", "0", "name"], BALANCER);
-                candidates.iter().any(|resource| resource.address == balancer.address)
-            }
-        };
     let mut records = reader.document().items.iter().filter(|resource| resource.kind == "aws_route53_record");
     records.any(|record| {
-        text(record, "zone_id") == alias.zone
-            && text(record, "type") == "A"
-            && Alias::same_host(text(record, "name"), &alias.name)
-            && points_to_balancer(record)
+        let text = |name: &str| record.text(name).unwrap_or_default();
+        text("zone_id") == alias.zone
+            && text("type") == "A"
+            && Alias::same_host(text("name"), &alias.name)
+            && points_to_balancer(reader, record, balancer)
     })
+}
+
+/// Whether a DNS record is an alias of the load balancer. Before the apply, only its reference shows that.
+fn points_to_balancer<'a>(
+    reader: &ResourceReader<'a>,
+    record: &'a TerraformResource,
+    balancer: &TerraformResource,
+) -> bool {
+    if let Some(target) = record.values.get("alias").and_then(|blocks| blocks.pointer("/0/name")) {
+        let balancer_host = balancer.text("dns_name").unwrap_or_default();
+        return target.as_str().is_some_and(|host| Alias::same_host(host, balancer_host));
+    }
+    let candidates = reader.candidates(record, &["alias", "0", "name"], BALANCER);
+    candidates.iter().any(|resource| resource.address == balancer.address)
 }
 
 fn read_listener<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {

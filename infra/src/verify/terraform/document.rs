@@ -141,16 +141,8 @@ impl TerraformJson {
         let text = |path: &str| json.pointer(path).and_then(Value::as_str).map(str::to_owned);
         let account = text("/variables/account/value");
         let artifact_sha256 = text("/variables/artifact/value/sha256");
-        let parameter = |resource: &TerraformResource| {
-            Some((resource.text("name")?.to_owned(), resource.text("insecure_value")?.to_owned()))
-        };
-        let image_parameters =
-            data.iter().filter(|resource| resource.kind == "aws_ssm_parameter").filter_map(parameter).collect();
-
-        // Only Terraform writes `complete`, and only since 1.8. Before that, the provider's registry shows the tool.
-        let uses = |registry| uses_registry(&values["root_module"], registry);
-        let is_from_terraform =
-            !uses("registry.opentofu.org") && (json.get("complete").is_some() || uses("registry.terraform.io"));
+        let image_parameters = ssm_parameters(&data).collect();
+        let is_from_terraform = is_written_by_terraform(json, values);
 
         let configuration = json.pointer_mut("/configuration/root_module").map(Value::take);
         Ok(Self {
@@ -215,6 +207,21 @@ fn superseded_resources(json: &Value) -> Vec<TerraformResource> {
     superseded.sort_by(|resource, other| resource.address.cmp(&other.address));
 
     superseded
+}
+
+/// Returns the name and the value of each SSM parameter that a data source reads in plain text.
+fn ssm_parameters(data: &[TerraformResource]) -> impl Iterator<Item = (String, String)> {
+    let parameter = |resource: &TerraformResource| {
+        Some((resource.text("name")?.to_owned(), resource.text("insecure_value")?.to_owned()))
+    };
+    data.iter().filter(|resource| resource.kind == "aws_ssm_parameter").filter_map(parameter)
+}
+
+/// Whether Terraform, rather than OpenTofu, wrote the document. `values` are its planned or current values.
+fn is_written_by_terraform(json: &Value, values: &Value) -> bool {
+    // Only Terraform writes `complete`, and only since 1.8. Before that, the provider's registry shows the tool.
+    let uses = |registry| uses_registry(&values["root_module"], registry);
+    !uses("registry.opentofu.org") && (json.get("complete").is_some() || uses("registry.terraform.io"))
 }
 
 /// Adds what a plan's changes mark as sensitive or unknown.
@@ -383,7 +390,7 @@ pub(super) fn split_traversal(traversal: &str) -> Vec<TraversalSegment<'_>> {
     parts
 }
 
-/// Returns the offset of the first unescaped quote.
+/// Returns the offset of the first unescaped quote, or the length of `text` if there is none.
 fn closing_quote(text: &str) -> usize {
     let mut escaped = false;
     for (at, letter) in text.char_indices() {

@@ -107,16 +107,16 @@ fn require_known(
 }
 
 /// Every peer of a rule that may have several.
-fn read_peers(values: &Value, group: &Reference, groups: impl IntoIterator<Item = Reference>) -> Vec<Peer> {
+fn read_peers(values: &Value, own_group: &Reference, peer_groups: impl IntoIterator<Item = Reference>) -> Vec<Peer> {
     let texts = |name: &str| values.get(name).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
     let blocks = texts("cidr_blocks").chain(texts("ipv6_cidr_blocks")).map(|cidr| Peer::Cidr(cidr.to_owned()));
     let lists = texts("prefix_list_ids").map(|list| Peer::PrefixList(list.to_owned()));
 
     let mut peers: Vec<Peer> = blocks.chain(lists).collect();
     if values["self"] == true {
-        peers.push(Peer::Group(group.clone()));
+        peers.push(Peer::Group(own_group.clone()));
     }
-    peers.extend(groups.into_iter().map(Peer::Group));
+    peers.extend(peer_groups.into_iter().map(Peer::Group));
     peers
 }
 
@@ -142,6 +142,7 @@ pub(super) fn build_rule(
     }
 }
 
+/// Returns the usual lowercase name of a protocol, or `-1` for all protocols.
 /// A plan keeps a protocol as it was written, in any case or as a number.
 pub(super) fn normalize_protocol(reported: &str) -> String {
     match reported.to_ascii_lowercase().as_str() {
@@ -218,7 +219,8 @@ fn read_legacy_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformReso
     // With `self`, the state also lists the group as the source.
     let other_group = if values["self"] == true { None } else { source_group };
 
-    require_known(reader, item, "", &values, LEGACY_RULE_ATTRIBUTES);
+    let no_block_prefix = "";
+    require_known(reader, item, no_block_prefix, &values, LEGACY_RULE_ATTRIBUTES);
     for peer in read_peers(&values, &group, other_group) {
         let rule = build_rule(&values, "protocol", group.clone(), direction, peer);
         reader.add_child(rule_id(&rule), Spec::SecurityGroupRule(rule), ChildOrigin::Separate);

@@ -16,16 +16,20 @@ pub(super) fn parse_json(text: &str) -> Result<Value, ReadError> {
         return Err(ReadError::TooLarge { bytes: text.len() });
     }
     let document: Value = serde_json::from_str(text)?;
+    // This key marks the output of `aws ec2 describe-security-groups`.
     if document.get("SecurityGroups").is_some() {
         return Err(ReadError::DescribedGroups);
     }
     if document["version"] == STATE_VERSION && document["resources"].is_array() {
         return convert_raw_state(&document).ok_or(ReadError::NoResources);
     }
+
     let format = document["format_version"].as_str().unwrap_or_default().to_owned();
-    if !format.starts_with("1.") && format != "0.1" && format != "0.2" {
+    let is_supported = format.starts_with("1.") || format == "0.1" || format == "0.2";
+    if !is_supported {
         return Err(ReadError::NotTerraform { format });
     }
+
     // An empty state has only `format_version`, and perhaps `terraform_version`.
     let is_empty_state =
         || document.as_object().is_some_and(|fields| fields.keys().all(|key| key.ends_with("_version")));

@@ -113,6 +113,7 @@ impl<'a> ResourceReader<'a> {
         self.address = &item.address;
     }
 
+    /// Records a resource and its Terraform address. `own_name` is its AWS name, if it has one besides the `Name` tag.
     fn push(&mut self, found: ObservedResource, own_name: Option<&str>, origin: ChildOrigin) {
         let kind = found.kind();
         let id = found.id.clone();
@@ -443,25 +444,13 @@ impl<'a> ResourceReader<'a> {
         notes.sort();
         // So far, the notes name only what a snapshot cannot represent. The details list those separately.
         let unrepresentable = notes.clone();
-        for resource in self.found.iter().filter(|resource| !cluster_ids.contains(resource.id.as_str())) {
-            let refers_to_cluster = resource.spec.references().iter().any(|reference| match reference {
-                Reference::Id(id) => cluster_ids.contains(id.as_str()),
-                Reference::Key(_) => false,
-            });
-            if refers_to_cluster {
-                notes.push(format!(
-                    "{}: this {} is in the cluster's VPC but does not belong to the cluster",
-                    resource.id,
-                    resource.kind().noun()
-                ));
-            }
-        }
-
-        let unseen = self.unknown.iter().map(|(kind, what)| unreadable_kind(*kind, what)).collect();
-        let ids: BTreeSet<String> = cluster_ids.into_iter().map(str::to_owned).collect();
-        let (found, others) = self.found.into_iter().partition(|resource| ids.contains(&resource.id));
+        notes.extend(foreign_resource_notes(&self.found, &cluster_ids));
         notes.sort();
         notes.dedup();
+
+        let unseen = self.unknown.iter().map(|(kind, what)| unreadable_kind(*kind, what)).collect();
+        let owned_ids: BTreeSet<String> = cluster_ids.into_iter().map(str::to_owned).collect();
+        let (found, others) = self.found.into_iter().partition(|resource| owned_ids.contains(&resource.id));
 
         let TerraformJson { image_parameters, account, artifact_sha256, .. } = self.document;
         let details = TerraformDetails {
@@ -483,18 +472,11 @@ impl<'a> ResourceReader<'a> {
 
 /// Returns the ids of the resources that belong to the cluster by tag, name or parent.
 fn cluster_resource_ids<'f>(found: &'f [ObservedResource], cluster: &str) -> BTreeSet<&'f str> {
-    let has_cluster_name = |resource: &ObservedResource| {
-        let name = resource.name.strip_prefix('/').unwrap_or(&resource.name);
-        resource.kind().identity() == IdentifiedBy::Name
-            && name.strip_prefix(cluster).is_some_and(|rest| rest.starts_with(['-', '/']))
-    };
-    let is_direct_member = |resource: &&ObservedResource| {
-        // A route or a rule, which is identified by its content, belongs to the cluster only through its parent.
-        let is_child = resource.kind().identity() == IdentifiedBy::Content;
-        let has_cluster_tag = resource.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
-        !is_child && (has_cluster_tag || has_cluster_name(resource))
-    };
-    let mut ids: BTreeSet<&str> = found.iter().filter(is_direct_member).map(|resource| resource.id.as_str()).collect();
+    let mut ids: BTreeSet<&str> = found
+        .iter()
+        .filter(|resource| is_direct_member(resource, cluster))
+        .map(|resource| resource.id.as_str())
+        .collect();
 
     // The default security group belongs to its VPC even if it is untagged.
     let default_groups = found.iter().filter(|resource| match &resource.spec {
@@ -513,6 +495,38 @@ fn cluster_resource_ids<'f>(found: &'f [ObservedResource], cluster: &str) -> BTr
         ids.extend(children);
     }
     ids
+}
+
+/// Whether a resource belongs to the cluster by its own tag or name.
+fn is_direct_member(resource: &ObservedResource, cluster: &str) -> bool {
+    let has_cluster_tag = resource.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
+    let name = resource.name.strip_prefix('/').unwrap_or(&resource.name);
+    let has_cluster_name = name.strip_prefix(cluster).is_some_and(|rest| rest.starts_with(['-', '/']));
+    match resource.kind().identity() {
+        IdentifiedBy::Tag => has_cluster_tag,
+        IdentifiedBy::Name => has_cluster_tag || has_cluster_name,
+        // A route or a rule belongs to the cluster only through its parent.
+        IdentifiedBy::Content => false,
+    }
+}
+
+/// Returns a note for each resource that refers to one of the cluster's without belonging to the cluster.
+fn foreign_resource_notes(found: &[ObservedResource], cluster_ids: &BTreeSet<&str>) -> Vec<String> {
+    let mut notes = Vec::new();
+    for resource in found.iter().filter(|resource| !cluster_ids.contains(resource.id.as_str())) {
+        let refers_to_cluster = resource.spec.references().iter().any(|reference| match reference {
+            Reference::Id(id) => cluster_ids.contains(id.as_str()),
+            Reference::Key(_) => false,
+        });
+        if refers_to_cluster {
+            notes.push(format!(
+                "{}: this {} is in the cluster's VPC but does not belong to the cluster",
+                resource.id,
+                resource.kind().noun()
+            ));
+        }
+    }
+    notes
 }
 
 fn unreadable_kind(kind: Kind, what: &BTreeSet<String>) -> UnreadableKinds {

@@ -151,33 +151,42 @@ impl<'a> ReferenceResolver<'a> {
             outputs: RefCell::default(),
         };
 
+        resolver.index_instances();
+        resolver.index_configurations();
+        resolver
+    }
+
+    /// Indexes the resource instances by block and by key, and the module instances by their call.
+    fn index_instances(&mut self) {
+        let document = self.document;
         for (index, item) in document.items.iter().enumerate() {
-            let instances = resolver.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default();
+            let instances = self.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default();
             Rc::make_mut(instances).insert(index);
             if let Some(key) = &item.key {
-                resolver.by_key.entry(key).or_default().insert(index);
+                self.by_key.entry(key).or_default().insert(index);
             }
             // The resource shows that each module instance on its path exists.
             for (depth, step) in item.modules.iter().enumerate() {
                 let caller_path = module_path(&item.modules[..depth]);
-                let instances_of_call = resolver.module_instances.entry((caller_path, &step.name)).or_default();
+                let instances_of_call = self.module_instances.entry((caller_path, &step.name)).or_default();
                 instances_of_call.insert(step.key.as_deref(), &item.modules[..=depth]);
             }
         }
+    }
 
-        // Walk the tree of modules, and index each resource's configuration by module path, type and name.
+    /// Indexes the configuration of each managed resource, in all modules, by module path, type and name.
+    fn index_configurations(&mut self) {
+        let document = self.document;
         let mut modules = Vec::from_iter(document.configuration.as_ref().map(|root| (String::new(), root)));
         while let Some((path, module)) = modules.pop() {
             for block in array_items(module, "resources").filter(|block| block["mode"] == "managed") {
                 if let (Some(kind), Some(name)) = (block["type"].as_str(), block["name"].as_str()) {
-                    resolver.configurations.insert((path.clone(), kind, name), block);
+                    self.configurations.insert((path.clone(), kind, name), block);
                 }
             }
             let calls = module["module_calls"].as_object().into_iter().flatten();
             modules.extend(calls.map(|(name, call)| (format!("{path}{name}/"), &call["module"])));
         }
-
-        resolver
     }
 
     /// Evaluates an attribute of a resource, or of its only block of a name, in the source.
@@ -225,7 +234,16 @@ impl<'a> ReferenceResolver<'a> {
             }
         }
 
-        // The source gave no answer, so the attribute's expression is looked up in the plan's configuration.
+        self.targets_in_configuration(item, path, types)
+    }
+
+    /// Resolves the attribute at `path` from its expression in the plan's configuration. Returns `None` if it is unset.
+    fn targets_in_configuration(
+        &self,
+        item: &'a TerraformResource,
+        path: &[&str],
+        types: &[&str],
+    ) -> Option<ReferenceTargets> {
         let Some((scope, resource)) = self.configuration_of(item) else { return Some(ReferenceTargets::uncertain()) };
         let mut expression = resource.get("expressions")?;
         for (depth, step) in path.iter().enumerate() {
@@ -305,6 +323,7 @@ impl<'a> ReferenceResolver<'a> {
         modules.iter().try_fold(root, |module, step| module.get("module_calls")?.get(&step.name)?.get("module"))
     }
 
+    /// Collects the resources of `types` to which an expression refers. References to anything else are skipped.
     fn resolve_expression(
         &self,
         scope: ExpressionScope<'a>,
@@ -346,15 +365,7 @@ impl<'a> ReferenceResolver<'a> {
         let parts = split_traversal(text);
         // In `var.NAME[KEY]` and `TYPE.NAME[KEY]`, the key is the third segment.
         let key_position = 2;
-        let key = |position: usize| match parts.get(position) {
-            Some(TraversalSegment::Key(key)) => InstanceIndex::Key(key.clone()),
-            // A reference that ends in an attribute is complete, so the next one is not its index.
-            Some(TraversalSegment::Name(_)) => InstanceIndex::Absent,
-            None => match index {
-                Some(index) => self.constant(scope, index).map_or(InstanceIndex::Unknown, InstanceIndex::Key),
-                None => InstanceIndex::Absent,
-            },
-        };
+        let key_at = |position: usize| self.instance_index(scope, parts.get(position), index);
         let consumes_index = |position: usize| parts.get(position).is_none() && index.is_some();
         let index_unused = |targets: ReferenceTargets| (targets, false);
 
@@ -363,7 +374,7 @@ impl<'a> ReferenceResolver<'a> {
                 Some(index_unused(self.resolve_each_value(scope, types).unwrap_or_else(ReferenceTargets::uncertain)))
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name), ..] => {
-                Some((self.resolve_variable(scope, name, key(key_position), types), consumes_index(key_position)))
+                Some((self.resolve_variable(scope, name, key_at(key_position), types), consumes_index(key_position)))
             }
             [TraversalSegment::Name("module"), TraversalSegment::Name(name), rest @ ..] => {
                 let (instance, output, after_output) = match rest {
@@ -375,13 +386,29 @@ impl<'a> ReferenceResolver<'a> {
                 };
                 let position = parts.len() - after_output.len();
                 let targets = self.resolve_output(scope, name, instance, output, types);
-                Some((self.filter_by_key(targets, key(position)), consumes_index(position)))
+                Some((self.filter_by_key(targets, key_at(position)), consumes_index(position)))
             }
             [TraversalSegment::Name("local"), ..] => Some(index_unused(ReferenceTargets::uncertain())),
             [TraversalSegment::Name(kind), TraversalSegment::Name(name), ..] if types.contains(kind) => {
-                Some((self.instances(scope, kind, name, key(key_position)), consumes_index(key_position)))
+                Some((self.instances(scope, kind, name, key_at(key_position)), consumes_index(key_position)))
             }
             _ => None,
+        }
+    }
+
+    /// Returns the index of a reference. It is the `segment` after the name or, if the reference ends at the name, the
+    /// value of `next_reference`.
+    fn instance_index(
+        &self,
+        scope: ExpressionScope<'a>,
+        segment: Option<&TraversalSegment<'_>>,
+        next_reference: Option<&str>,
+    ) -> InstanceIndex {
+        match (segment, next_reference) {
+            (Some(TraversalSegment::Key(key)), _) => InstanceIndex::Key(key.clone()),
+            (None, Some(index)) => self.constant(scope, index).map_or(InstanceIndex::Unknown, InstanceIndex::Key),
+            // A reference that ends in an attribute is complete, so the next one is not its index.
+            (Some(TraversalSegment::Name(_)), _) | (None, None) => InstanceIndex::Absent,
         }
     }
 
@@ -451,30 +478,30 @@ impl<'a> ReferenceResolver<'a> {
         Some((call, ExpressionScope { modules, module, key: last.key.as_deref(), for_each, depth: scope.depth }))
     }
 
-    /// Resolves a module's output, for one instance or for all.
+    /// Resolves a module's output, for the instance with `instance_key`, or for all instances if that is `None`.
     fn resolve_output(
         &self,
         scope: ExpressionScope<'a>,
-        name: &str,
-        key: Option<&str>,
+        module_name: &str,
+        instance_key: Option<&str>,
         output: &str,
         types: &[&str],
     ) -> ReferenceTargets {
-        let call = scope.module.get("module_calls").and_then(|calls| calls.get(name));
+        let call = scope.module.get("module_calls").and_then(|calls| calls.get(module_name));
         let Some(module) = call.and_then(|call| call.get("module")) else { return ReferenceTargets::uncertain() };
         let Some(expression) = module.get("outputs").and_then(|outputs| outputs.get(output)?.get("expression")) else {
             return ReferenceTargets::uncertain();
         };
 
         let path = module_path(scope.modules);
-        let cache_key = format!("{path}{name}[{key:?}].{output} {types:?}");
+        let cache_key = format!("{path}{module_name}[{instance_key:?}].{output} {types:?}");
         if let Some(known) = self.outputs.borrow().get(&cache_key) {
             return known.clone();
         }
 
-        let instances: Vec<&[ModuleSegment]> = match self.module_instances.get(&(path, name)) {
-            Some(by_key) if key.is_none() => by_key.values().copied().collect(),
-            Some(by_key) => by_key.get(&key).copied().into_iter().collect(),
+        let instances: Vec<&[ModuleSegment]> = match self.module_instances.get(&(path, module_name)) {
+            Some(by_key) if instance_key.is_none() => by_key.values().copied().collect(),
+            Some(by_key) => by_key.get(&instance_key).copied().into_iter().collect(),
             None => Vec::new(),
         };
         let mut targets = ReferenceTargets { is_uncertain: instances.is_empty(), ..ReferenceTargets::default() };
@@ -498,22 +525,7 @@ impl<'a> ReferenceResolver<'a> {
             [TraversalSegment::Name("each"), TraversalSegment::Name("key")]
             | [TraversalSegment::Name("count"), TraversalSegment::Name("index")] => scope.key.map(str::to_owned),
             [TraversalSegment::Name("each"), TraversalSegment::Name("value"), rest @ ..] => {
-                let collection = scope.for_each?.get("constant_value")?;
-                // In a set of strings, `each.value` equals `each.key`.
-                if collection.is_array() {
-                    return scope.key.map(str::to_owned);
-                }
-                let mut value = collection.get(scope.key?)?;
-                for segment in rest {
-                    value = match segment {
-                        TraversalSegment::Name(name) => value.get(name)?,
-                        TraversalSegment::Key(key) => {
-                            let list_element = key.parse::<usize>().ok().and_then(|index| value.get(index));
-                            list_element.or_else(|| value.get(key))?
-                        }
-                    };
-                }
-                scalar_to_string(value)
+                Self::constant_each_value(scope, rest)
             }
             [TraversalSegment::Name("var"), TraversalSegment::Name(name)] => {
                 let (call, caller) = self.module_call(scope)?;
@@ -528,6 +540,26 @@ impl<'a> ReferenceResolver<'a> {
             }
             _ => None,
         }
+    }
+
+    /// Evaluates `each.value` and the `segments` after it, if the `for_each` collection is a constant.
+    fn constant_each_value(scope: ExpressionScope<'a>, segments: &[TraversalSegment<'_>]) -> Option<String> {
+        let collection = scope.for_each?.get("constant_value")?;
+        // In a set of strings, `each.value` equals `each.key`.
+        if collection.is_array() {
+            return scope.key.map(str::to_owned);
+        }
+        let mut value = collection.get(scope.key?)?;
+        for segment in segments {
+            value = match segment {
+                TraversalSegment::Name(name) => value.get(name)?,
+                TraversalSegment::Key(key) => {
+                    let list_element = key.parse::<usize>().ok().and_then(|index| value.get(index));
+                    list_element.or_else(|| value.get(key))?
+                }
+            };
+        }
+        scalar_to_string(value)
     }
 }
 

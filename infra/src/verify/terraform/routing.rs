@@ -101,9 +101,9 @@ fn read_nat_gateway<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformReso
 fn read_route_table<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     let vpc = reader.required_reference(item, Kind::RouteTable, &["vpc_id"], VPC);
     let table = Reference::Id(reader.add(item, Spec::RouteTable(RouteTable { vpc })));
-    if let Some(gateways) = item.values.get("propagating_vgws").and_then(Value::as_array).filter(|all| !all.is_empty())
-    {
-        reader.note(format!("{}: routes that {} gateways propagate are not checked", item.address, gateways.len()));
+    let gateway_count = item.values.get("propagating_vgws").and_then(Value::as_array).map_or(0, Vec::len);
+    if gateway_count > 0 {
+        reader.note(format!("{}: routes that {gateway_count} gateways propagate are not checked", item.address));
     }
     for (number, value) in reader.blocks(item, "route", Kind::Route) {
         add_route(reader, item, table.clone(), value, Some(number));
@@ -115,7 +115,7 @@ pub(super) fn read_route<'a>(reader: &mut ResourceReader<'a>, item: &'a Terrafor
     add_route(reader, item, table, &Value::Object(item.values.clone()), None);
 }
 
-/// Reads a route from an inline block or a separate resource.
+/// Reads a route from a table's `route` block at `inline_index`, or from a separate resource if that is `None`.
 fn add_route<'a>(
     reader: &mut ResourceReader<'a>,
     item: &'a TerraformResource,
@@ -128,13 +128,8 @@ fn add_route<'a>(
         return reader.record_unknown(Kind::Route, item, "destination");
     };
 
-    let number = inline_index.map(|number| number.to_string());
-    let path = |name| match &number {
-        Some(number) => vec!["route", number.as_str(), name],
-        None => vec![name],
-    };
-    let gateway = reader.optional_reference(item, Kind::Route, &path("gateway_id"), INTERNET_GATEWAY);
-    let nat = reader.optional_reference(item, Kind::Route, &path("nat_gateway_id"), NAT_GATEWAY);
+    let gateway = route_reference(reader, item, inline_index, "gateway_id", INTERNET_GATEWAY);
+    let nat = route_reference(reader, item, inline_index, "nat_gateway_id", NAT_GATEWAY);
     // A plan lists the references of all inline routes together. If both attributes resolve, `gateway_id` wins.
     let target = match (gateway, nat) {
         // AWS manages the local route and those of gateway endpoints, so a snapshot leaves them out.
@@ -151,6 +146,20 @@ fn add_route<'a>(
     let id = format!("{table}/{destination}");
     let origin = if inline_index.is_some() { ChildOrigin::Inline } else { ChildOrigin::Separate };
     reader.add_child(id, Spec::Route(Route { table, destination, target }), origin);
+}
+
+/// Resolves the attribute `name` of the `route` block at `inline_index`, or of `item` itself if that is `None`.
+fn route_reference<'a>(
+    reader: &mut ResourceReader<'a>,
+    item: &'a TerraformResource,
+    inline_index: Option<usize>,
+    name: &str,
+    types: &[&str],
+) -> Option<Reference> {
+    match inline_index {
+        Some(index) => reader.optional_reference(item, Kind::Route, &["route", &index.to_string(), name], types),
+        None => reader.optional_reference(item, Kind::Route, &[name], types),
+    }
 }
 
 fn route_table_association<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {

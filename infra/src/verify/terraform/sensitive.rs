@@ -50,6 +50,12 @@ fn port_texts(rule: &Value, marks: &Value) -> Option<Vec<String>> {
         return None;
     }
 
+    Some(range_texts(&protocol, range))
+}
+
+/// Returns the texts by which findings may show a range. For ICMP, `range` holds the type and the code.
+fn range_texts(protocol: &str, range: PortRange) -> Vec<String> {
+    let is_icmp = protocol.starts_with("icmp");
     // Only the port numbers are needed, so TCP also stands for UDP.
     let packets = if is_icmp { ProtocolPorts::Icmp(range) } else { ProtocolPorts::Tcp(range) };
     let no_remotes = Vec::new();
@@ -63,5 +69,5 @@ fn port_texts(rule: &Value, marks: &Value) -> Option<Vec<String>> {
         let number = if protocol == "icmp" { ICMP } else { ICMP_V6 };
         texts.push(RuleTraffic { protocols: number..=number, ..traffic }.to_string());
     }
-    Some(texts)
+    texts
 }

@@ -88,23 +88,25 @@ impl RuleCompletion<'_> {
             return (vec![planned.clone()], offset);
         }
 
-        let mut completed = Vec::new();
-        for (block, _) in candidates {
-            let mut values = planned.clone();
-            // A block that may not exist limits the ports of the worst case, but opens nothing for certain.
-            let names = if block.exists {
-                [LEGACY_RULE_ATTRIBUTES, &["security_groups", "self"]].concat()
-            } else {
-                vec!["protocol", "from_port", "to_port"]
-            };
-            for name in names.iter().filter(|name| is_omitted(planned, name)) {
-                self.fill(&mut values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
-            }
-            completed.push(values);
-        }
-
+        let mut completed: Vec<Value> =
+            candidates.iter().map(|(block, _)| self.fill_from_block(planned, block)).collect();
         completed.dedup();
         (completed, offset)
+    }
+
+    /// Returns a copy of the `planned` inline rule, with its omitted attributes taken from a `block` of the source.
+    fn fill_from_block(&mut self, planned: &Value, block: &NestedBlock) -> Value {
+        let mut values = planned.clone();
+        // A block that may not exist limits the ports of the worst case, but opens nothing for certain.
+        let names = if block.exists {
+            [LEGACY_RULE_ATTRIBUTES, &["security_groups", "self"]].concat()
+        } else {
+            vec!["protocol", "from_port", "to_port"]
+        };
+        for name in names.iter().filter(|name| is_omitted(planned, name)) {
+            self.fill(&mut values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
+        }
+        values
     }
 
     /// Sets the attribute `name` to the `value` that the source gives it, unless that is unknown too.
@@ -169,10 +171,7 @@ fn match_block(planned: &Value, block: &NestedBlock) -> BlockMatch {
     let mut fit = BlockMatch::Certain;
     for name in LEGACY_RULE_ATTRIBUTES.iter().filter(|name| !is_omitted(planned, name)) {
         let normalize = |text: String| if *name == "protocol" { normalize_protocol(&text) } else { text };
-        let to_text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let planned_values = planned[name].as_array().map_or(std::slice::from_ref(&planned[name]), Vec::as_slice);
-        let in_plan: BTreeSet<String> =
-            planned_values.iter().filter(|value| !value.is_null()).map(to_text).map(normalize).collect();
+        let in_plan: BTreeSet<String> = known_texts(&planned[name]).map(normalize).collect();
         let in_source = match block.attributes.get(*name) {
             None | Some(PartialValue::Null) => &[][..],
             Some(PartialValue::List(items, _)) => items.as_slice(),
@@ -192,4 +191,11 @@ fn match_block(planned: &Value, block: &NestedBlock) -> BlockMatch {
         }
     }
     fit
+}
+
+/// Returns a planned scalar, or the elements of a planned list, as text. Nulls are left out.
+fn known_texts(value: &Value) -> impl Iterator<Item = String> {
+    let to_text = |element: &Value| element.as_str().map_or_else(|| element.to_string(), str::to_owned);
+    let elements = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    elements.iter().filter(|element| !element.is_null()).map(to_text)
 }

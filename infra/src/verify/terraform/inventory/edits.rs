@@ -37,14 +37,14 @@ pub(super) fn changed_in_resource(item: &TerraformResource, old: &TerraformResou
 
 /// Returns the attribute that the plan edits in an inline rule. Such rules have no id, so `block` counts as an edit of
 /// a removed block that differs from it only in its peers or only in its ports.
-pub(super) fn changed_in_block(block: &Value, planned: &[Value], old: &[Value]) -> Option<&'static str> {
+pub(super) fn changed_in_block(block: &Value, planned_blocks: &[Value], old_blocks: &[Value]) -> Option<&'static str> {
     let first_change = |names: &[&'static str], old: &Value, new: &Value| {
         names.iter().copied().find(|name| differs(old.get(name), new.get(name)))
     };
     let is_same_rule =
         |old: &Value, new: &Value| first_change(&PEERS, old, new).is_none() && first_change(&PORTS, old, new).is_none();
 
-    let mut removed = old.iter().filter(|old| !planned.iter().any(|new| is_same_rule(old, new)));
+    let mut removed = old_blocks.iter().filter(|old| !planned_blocks.iter().any(|new| is_same_rule(old, new)));
     removed.find_map(|old| match (first_change(&PEERS, old, block), first_change(&PORTS, old, block)) {
         (Some(attribute), None) | (None, Some(attribute)) => Some(attribute),
         _ => None,

@@ -109,7 +109,6 @@ pub(super) fn read<'a>(
     notes: &mut Vec<String>,
 ) -> Inventory {
     let document = reader.document();
-    let superseded = reader.document().superseded_state();
     let mut completion = RuleCompletion { evaluator: reader.evaluator(), own_addresses: BTreeMap::new() };
     let lists = prefix_lists::read(reader, &mut completion, undecided);
 
@@ -117,10 +116,8 @@ pub(super) fn read<'a>(
     notes.extend(drop_revoked(reader, &mut completion, &mut separate));
 
     // A group repeats its separate rules inline, even those that the plan deletes or changes. The copies are dropped.
-    let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
-    let superseded_reader = ResourceReader::new(&superseded, String::new());
-    let removed = identities(&separate_rules(&superseded_reader, &mut without_source));
-    let repeated = identities(&separate);
+    let removed = superseded_rule_identities(document);
+    let current = identities(&separate);
 
     let mut locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
     let mut groups = BTreeMap::new();
@@ -131,29 +128,13 @@ pub(super) fn read<'a>(
         let Some(group) = group else { continue };
         locations.extend(source.and_then(|source| Some((group.label.clone(), source.locate(item, None)?))));
         groups.insert(group.id.clone(), group);
-        if !is_group {
-            continue;
-        }
-
-        for (name, direction) in INLINE_BLOCKS {
-            // A removed rule that is still inline is a stale copy, unless the group now declares its own rules. An edit
-            // of the inline rules shows that too, even for dynamic blocks, which the plan does not list.
-            let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
-            let declares_own_rules = || is_edited || reader.declares_blocks(item, name);
-            let may_have_stale_copies = !removed.is_empty() && !declares_own_rules();
-            for mut block in inline_rules(reader, &mut completion, item, name, direction) {
-                let is_copy = |rule| repeated.contains(&rule) || (may_have_stale_copies && removed.contains(&rule));
-                block.peers =
-                    block.peers.iter().filter(|peer| !block.identity(peer).is_some_and(is_copy)).cloned().collect();
-                inline.push(block);
-            }
+        if is_group {
+            inline.extend(inline_rules_without_copies(reader, &mut completion, item, &current, &removed));
         }
     }
 
     separate.extend(undecided.iter().flat_map(|item| undecided_rules(reader, &mut completion, item)));
-    let looked_up = document.data.iter().filter(|data| data.kind == "aws_security_group");
-    let looked_up: BTreeMap<&str, &TerraformResource> =
-        looked_up.filter_map(|data| Some((data.text("id")?, data))).collect();
+    let looked_up = looked_up_groups(document);
     for rules in inline.iter().chain(&separate) {
         let group = groups
             .entry(rules.group.clone())
@@ -172,6 +153,47 @@ pub(super) fn read<'a>(
         looked_up_names: names.collect(),
         ..Inventory::default()
     }
+}
+
+/// Returns the identities of the separate rules that the plan deletes or changes, as they were before it.
+fn superseded_rule_identities(document: &TerraformJson) -> BTreeSet<(String, Peer)> {
+    let superseded = document.superseded_state();
+    let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
+    let superseded_reader = ResourceReader::new(&superseded, String::new());
+    identities(&separate_rules(&superseded_reader, &mut without_source))
+}
+
+/// Reads a group's inline rules, except for the copies of separate rules. `current` identifies the separate rules that
+/// the document has, and `removed` those that the plan deletes or changes.
+fn inline_rules_without_copies<'a>(
+    reader: &ResourceReader<'a>,
+    completion: &mut RuleCompletion<'_>,
+    item: &'a TerraformResource,
+    current: &BTreeSet<(String, Peer)>,
+    removed: &BTreeSet<(String, Peer)>,
+) -> Vec<DeclaredRules<'a>> {
+    let document = reader.document();
+    let mut inline = Vec::new();
+    for (name, direction) in INLINE_BLOCKS {
+        // A removed rule that is still inline is a stale copy, unless the group now declares its own rules. An edit
+        // of the inline rules shows that too, even for dynamic blocks, which the plan does not list.
+        let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
+        let declares_own_rules = || is_edited || reader.declares_blocks(item, name);
+        let may_have_stale_copies = !removed.is_empty() && !declares_own_rules();
+        for mut block in inline_rules(reader, completion, item, name, direction) {
+            let is_copy = |rule| current.contains(&rule) || (may_have_stale_copies && removed.contains(&rule));
+            block.peers =
+                block.peers.iter().filter(|peer| !block.identity(peer).is_some_and(is_copy)).cloned().collect();
+            inline.push(block);
+        }
+    }
+    inline
+}
+
+/// Returns the data sources of security groups, by group id.
+fn looked_up_groups(document: &TerraformJson) -> BTreeMap<&str, &TerraformResource> {
+    let looked_up = document.data.iter().filter(|data| data.kind == "aws_security_group");
+    looked_up.filter_map(|data| Some((data.text("id")?, data))).collect()
 }
 
 /// Relabels a group of another configuration, whose label is its id, if `rules` marks that id as sensitive.
@@ -235,9 +257,9 @@ fn revoked_rules(reader: &ResourceReader<'_>, completion: &mut RuleCompletion<'_
         let Some(old) = document.previous(item).filter(is_same_group) else { continue };
         let known_blocks = INLINE_BLOCKS.into_iter().filter(|(name, _)| item.values.contains_key(*name));
         for (name, direction) in known_blocks {
-            let kept = identities(&inline_rules(reader, completion, item, name, direction));
-            let had = identities(&inline_rules(reader, completion, old, name, direction));
-            revoked.extend(had.into_iter().filter(|rule| !kept.contains(rule)));
+            let planned_rules = identities(&inline_rules(reader, completion, item, name, direction));
+            let old_rules = identities(&inline_rules(reader, completion, old, name, direction));
+            revoked.extend(old_rules.into_iter().filter(|rule| !planned_rules.contains(rule)));
         }
     }
     revoked
@@ -250,20 +272,6 @@ fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {
 /// Reads a group resource without its known rules, which the caller adds.
 fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> InventoryGroup {
     let has_unknown_ingress = reader.has_unknown_blocks(item, "ingress");
-
-    // The `unknown` field is for inbound rules only. Unknown egress is recorded as its worst case instead: a rule built
-    // from no values, which allows every protocol and port.
-    let any_egress = |block: &str| PossibleRule {
-        place: format!("{}.egress", item.address),
-        unknown: format!("{}.egress", item.address),
-        worst_case: build_rule(
-            &Value::Null,
-            "protocol",
-            Reference::Id(reader.id(item)),
-            Direction::Out,
-            Peer::Cidr(block.to_owned()),
-        ),
-    };
     let has_unknown_egress = item.unknown["egress"] == true && reader.has_unknown_blocks(item, "egress");
 
     InventoryGroup {
@@ -271,13 +279,26 @@ fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
         name: item.text("name").unwrap_or_default().to_owned(),
         label: item.address.clone(),
         unknown: if has_unknown_ingress { vec![format!("{}.ingress", item.address)] } else { Vec::new() },
-        possible_rules: if has_unknown_egress { [ANY_V4, ANY_V6].map(any_egress).into() } else { Vec::new() },
+        possible_rules: if has_unknown_egress { worst_case_egress(reader, item) } else { Vec::new() },
         // `is_new` promises that nothing outside the plan uses the group. That does not hold for a VPC's default group,
         // which every interface without a group uses.
         is_new: item.text("id").is_none() && item.kind == "aws_security_group",
         has_sensitive_name: item.is_sensitive(&["name"]) || item.is_sensitive(&["name_prefix"]),
         ..InventoryGroup::default()
     }
+}
+
+/// Returns rules that allow all outbound traffic. They stand for a group's unknown `egress` blocks, because
+/// `InventoryGroup::unknown` is for inbound rules only.
+fn worst_case_egress<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<PossibleRule> {
+    let place = format!("{}.egress", item.address);
+    let allow_all_to = |cidr: &str| {
+        let group = Reference::Id(reader.id(item));
+        // A rule that is built from no values allows every protocol and port.
+        let worst_case = build_rule(&Value::Null, "protocol", group, Direction::Out, Peer::Cidr(cidr.to_owned()));
+        PossibleRule { place: place.clone(), unknown: place.clone(), worst_case }
+    };
+    [ANY_V4, ANY_V6].map(allow_all_to).into()
 }
 
 /// A group that is not a resource of the document. A data source may give its name.
@@ -306,31 +327,19 @@ fn add_rules(
 ) {
     let place = rules.place();
     let [v4, v6, prefix_lists, _] = rules.style.peers;
-    let mut known_peers = Vec::new();
     let mut unknown = rules.unknown.clone();
-    let mut is_sensitive = rules.is_sensitive(&rules.style.peers);
+    let mut has_sensitive_peers = rules.is_sensitive(&rules.style.peers);
 
+    let mut known_peers = Vec::new();
     for peer in &rules.peers {
-        let Peer::PrefixList(id) = peer else {
-            known_peers.push(peer.clone());
-            continue;
-        };
-
-        if let Some(list) = lists.get(id) {
-            known_peers.extend(list.known.iter().cloned().map(Peer::Cidr));
-            // If the document has only some entries and not the list itself, the list's id stands for the others.
-            if !list.is_read {
-                known_peers.push(peer.clone());
-            }
+        known_peers.extend(expand_peer(peer, lists, completion));
+        if let Peer::PrefixList(id) = peer
+            && let Some(list) = lists.get(id)
+        {
             if list.has_unknown && !unknown.contains(&prefix_lists) {
                 unknown.push(prefix_lists);
             }
-            is_sensitive |= list.is_sensitive;
-        } else if completion.own_addresses.contains_key(id) {
-            // This is the list of an endpoint that the plan creates. Its name stands in for its future addresses.
-            known_peers.push(Peer::Cidr(id.clone()));
-        } else {
-            known_peers.push(peer.clone());
+            has_sensitive_peers |= list.is_sensitive;
         }
     }
 
@@ -354,8 +363,26 @@ fn add_rules(
     group.possible_rules.extend(possible_peers.into_iter().map(worst_case));
     group.rules.extend(known_peers.into_iter().map(|peer| (place.clone(), rules.rule(peer))));
     group.has_sensitive_ports |= rules.is_sensitive(&rules.style.ports);
-    if is_sensitive {
+    if has_sensitive_peers {
         group.sensitive_peers.insert(place);
+    }
+}
+
+/// Replaces a prefix list with its known entries. Any other peer stays as it is.
+fn expand_peer(peer: &Peer, lists: &BTreeMap<String, PrefixListEntries>, completion: &RuleCompletion<'_>) -> Vec<Peer> {
+    let Peer::PrefixList(id) = peer else { return vec![peer.clone()] };
+    match lists.get(id) {
+        Some(list) => {
+            let mut peers: Vec<Peer> = list.known.iter().cloned().map(Peer::Cidr).collect();
+            // If the document has only some entries and not the list itself, the list's id stands for the others.
+            if !list.is_read {
+                peers.push(peer.clone());
+            }
+            peers
+        }
+        // This is the list of an endpoint that the plan creates. Its name stands in for its future addresses.
+        None if completion.own_addresses.contains_key(id) => vec![Peer::Cidr(id.clone())],
+        None => vec![peer.clone()],
     }
 }
 
@@ -453,13 +480,7 @@ fn undecided_rules<'a>(
     let has_source = reader.evaluator().is_some();
     let mut declared = Vec::new();
     if let Some(mut rules) = rule_resource(reader, completion, item) {
-        for name in rules.style.peers.into_iter().chain(rules.style.ports) {
-            let is_ignored_peer = !has_source && rules.style.peers.contains(&name);
-            // `with_peers` takes an omitted value for an unknown one, so ignored and unset attributes become null.
-            if is_omitted(&rules.values, name) && (is_ignored_peer || !reader.is_configured(item, name)) {
-                rules.values[name] = Value::Null;
-            }
-        }
+        clear_unused_attributes(reader, &mut rules);
         declared.push(rules);
     }
 
@@ -486,6 +507,18 @@ fn undecided_rules<'a>(
         .collect()
 }
 
+/// Sets omitted attributes to null if they are not configured, or if they are peers and there is no source.
+/// `with_peers` would otherwise treat them as unknown.
+fn clear_unused_attributes<'a>(reader: &ResourceReader<'a>, rules: &mut DeclaredRules<'a>) {
+    let has_source = reader.evaluator().is_some();
+    for name in rules.style.peers.into_iter().chain(rules.style.ports) {
+        let is_ignored_peer = !has_source && rules.style.peers.contains(&name);
+        if is_omitted(&rules.values, name) && (is_ignored_peer || !reader.is_configured(rules.item, name)) {
+            rules.values[name] = Value::Null;
+        }
+    }
+}
+
 /// Reads the peers and the unknown attributes. `can_follow` says whether the plan's references for an attribute belong
 /// to these rules alone.
 fn with_peers<'a>(
@@ -496,10 +529,7 @@ fn with_peers<'a>(
     let [v4, v6, lists, groups] = rules.style.peers;
     let values = &rules.values;
     let is_unknown = |name: &str| reader.document().is_plan && is_omitted(values, name);
-    let texts = |name: &str| {
-        let all = values[name].as_array().map_or(std::slice::from_ref(&values[name]), Vec::as_slice);
-        all.iter().filter_map(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned).collect::<Vec<_>>()
-    };
+    let texts = |name: &str| non_empty_texts(&values[name]);
     let follow = |name: &str, types| {
         if can_follow(name) { reader.referenced_ids(rules.item, &rules.path(name), types) } else { None }
     };
@@ -527,10 +557,7 @@ fn with_peers<'a>(
     if may_name_groups {
         let mut ids = texts(groups);
         if is_unknown(groups) {
-            // An inline block's unknown list needs at least one group, and a rule resource names at most one. Any other
-            // result means that the references were not resolved.
-            let found = follow(groups, GROUP).filter(|ids| if is_inline { !ids.is_empty() } else { ids.len() <= 1 });
-            ids.extend(found.unwrap_or_else(|| vec![format!("{UNKNOWN_GROUP} {}.{groups})", rules.place())]));
+            ids.extend(resolved_groups_or_placeholder(&rules, follow(groups, GROUP)));
         }
         for id in ids {
             let is_terraform_address = id.contains('.');
@@ -539,6 +566,21 @@ fn with_peers<'a>(
     }
 
     DeclaredRules { peers, unknown, ..rules }
+}
+
+/// Returns the non-empty strings of an attribute that holds one string or a list.
+fn non_empty_texts(value: &Value) -> Vec<String> {
+    let elements = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    elements.iter().filter_map(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned).collect()
+}
+
+/// Returns the `referenced` ids of an unknown group attribute, or a placeholder if they were not resolved.
+fn resolved_groups_or_placeholder(rules: &DeclaredRules<'_>, referenced: Option<Vec<String>>) -> Vec<String> {
+    let [.., group_attribute] = rules.style.peers;
+    let is_inline = !rules.block.is_empty();
+    // An inline block's unknown list needs at least one group, and a rule resource names at most one.
+    let resolved = referenced.filter(|ids| if is_inline { !ids.is_empty() } else { ids.len() <= 1 });
+    resolved.unwrap_or_else(|| vec![format!("{UNKNOWN_GROUP} {}.{group_attribute})", rules.place())])
 }
 
 /// Returns the peers that `self` adds: the rules' own group if it is true, or an unknown group if it is unknown.

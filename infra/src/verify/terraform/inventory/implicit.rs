@@ -87,26 +87,22 @@ fn node_group_rule<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
 /// Elastic Beanstalk opens SSH for an environment that has a key, to everyone unless the source is restricted.
 fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
     let rule = |from, to, source| ImplicitRule { attribute: "setting", ports: PortRange { from, to }, source };
-    let settings = item.values.get("setting").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-    let uncertain_rule = rule(SSH, SSH, None);
+    let unknown_source = None;
+    let uncertain_rule = rule(SSH, SSH, unknown_source);
     let has_unknown_settings =
         item.unknown["setting"] == true || array_items(&item.unknown, "setting").any(|marks| marks["name"] == true);
     if has_unknown_settings {
         return Some(uncertain_rule);
     }
 
-    let option = |name: &str| {
-        let is_match =
-            |setting: &&Value| setting["namespace"] == "aws:autoscaling:launchconfiguration" && setting["name"] == name;
-        settings.iter().find(is_match).map(|setting| &setting["value"]).filter(|value| value.as_str() != Some(""))
-    };
-    let has_key = option("EC2KeyName").is_some();
-    let is_group_disabled = option("DisableDefaultEC2SecurityGroup").and_then(Value::as_str) == Some("true");
+    let has_key = launch_option(item, "EC2KeyName").is_some();
+    let is_group_disabled =
+        launch_option(item, "DisableDefaultEC2SecurityGroup").and_then(Value::as_str) == Some("true");
     if !has_key || is_group_disabled {
         return None;
     }
 
-    let Some(restriction) = option("SSHSourceRestriction") else {
+    let Some(restriction) = launch_option(item, "SSHSourceRestriction") else {
         return Some(rule(SSH, SSH, Some(EVERYONE.to_owned())));
     };
     // A restriction looks like `tcp, 22, 22, 10.0.0.0/8`.
@@ -119,6 +115,14 @@ fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
         }
         _ => Some(uncertain_rule),
     }
+}
+
+/// Returns a launch configuration option of a Beanstalk environment, unless it is absent or an empty string.
+fn launch_option<'a>(item: &'a TerraformResource, name: &str) -> Option<&'a Value> {
+    let settings = item.values.get("setting").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let is_match =
+        |setting: &&Value| setting["namespace"] == "aws:autoscaling:launchconfiguration" && setting["name"] == name;
+    settings.iter().find(is_match).map(|setting| &setting["value"]).filter(|value| value.as_str() != Some(""))
 }
 
 /// Whether a resource defines inbound rules in a form that is not parsed.

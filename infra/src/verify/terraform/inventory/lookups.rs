@@ -33,19 +33,7 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
             continue;
         }
 
-        let resolved_lookups = document.data.iter().filter(|resource| !has_mark(&resource.unknown));
-        let mut candidates = document
-            .items
-            .iter()
-            .chain(resolved_lookups)
-            .filter(|resource| resource.kind == lookup.kind && matches(lookup, resource));
-        let Some(target) = candidates.next() else { continue };
-        // Several matches are still one result if they have the same id, like a resource and its data source.
-        let is_unique = candidates.all(|other| other.text("id").is_some() && other.text("id") == target.text("id"));
-        if !is_unique {
-            continue;
-        }
-
+        let Some(target) = unique_match(document, lookup) else { continue };
         let non_sensitive = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
         let mut values: BTreeMap<&str, Value> =
             non_sensitive.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
@@ -64,20 +52,24 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
     }
 }
 
+/// Returns the resource or completed data source that `lookup` finds, unless there are none or several.
+fn unique_match<'a>(document: &'a TerraformJson, lookup: &TerraformResource) -> Option<&'a TerraformResource> {
+    let resolved_lookups = document.data.iter().filter(|resource| !has_mark(&resource.unknown));
+    let mut candidates = document
+        .items
+        .iter()
+        .chain(resolved_lookups)
+        .filter(|resource| resource.kind == lookup.kind && matches(lookup, resource));
+    let target = candidates.next()?;
+    // Several matches are still one result if they have the same id, like a resource and its data source.
+    let is_unique = candidates.all(|other| other.text("id").is_some() && other.text("id") == target.text("id"));
+    is_unique.then_some(target)
+}
+
 /// Whether a resource meets all known arguments of a lookup, and these include an id, a name or a tag.
 fn matches(lookup: &TerraformResource, resource: &TerraformResource) -> bool {
-    let tag = |key: &str| ["tags_all", "tags"].iter().find_map(|name| resource.values.get(*name)?.get(key));
     let tags = lookup.values.get("tags").and_then(Value::as_object).cloned().unwrap_or_default();
     let filters = lookup.values.get("filter").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-    let meets_filter = |filter: &Value| {
-        let actual = match filter["name"].as_str().unwrap_or_default() {
-            "group-name" | "prefix-list-name" => resource.values.get("name"),
-            "vpc-id" if resource.kind != "aws_vpc" => resource.values.get("vpc_id"),
-            // Any other filter is supported only for tags. An unsupported one matches nothing.
-            name => name.strip_prefix("tag:").and_then(tag),
-        };
-        actual.zip(filter["values"].as_array()).is_some_and(|(actual, wanted)| wanted.contains(actual))
-    };
 
     // A VPC holds many resources, so a filter on the VPC alone does not identify one.
     let is_specific = lookup.text("id").or_else(|| lookup.text("name")).is_some()
@@ -85,6 +77,24 @@ fn matches(lookup: &TerraformResource, resource: &TerraformResource) -> bool {
         || filters.iter().any(|filter| filter["name"] != "vpc-id");
     let has_wanted_attributes =
         ATTRIBUTES.iter().all(|name| lookup.text(name).is_none_or(|wanted| resource.text(name) == Some(wanted)));
-    let has_wanted_tags = tags.iter().all(|(key, wanted)| tag(key) == Some(wanted));
-    is_specific && has_wanted_attributes && has_wanted_tags && filters.iter().all(meets_filter)
+    let has_wanted_tags = tags.iter().all(|(key, wanted)| tag_value(resource, key) == Some(wanted));
+    is_specific
+        && has_wanted_attributes
+        && has_wanted_tags
+        && filters.iter().all(|filter| meets_filter(resource, filter))
+}
+
+/// Whether a resource has one of the values that a lookup's `filter` block asks for.
+fn meets_filter(resource: &TerraformResource, filter: &Value) -> bool {
+    let actual = match filter["name"].as_str().unwrap_or_default() {
+        "group-name" | "prefix-list-name" => resource.values.get("name"),
+        "vpc-id" if resource.kind != "aws_vpc" => resource.values.get("vpc_id"),
+        // Any other filter is supported only for tags. An unsupported one matches nothing.
+        name => name.strip_prefix("tag:").and_then(|key| tag_value(resource, key)),
+    };
+    actual.zip(filter["values"].as_array()).is_some_and(|(actual, wanted)| wanted.contains(actual))
+}
+
+fn tag_value<'a>(resource: &'a TerraformResource, key: &str) -> Option<&'a Value> {
+    ["tags_all", "tags"].iter().find_map(|name| resource.values.get(*name)?.get(key))
 }

@@ -187,17 +187,13 @@ impl<'a> MemberReader<'_, 'a> {
     /// Reads an instance or a network interface. Its groups are its own, else those of its launch template, else the
     /// default groups. `None` stands for unknown groups, and an empty list for unset ones.
     fn instance(&self, item: &'a TerraformResource) -> GroupMember {
-        let has_block = |name: &str| item.values.get(name).is_some_and(|blocks| blocks.get(0).is_some());
         let is_new = item.text("id").is_none();
         // Before the launch, a template or an interface may supply the groups and the public address.
         let template = if is_new { self.launch_template(item) } else { None };
-        let may_inherit_unknown_groups = has_block("network_interface")
-            || has_block("primary_network_interface")
-            || (has_block("launch_template") && template.is_none());
 
         let mut groups = self.groups(item);
         if is_new && groups.as_ref().is_some_and(Vec::is_empty) {
-            if may_inherit_unknown_groups {
+            if Self::may_inherit_unknown_groups(item, template) {
                 return unknown_member(item);
             }
             groups = template.map_or(groups, |template| self.groups(template));
@@ -211,15 +207,7 @@ impl<'a> MemberReader<'_, 'a> {
             subnet = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS)?.pop());
         }
 
-        // A separate interface gets a public IPv4 address only from an Elastic IP.
-        let ipv4 = if item.kind == "aws_network_interface" {
-            self.addressing.with_elastic_ips(item, Addressing::Private)
-        } else if template.is_some_and(|template| self.may_request_public_address(template)) {
-            self.addressing.with_elastic_ips(item, Addressing::Unknown)
-        } else {
-            let requested = template.map_or(Addressing::Unknown, requested_addressing);
-            self.addressing.instance_ipv4(item, subnet.as_deref(), requested)
-        };
+        let ipv4 = self.ipv4_addressing(item, template, subnet.as_deref());
         let ipv6 = ipv6_with_template(template, self.addressing.ipv6(item, subnet.as_deref()));
 
         GroupMember {
@@ -229,6 +217,32 @@ impl<'a> MemberReader<'_, 'a> {
             addresses: visible_addresses(item),
             has_public_ipv4: ipv4.is_public(),
             has_public_ipv6: ipv6.is_public(),
+        }
+    }
+
+    /// Whether an instance may take its groups from an interface, or from a launch `template` that was not found.
+    fn may_inherit_unknown_groups(item: &TerraformResource, template: Option<&TerraformResource>) -> bool {
+        let has_block = |name: &str| item.values.get(name).is_some_and(|blocks| blocks.get(0).is_some());
+        has_block("network_interface")
+            || has_block("primary_network_interface")
+            || (has_block("launch_template") && template.is_none())
+    }
+
+    /// Whether an instance or interface has a public IPv4 address. `template` is a new instance's launch template.
+    fn ipv4_addressing(
+        &self,
+        item: &'a TerraformResource,
+        template: Option<&'a TerraformResource>,
+        subnet: Option<&str>,
+    ) -> Addressing {
+        // A separate interface gets a public IPv4 address only from an Elastic IP.
+        if item.kind == "aws_network_interface" {
+            self.addressing.with_elastic_ips(item, Addressing::Private)
+        } else if template.is_some_and(|template| self.may_request_public_address(template)) {
+            self.addressing.with_elastic_ips(item, Addressing::Unknown)
+        } else {
+            let requested = template.map_or(Addressing::Unknown, requested_addressing);
+            self.addressing.instance_ipv4(item, subnet, requested)
         }
     }
 
@@ -260,15 +274,19 @@ impl<'a> MemberReader<'_, 'a> {
     fn by_attribute_names(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
         let template = self.launch_template(item);
         let cluster = self.named(item, &["cluster_identifier"], "aws_rds_cluster");
-        let setting_sources = || [Some(item), template, cluster].into_iter().flatten();
-        let groups =
-            setting_sources().map(|source| self.groups(source)).collect::<Option<Vec<_>>>().map(|all| all.concat());
+        let setting_sources: Vec<_> = [Some(item), template, cluster].into_iter().flatten().collect();
+        let groups = setting_sources
+            .iter()
+            .map(|source| self.groups(source))
+            .collect::<Option<Vec<_>>>()
+            .map(|all| all.concat());
         let uses_no_groups = groups.as_ref().is_some_and(Vec::is_empty);
         if uses_no_groups {
             return Vec::new();
         }
 
-        let subnet_group = setting_sources()
+        let subnet_group = setting_sources
+            .iter()
             .find_map(|source| self.named(source, &["db_subnet_group_name"], "aws_db_subnet_group"))
             .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
         let mut subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
@@ -276,11 +294,26 @@ impl<'a> MemberReader<'_, 'a> {
             subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
         }
 
-        let requested = setting_sources().map(requested_addressing).fold(Addressing::Unknown, Addressing::or);
-        let may_request = setting_sources().any(|source| self.may_request_public_address(source));
         let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
-        for member in &mut members {
-            let default_ipv4 = if may_request {
+        self.set_public_addresses(&mut members, item, template, &setting_sources);
+        members
+    }
+
+    /// Records whether the `members` of `item`, one for each subnet, have public addresses. For IPv4, the first of the
+    /// `setting_sources` that requests or declines one decides.
+    fn set_public_addresses(
+        &self,
+        members: &mut [GroupMember],
+        item: &TerraformResource,
+        template: Option<&TerraformResource>,
+        setting_sources: &[&'a TerraformResource],
+    ) {
+        let requested =
+            setting_sources.iter().copied().map(requested_addressing).fold(Addressing::Unknown, Addressing::or);
+        let has_unknown_request = setting_sources.iter().any(|source| self.may_request_public_address(source));
+
+        for member in members {
+            let default_ipv4 = if has_unknown_request {
                 Addressing::Unknown
             } else if template.is_some() {
                 self.addressing.subnet_ipv4(member.subnet.as_deref())
@@ -295,7 +328,6 @@ impl<'a> MemberReader<'_, 'a> {
                 follows_subnet && self.addressing.subnet_ipv6(member.subnet.as_deref()) == Addressing::Public;
             member.has_public_ipv6 = ipv6_with_template(template, Addressing::public_if(is_assigned)).is_public();
         }
-        members
     }
 
     /// Whether the configuration decides on a public address by a value that is known only after the apply.
@@ -333,22 +365,26 @@ impl<'a> MemberReader<'_, 'a> {
     }
 
     /// Returns the ids of a resource's security groups. A group that is yet to be created has its address as its id.
+    /// Returns `None` if a group is unknown.
     fn groups(&self, item: &'a TerraformResource) -> Option<Vec<String>> {
-        let is_id = |identifier: &String| identifier.starts_with("sg-") || identifier.contains("security_group");
+        let is_id_or_address =
+            |identifier: &String| identifier.starts_with("sg-") || identifier.contains("security_group");
         let (mut ids, names): (Vec<String>, Vec<String>) =
-            self.ids(item, GROUP_ATTRIBUTES, GROUP)?.into_iter().partition(is_id);
+            self.ids(item, GROUP_ATTRIBUTES, GROUP)?.into_iter().partition(is_id_or_address);
 
         // In a default VPC, groups may be given by name. An existing instance lists the same groups by id too.
         let ids_cover_names = item.text("id").is_some() && !ids.is_empty();
         if !ids_cover_names {
-            for name in names {
-                let mut groups =
-                    self.reader.document().items.iter().filter(|resource| GROUP.contains(&resource.kind.as_str()));
-                let group = groups.find(|group| group.text("name") == Some(&name));
-                ids.push(group.map_or(name, |group| self.reader.id(group)));
-            }
+            ids.extend(names.into_iter().map(|name| self.group_id_by_name(name)));
         }
         Some(ids)
+    }
+
+    /// Returns the id of the group with this name, or the name itself if the document has no such group.
+    fn group_id_by_name(&self, name: String) -> String {
+        let mut groups = self.reader.document().items.iter().filter(|item| GROUP.contains(&item.kind.as_str()));
+        let group = groups.find(|group| group.text("name") == Some(&name));
+        group.map_or(name, |group| self.reader.id(group))
     }
 
     /// The groups that an instance may get if it names none.

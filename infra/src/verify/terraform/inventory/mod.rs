@@ -3,7 +3,7 @@
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
 //! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, `listeners`
 //! what network load balancers forward to them, and `subnets` routes and network ACLs. `prior` reads the state before a
-//! plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes a targeted plan. `lookups` answers
+//! plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes a targeted plan. `lookups` fills
 //! deferred data sources, `edits` finds changed attributes, and `units` merges configurations. Any other value that is
 //! not known before the apply stays unknown.
 
@@ -101,10 +101,8 @@ pub fn read_unit(
     drop(json);
 
     let prefix = if unit.is_empty() { String::new() } else { format!("{unit}/") };
-    for item in
-        document.items.iter_mut().chain(&mut document.data).chain(&mut document.superseded).chain(&mut prior_resources)
-    {
-        item.address.insert_str(0, &prefix);
+    for resources in [&mut document.items, &mut document.data, &mut document.superseded, &mut prior_resources] {
+        prefix_addresses(resources, &prefix);
     }
 
     // A lookup may copy a resource's address as its id, so the addresses must already have their prefix.
@@ -114,9 +112,7 @@ pub fn read_unit(
     let evaluator = source.as_ref().map(|source| Evaluator::new(&document, source));
     let reader = ResourceReader::new(&document, String::new()).with_evaluator(evaluator.as_ref());
 
-    let unchecked = document.items.iter().filter(|item| implicit::is_unchecked(item));
-    let mut notes: Vec<String> =
-        unchecked.map(|item| format!("{}: the ports that AWS opens for it are not checked", item.address)).collect();
+    let mut notes = unchecked_port_notes(&document);
 
     // A configured block without planned instances was either left out by `-target` or turned off. It is undecided if
     // nothing shows which.
@@ -127,7 +123,7 @@ pub fn read_unit(
             gap = Some(InputGap::Partial);
         }
         undecided = omissions.undecided;
-        undecided.iter_mut().for_each(|block| block.address.insert_str(0, &prefix));
+        prefix_addresses(&mut undecided, &prefix);
         notes.extend(undecided.first().map(|block| undecided_note(&block.address, source.is_some(), undecided_blocks)));
         if undecided_blocks == UndecidedBlocks::TurnedOff {
             undecided.clear();
@@ -144,15 +140,31 @@ pub fn read_unit(
         if gap.is_some() {
             notes.push(format!("the input for {unit} is not complete"));
         }
-        // The address without the unit becomes an alias, so that one `denied` row can name a group in every unit.
-        for group in &mut inventory.groups {
-            group.aliases.extend(group.label.strip_prefix(&prefix).map(str::to_owned));
-        }
+        add_unprefixed_aliases(&mut inventory, &prefix);
     }
 
     notes.extend(source.iter().flat_map(|source| source.notes.clone()));
     let taken = document.timestamp.clone();
     Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes, unparsed })
+}
+
+fn prefix_addresses(resources: &mut [TerraformResource], prefix: &str) {
+    for resource in resources {
+        resource.address.insert_str(0, prefix);
+    }
+}
+
+fn unchecked_port_notes(document: &TerraformJson) -> Vec<String> {
+    let unchecked = document.items.iter().filter(|item| implicit::is_unchecked(item));
+    unchecked.map(|item| format!("{}: the ports that AWS opens for it are not checked", item.address)).collect()
+}
+
+/// Gives each group its address without the unit's `prefix` as an alias, so that one `denied` row can name the group
+/// in every unit.
+fn add_unprefixed_aliases(inventory: &mut Inventory, prefix: &str) {
+    for group in &mut inventory.groups {
+        group.aliases.extend(group.label.strip_prefix(prefix).map(str::to_owned));
+    }
 }
 
 /// Matches the groups from before the plan to the planned ones, and stores `prior` in `inventory`.

@@ -20,11 +20,13 @@ pub(super) struct Omissions {
     pub(super) undecided: Vec<TerraformResource>,
 }
 
+/// The module path, type, name and key of a planned instance.
+type PlannedInstance<'a> = (&'a [ModuleSegment], &'a str, &'a str, Option<&'a str>);
+
 struct OmissionSearch<'a> {
     document: &'a TerraformJson,
     evaluator: Option<&'a Evaluator<'a>>,
-    /// The module path, type, name and key of each planned instance.
-    planned: BTreeSet<(&'a [ModuleSegment], &'a str, &'a str, Option<&'a str>)>,
+    planned: BTreeSet<PlannedInstance<'a>>,
     found: Omissions,
 }
 
@@ -67,31 +69,40 @@ impl OmissionSearch<'_> {
         let kind = block["type"].as_str().unwrap_or_default();
         let name = block["name"].as_str().unwrap_or_default();
         let affects_rules = kind.contains("security_group") || kind.contains("prefix_list");
-        // `planned` is sorted, so the instances of this block are adjacent, and `None` is the smallest key.
-        let instances: Vec<Option<&str>> = self
-            .planned
-            .range((path, kind, name, None)..)
-            .take_while(|&&(other_path, other_kind, other_name, _)| {
-                (other_path, other_kind, other_name) == (path, kind, name)
-            })
-            .map(|&(.., key)| key)
-            .collect();
+        let keys_in_plan = Self::keys_of_block(&self.planned, path, kind, name);
 
         match self.instance_keys(path, &format!("resource.{kind}.{name}"), block) {
             // Without the source, OpenTofu's `enabled` is invisible and may explain a missing instance. Only the types
             // that affect rules are then expected in the plan.
             Some(_) if !affects_rules && self.evaluator.is_none() => {}
-            Some(keys) if module_exists || keys.is_empty() => {
-                let lacks_instance = keys.iter().any(|key| !instances.contains(&key.as_deref()));
+            Some(expected_keys) if module_exists || expected_keys.is_empty() => {
+                let lacks_instance = expected_keys.iter().any(|key| !keys_in_plan.contains(&key.as_deref()));
                 self.found.is_certain |= lacks_instance;
             }
             // It is not known which instances the block should have, so it may be turned off or left out.
-            _ if affects_rules && instances.is_empty() && !self.is_deleted(path, kind, name) => {
+            _ if affects_rules && keys_in_plan.is_empty() && !self.is_deleted(path, kind, name) => {
                 let address = format!("{}{kind}.{name}", path.iter().map(module_prefix).collect::<String>());
                 self.found.undecided.extend(TerraformResource::of_block(address, path, block));
             }
             _ => {}
         }
+    }
+
+    /// Returns the keys of the `planned` instances of one resource block.
+    fn keys_of_block<'p>(
+        planned: &BTreeSet<PlannedInstance<'p>>,
+        path: &'p [ModuleSegment],
+        kind: &'p str,
+        name: &'p str,
+    ) -> Vec<Option<&'p str>> {
+        // `planned` is sorted, so the instances of this block are adjacent, and `None` is the smallest key.
+        planned
+            .range((path, kind, name, None)..)
+            .take_while(|&&(other_path, other_kind, other_name, _)| {
+                (other_path, other_kind, other_name) == (path, kind, name)
+            })
+            .map(|&(.., key)| key)
+            .collect()
     }
 
     /// A plan that deletes a block's instances has not left that block out.
@@ -113,9 +124,9 @@ impl OmissionSearch<'_> {
 
     /// The keys that a block's instances must have, from the source or else from the plan's configuration. Returns
     /// `None` if they are unknown.
-    fn instance_keys(&self, path: &[ModuleSegment], key: &str, block: &Value) -> Option<Vec<Option<String>>> {
-        if let Some(evaluator) = self.evaluator.filter(|evaluator| evaluator.defines(path, key)) {
-            return evaluator.instance_keys(path, key);
+    fn instance_keys(&self, path: &[ModuleSegment], block_address: &str, block: &Value) -> Option<Vec<Option<String>>> {
+        if let Some(evaluator) = self.evaluator.filter(|evaluator| evaluator.defines(path, block_address)) {
+            return evaluator.instance_keys(path, block_address);
         }
         if let Some(count) = block.get("count_expression") {
             let count = u16::try_from(count["constant_value"].as_u64()?).ok()?;

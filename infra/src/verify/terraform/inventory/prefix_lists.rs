@@ -50,19 +50,13 @@ pub(super) fn read<'a>(
     }
 
     // Old entries are removed before the planned ones are added, because an updated entry is among both.
-    for item in document.superseded.iter().filter(|item| item.kind == ENTRY) {
-        let Some(list) = item.text("prefix_list_id").and_then(|id| lists.get_mut(id)) else { continue };
-        let has_only_copies = !list.declares_entries;
-        if has_only_copies {
-            list.known.remove(item.text("cidr").unwrap_or_default());
-        }
-    }
+    remove_superseded_entries(&mut lists, &document.superseded);
 
-    let mut has_stray_entry = false;
+    let mut has_entry_of_unknown_list = false;
     for item in document.items.iter().filter(|item| item.kind == ENTRY) {
         let ids = reader.ids(item, "prefix_list_id", PREFIX_LIST).unwrap_or_default();
         let [id] = ids.as_slice() else {
-            has_stray_entry = true;
+            has_entry_of_unknown_list = true;
             continue;
         };
         let list = lists.entry(id.clone()).or_default();
@@ -72,6 +66,30 @@ pub(super) fn read<'a>(
         list.is_sensitive |= item.is_sensitive(&["cidr"]);
     }
 
+    mark_undecided_entries(reader, &mut lists, undecided);
+
+    // An entry whose list is not known may belong to any of them.
+    lists.values_mut().for_each(|list| list.has_unknown |= has_entry_of_unknown_list || list.may_hide_entries);
+    lists
+}
+
+/// Removes the inline copies of the separate entries that the plan deletes or changes.
+fn remove_superseded_entries(lists: &mut BTreeMap<String, PrefixListEntries>, superseded: &[TerraformResource]) {
+    for item in superseded.iter().filter(|item| item.kind == ENTRY) {
+        let Some(list) = item.text("prefix_list_id").and_then(|id| lists.get_mut(id)) else { continue };
+        let has_only_copies = !list.declares_entries;
+        if has_only_copies {
+            list.known.remove(item.text("cidr").unwrap_or_default());
+        }
+    }
+}
+
+/// Marks a list as partly unknown if one of its entries is `undecided`: either turned off or left out of the plan.
+fn mark_undecided_entries<'a>(
+    reader: &ResourceReader<'a>,
+    lists: &mut BTreeMap<String, PrefixListEntries>,
+    undecided: &'a [TerraformResource],
+) {
     for item in undecided.iter().filter(|item| item.kind == ENTRY) {
         // Without the source, only a constant CIDR counts, or every unused block of a module would raise a finding.
         let is_reportable = reader.evaluator().is_some() || item.text("cidr").is_some();
@@ -79,12 +97,9 @@ pub(super) fn read<'a>(
             lists.entry(id).or_default().has_unknown = true;
         }
     }
-
-    // An entry whose list is not known may belong to any of them.
-    lists.values_mut().for_each(|list| list.has_unknown |= has_stray_entry || list.may_hide_entries);
-    lists
 }
 
+/// Returns the id and the entries of the list that a data source or a gateway endpoint describes, if both are known.
 fn looked_up_list(item: &TerraformResource) -> Option<(String, PrefixListEntries)> {
     let (id_attribute, entries_attribute) = match item.kind.as_str() {
         "aws_ec2_managed_prefix_list" => ("id", "entries"),
@@ -111,11 +126,7 @@ fn managed_list<'a>(
     item: &'a TerraformResource,
 ) -> PrefixListEntries {
     let source_blocks = completion.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, "entry"));
-    // If a dynamic block of an existing list is unknown, the plan repeats the old entries and changes only the version.
-    let has_old_entries = |old: &TerraformResource| old.values.get("entry") == item.values.get("entry");
-    let is_stale = item.unknown["version"] == true
-        && item.text("id").is_some()
-        && reader.document().previous(item).is_some_and(has_old_entries);
+    let is_stale = has_stale_entries(reader, item);
 
     let mut list = PrefixListEntries {
         known: BTreeSet::new(),
@@ -143,4 +154,13 @@ fn managed_list<'a>(
     }
 
     list
+}
+
+/// Whether the plan shows outdated entries for a list. If a dynamic block of an existing list is unknown, the plan
+/// repeats the old entries and changes only the version.
+fn has_stale_entries(reader: &ResourceReader<'_>, item: &TerraformResource) -> bool {
+    let has_old_entries = |old: &TerraformResource| old.values.get("entry") == item.values.get("entry");
+    item.unknown["version"] == true
+        && item.text("id").is_some()
+        && reader.document().previous(item).is_some_and(has_old_entries)
 }

@@ -48,38 +48,52 @@ pub(super) fn complete_document(
         return (document.items.is_empty() && document.data.is_empty()).then_some(InputGap::Empty);
     }
 
-    let actions_by_address: BTreeMap<&str, &Value> = array_items(json, "resource_changes")
-        .filter(|change| change["mode"] == "managed")
-        .filter_map(|change| Some((change["address"].as_str()?, &change["change"]["actions"])))
-        .collect();
-    let is_only = |actions: &Value, action: &str| actions[0] == action && actions.get(1).is_none();
+    let actions_by_address = planned_actions(json);
 
     // A `removed` block leaves the resource as it is, but Terraform lists it among the planned ones without values.
     let is_forgotten =
         |address: &str| actions_by_address.get(address).is_some_and(|actions| is_only(actions, "forget"));
     document.items.retain(|item| !is_forgotten(&item.address));
 
-    let planned: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
-    let is_removed = |actions: &Value| is_only(actions, "delete") || is_only(actions, "forget");
-    let has_deferred_changes = array_items(json, "deferred_changes").next().is_some();
-    let lacks_planned_values =
-        actions_by_address.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
-    let mut is_partial = json["complete"] == false || has_deferred_changes || lacks_planned_values;
+    let planned_addresses: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
+    let mut is_partial = is_visibly_partial(json, &actions_by_address, &planned_addresses);
 
     // If a complete plan has planned values but no list of changes, those values alone say which resources remain.
-    let may_omit_existing = is_partial || planned.is_empty() || !actions_by_address.is_empty();
-    let mut kept = Vec::new();
+    let may_omit_existing = is_partial || planned_addresses.is_empty() || !actions_by_address.is_empty();
+    let mut carried_over = Vec::new();
     if may_omit_existing {
-        for resource in prior.iter().filter(|resource| !planned.contains(resource.address.as_str())) {
+        for resource in prior.iter().filter(|resource| !planned_addresses.contains(resource.address.as_str())) {
             let action = actions_by_address.get(resource.address.as_str());
             // A resource that still exists and has no action was left out of the plan.
             is_partial |= action.is_none();
             if action.is_none_or(|actions| actions[0] == "forget") {
-                kept.push(resource.clone());
+                carried_over.push(resource.clone());
             }
         }
     }
-    document.items.extend(kept);
+    document.items.extend(carried_over);
 
     if document.is_errored { Some(InputGap::Errored) } else { is_partial.then_some(InputGap::Partial) }
+}
+
+/// Returns each managed resource's list of actions, by address.
+fn planned_actions(json: &Value) -> BTreeMap<&str, &Value> {
+    array_items(json, "resource_changes")
+        .filter(|change| change["mode"] == "managed")
+        .filter_map(|change| Some((change["address"].as_str()?, &change["change"]["actions"])))
+        .collect()
+}
+
+/// Whether the plan alone, without the prior state, shows that it is incomplete.
+fn is_visibly_partial(json: &Value, actions_by_address: &BTreeMap<&str, &Value>, planned: &BTreeSet<&str>) -> bool {
+    let is_removed = |actions: &Value| is_only(actions, "delete") || is_only(actions, "forget");
+    let has_deferred_changes = array_items(json, "deferred_changes").next().is_some();
+    let lacks_planned_values =
+        actions_by_address.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
+    json["complete"] == false || has_deferred_changes || lacks_planned_values
+}
+
+/// Whether `action` is the only one in a change's list of `actions`.
+fn is_only(actions: &Value, action: &str) -> bool {
+    actions[0] == action && actions.get(1).is_none()
 }

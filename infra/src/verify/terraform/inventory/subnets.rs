@@ -111,21 +111,32 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
 
         // While a VPC's default table and ACL have no known ids, they are stored under the VPC's id.
         let vpc_id = reader.single_id(item, "vpc_id", VPCS).unwrap_or_else(|| UNKNOWN.to_owned());
-        let vpc = vpcs.get(&vpc_id);
-        let attribute = |name: &str| vpc.and_then(|vpc| vpc.text(name));
+        let vpc = vpcs.get(&vpc_id).copied();
         if tables.uses_default(&id) {
-            // Only the main table of a VPC that the plan creates is known to start empty.
-            let is_new = vpc.is_some_and(|vpc| vpc.kind == "aws_vpc" && !vpc.is_data() && vpc.text("id").is_none());
-            let table = main_tables.get(&vpc_id).map(String::as_str).or_else(|| attribute("main_route_table_id"));
-            let fallback = if is_new && table.is_none() { IfUndescribed::AwsDefault } else { IfUndescribed::Unknown };
-            subnet.routes = Some(tables.routes(table.unwrap_or(&vpc_id), fallback));
+            subnet.routes = Some(main_table_routes(&tables, &main_tables, &vpc_id, vpc));
         }
         if acls.uses_default(&id) {
-            subnet.acl = acls.entries(attribute(acls.schema.default_id).unwrap_or(&vpc_id), IfUndescribed::AwsDefault);
+            let default_acl = vpc.and_then(|vpc| vpc.text(acls.schema.default_id)).unwrap_or(&vpc_id);
+            subnet.acl = acls.entries(default_acl, IfUndescribed::AwsDefault);
         }
     }
 
     subnets
+}
+
+/// Returns the label and the routes of a VPC's main table. `main_tables` holds the explicitly associated tables by VPC
+/// id, and `vpc` is `None` if the document lacks the VPC.
+fn main_table_routes(
+    tables: &SubnetLists<'_, '_, RouteTarget>,
+    main_tables: &BTreeMap<String, String>,
+    vpc_id: &str,
+    vpc: Option<&TerraformResource>,
+) -> (String, BTreeMap<String, RouteTarget>) {
+    // Only the main table of a VPC that the plan creates is known to start empty.
+    let is_new = vpc.is_some_and(|vpc| vpc.kind == "aws_vpc" && !vpc.is_data() && vpc.text("id").is_none());
+    let table = main_tables.get(vpc_id).map(String::as_str).or_else(|| vpc?.text("main_route_table_id"));
+    let fallback = if is_new && table.is_none() { IfUndescribed::AwsDefault } else { IfUndescribed::Unknown };
+    tables.routes(table.unwrap_or(vpc_id), fallback)
 }
 
 /// Returns the subnets that an association names. A subnet of another configuration is known only in this way.
@@ -169,19 +180,23 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         items.sort_by_key(|item| is_new_or_changed(item));
         items.into_iter().for_each(|item| lists.add_list(item));
         lists.add_separate_rows();
+        lists.apply_associations();
+        lists
+    }
 
+    /// Assigns subnets to lists as the separate association resources say.
+    fn apply_associations(&mut self) {
+        let document = self.reader.document();
         // Drop the associations that the plan deletes or changes, unless another list has taken the subnet over.
-        for association in of_type(&document.superseded, lists.schema.association_type) {
+        for association in of_type(&document.superseded, self.schema.association_type) {
             let subnet = association.text("subnet_id").unwrap_or_default();
-            if lists.by_subnet.get(subnet).map(String::as_str) == association.text(lists.schema.list_id) {
-                lists.by_subnet.remove(subnet);
+            if self.by_subnet.get(subnet).map(String::as_str) == association.text(self.schema.list_id) {
+                self.by_subnet.remove(subnet);
             }
         }
-        for association in of_type(&document.items, lists.schema.association_type) {
-            lists.associate(association, "subnet_id", &lists.named_by(association));
+        for association in of_type(&document.items, self.schema.association_type) {
+            self.associate(association, "subnet_id", &self.named_by(association));
         }
-
-        lists
     }
 
     /// Records a route table or an ACL with its inline rows, and the subnets that it names.
@@ -294,9 +309,10 @@ impl SubnetLists<'_, '_, RouteTarget> {
 
 impl SubnetLists<'_, '_, SnapshotAclEntry> {
     /// The ACL's id and its inbound entries, if all of them are known.
-    fn entries(&self, acl: &str, fallback: IfUndescribed) -> Option<(String, Vec<SnapshotAclEntry>)> {
+    /// `if_undescribed` applies to an ACL that is not a resource of the document.
+    fn entries(&self, acl: &str, if_undescribed: IfUndescribed) -> Option<(String, Vec<SnapshotAclEntry>)> {
         let is_described = self.described.contains(acl);
-        let is_known = is_described || fallback == IfUndescribed::AwsDefault;
+        let is_known = is_described || if_undescribed == IfUndescribed::AwsDefault;
         if !is_known || self.has_row_of_unknown_list() {
             return None;
         }
@@ -310,7 +326,8 @@ impl SubnetLists<'_, '_, SnapshotAclEntry> {
                 rows.entry(number.to_string()).or_insert(Some(entry));
             }
         }
-        Some((acl.to_owned(), rows.into_values().collect::<Option<_>>()?))
+        let entries = rows.into_values().collect::<Option<Vec<_>>>()?;
+        Some((acl.to_owned(), entries))
     }
 }
 

@@ -14,7 +14,10 @@ impl AllGroups {
     #[doc(hidden)]
     #[must_use]
     pub fn merge(mut self, mut other: Self) -> Self {
-        if let Some((prior, mut other_prior)) = self.inventory.prior.as_mut().zip(other.inventory.prior.take()) {
+        let other_prior = other.inventory.prior.take();
+        if let Some(prior) = self.inventory.prior.as_mut()
+            && let Some(mut other_prior) = other_prior
+        {
             // The unit that owns a group lists the rules of other units inline, even if their plans delete them. Such
             // copies are therefore matched against the other unit's prior rules.
             drop_copies(&mut self.inventory.groups, &other_prior.groups);
@@ -50,23 +53,7 @@ fn drop_copies(groups: &mut [InventoryGroup], others: &[InventoryGroup]) {
 }
 
 fn merge_inventory(merged: &mut Inventory, other: Inventory) {
-    let mut groups: BTreeMap<String, InventoryGroup> = BTreeMap::new();
-    for mut group in std::mem::take(&mut merged.groups).into_iter().chain(other.groups) {
-        if let Some(mut duplicate) = groups.remove(&group.id) {
-            // The version from the unit that owns the group is kept, with its label and name.
-            if group.is_foreign {
-                std::mem::swap(&mut group, &mut duplicate);
-            }
-            group.rules.append(&mut duplicate.rules);
-            group.possible_rules.append(&mut duplicate.possible_rules);
-            group.unknown.append(&mut duplicate.unknown);
-            group.sensitive_peers.append(&mut duplicate.sensitive_peers);
-            group.has_sensitive_ports |= duplicate.has_sensitive_ports;
-            group.has_sensitive_id |= duplicate.has_sensitive_id;
-        }
-        groups.insert(group.id.clone(), group);
-    }
-    merged.groups = groups.into_values().collect();
+    merged.groups = merge_groups(std::mem::take(&mut merged.groups), other.groups);
 
     for (id, subnet) in other.subnets {
         let known = merged.subnets.entry(id).or_default();
@@ -85,8 +72,29 @@ fn merge_inventory(merged: &mut Inventory, other: Inventory) {
     merged.forwarding.registrations.extend(other.forwarding.registrations);
     merged.forwarding.places.extend(other.forwarding.places);
 
-    // No waiver accepts a failed plan, so that gap must not be hidden by another.
+    // Only one reason for incomplete input is kept. A failed plan takes precedence, because no waiver accepts it.
     if merged.gap.is_none() || other.gap == Some(InputGap::Errored) {
         merged.gap = other.gap;
     }
+}
+
+/// Joins the groups of two units. Groups with the same id become one, with the rules of both.
+fn merge_groups(first: Vec<InventoryGroup>, second: Vec<InventoryGroup>) -> Vec<InventoryGroup> {
+    let mut groups: BTreeMap<String, InventoryGroup> = BTreeMap::new();
+    for mut group in first.into_iter().chain(second) {
+        if let Some(mut duplicate) = groups.remove(&group.id) {
+            // The version from the unit that owns the group is kept, with its label and name.
+            if group.is_foreign {
+                std::mem::swap(&mut group, &mut duplicate);
+            }
+            group.rules.append(&mut duplicate.rules);
+            group.possible_rules.append(&mut duplicate.possible_rules);
+            group.unknown.append(&mut duplicate.unknown);
+            group.sensitive_peers.append(&mut duplicate.sensitive_peers);
+            group.has_sensitive_ports |= duplicate.has_sensitive_ports;
+            group.has_sensitive_id |= duplicate.has_sensitive_id;
+        }
+        groups.insert(group.id.clone(), group);
+    }
+    groups.into_values().collect()
 }

@@ -189,18 +189,7 @@ impl<'a> Evaluator<'a> {
         let scope = self.instance_scope(&item.modules, resource, item.key.as_deref());
 
         if let Some(attribute) = resource.body.get_attribute(name) {
-            let List(items, _) = self.evaluate(&scope, &attribute.value) else { return None };
-            let offset = attribute.key.span().map(|span| span.start);
-            let block = |element: &PartialValue| match element {
-                Map(attributes) => Some(NestedBlock {
-                    offset,
-                    attributes: BTreeMap::clone(attributes),
-                    attribute_offsets: BTreeMap::new(),
-                    exists: true,
-                }),
-                _ => None,
-            };
-            return items.iter().map(block).collect();
+            return self.blocks_from_list(&scope, attribute);
         }
 
         let mut blocks = Vec::new();
@@ -216,6 +205,22 @@ impl<'a> Evaluator<'a> {
         }
 
         Some(blocks)
+    }
+
+    /// Evaluates blocks that are written as `name = [{ ... }]`. Returns `None` unless the value is a list of maps.
+    fn blocks_from_list(&self, scope: &EvaluationScope<'_>, attribute: &Attribute) -> Option<Vec<NestedBlock>> {
+        let List(items, _) = self.evaluate(scope, &attribute.value) else { return None };
+        let offset = attribute.key.span().map(|span| span.start);
+        let block = |element: &PartialValue| match element {
+            Map(attributes) => Some(NestedBlock {
+                offset,
+                attributes: BTreeMap::clone(attributes),
+                attribute_offsets: BTreeMap::new(),
+                exists: true,
+            }),
+            _ => None,
+        };
+        items.iter().map(block).collect()
     }
 
     /// Evaluates a `dynamic` block with the label `name` once for each element of its `for_each`.
@@ -251,6 +256,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Binds `count` or `each` for one instance of a resource or module call.
+    /// `key` is `None` if the block has neither `count` nor `for_each`, and nothing is bound then.
     fn instance_scope<'s>(&self, path: &'s [ModuleSegment], block: &Block, key: Option<&str>) -> EvaluationScope<'s> {
         let scope = EvaluationScope::of(path);
         let Some(key) = key else { return scope };
@@ -527,11 +533,11 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Evaluates `var.NAME`, which `body` declares, in the module at `path`. Returns `None` if it is unknown.
     fn variable(&self, path: &[ModuleSegment], name: &str, body: &Body) -> Option<PartialValue> {
         if is_sensitive(body) {
             return None;
         }
-        let evaluate_default = |expression: &Expression| self.evaluate(&EvaluationScope::of(path), expression);
         // The root module's variables come from the plan, and those of any other module from the arguments of its call.
         let given = match path.split_last() {
             None => Some(PartialValue::from_json(self.document.variables.get(name)?.get("value")?)),
@@ -542,6 +548,17 @@ impl<'a> Evaluator<'a> {
                 })
             }
         };
+        self.apply_declaration(path, body, given)
+    }
+
+    /// Applies a variable's `nullable`, `default` and `type` to the `given` value, which is `None` if none was passed.
+    fn apply_declaration(
+        &self,
+        path: &[ModuleSegment],
+        body: &Body,
+        given: Option<PartialValue>,
+    ) -> Option<PartialValue> {
+        let evaluate_default = |expression: &Expression| self.evaluate(&EvaluationScope::of(path), expression);
         let is_nullable = expression_of(body, "nullable").and_then(Expression::as_bool) != Some(false);
         let value = given
             .filter(|value| is_nullable || *value != Null)
