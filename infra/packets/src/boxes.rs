@@ -110,6 +110,24 @@ struct PartialBox {
     rest: DecisionNodeId,
 }
 
+impl PartialBox {
+    /// Returns the box if every field is settled, that is, has its interval.
+    fn to_complete_box(&self) -> Option<PacketBox> {
+        let [protocol, source, destination, destination_port, source_port] = self.settled.as_slice() else {
+            return None;
+        };
+        let addresses =
+            |interval: &FieldInterval| self.family.address(interval.low)..=self.family.address(interval.high);
+        Some(PacketBox {
+            protocols: narrow(protocol.low)..=narrow(protocol.high),
+            sources: addresses(source),
+            destinations: addresses(destination),
+            source_ports: narrow(source_port.low)..=narrow(source_port.high),
+            destination_ports: narrow(destination_port.low)..=narrow(destination_port.high),
+        })
+    }
+}
+
 impl Boxes {
     pub(super) fn of(nodes: Arc<[DecisionNode]>, root: DecisionNodeId) -> Self {
         // The last argument only sets the width of addresses, so either family will do for the family bit.
@@ -137,17 +155,8 @@ impl Iterator for Boxes {
     fn next(&mut self) -> Option<PacketBox> {
         loop {
             let partial = self.stack.pop()?;
-            if let [protocol, source, destination, destination_port, source_port] = partial.settled.as_slice() {
-                let addresses = |interval: &FieldInterval| {
-                    partial.family.address(interval.low)..=partial.family.address(interval.high)
-                };
-                return Some(PacketBox {
-                    protocols: narrow(protocol.low)..=narrow(protocol.high),
-                    sources: addresses(source),
-                    destinations: addresses(destination),
-                    source_ports: narrow(source_port.low)..=narrow(source_port.high),
-                    destination_ports: narrow(destination_port.low)..=narrow(destination_port.high),
-                });
+            if let Some(complete) = partial.to_complete_box() {
+                return Some(complete);
             }
 
             // Split on the next field. The first dimension is the family, which is not among the settled fields.

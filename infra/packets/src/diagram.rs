@@ -292,12 +292,12 @@ type CacheKey = (u16, DecisionNodeId, DecisionNodeId);
 /// A cache of set operation results. It has a custom hash table because most time is spent here.
 struct OperationCache {
     slots: Vec<Option<(CacheKey, DecisionNodeId)>>,
-    taken: usize,
+    used_slots: usize,
 }
 
 impl OperationCache {
     fn new() -> Self {
-        Self { slots: vec![None; INITIAL_TABLE_SLOTS], taken: 0 }
+        Self { slots: vec![None; INITIAL_TABLE_SLOTS], used_slots: 0 }
     }
 
     /// Finds the key's slot, or the free slot for it, by linear probing. The table's size is a power of two.
@@ -315,17 +315,23 @@ impl OperationCache {
     }
 
     fn put(&mut self, key: CacheKey, result: DecisionNodeId) {
-        let is_over_half_full = self.taken * 2 > self.slots.len();
+        let is_over_half_full = self.used_slots * 2 > self.slots.len();
         if is_over_half_full {
-            let wider = vec![None; self.slots.len() * TABLE_GROWTH_FACTOR];
-            for entry in std::mem::replace(&mut self.slots, wider).into_iter().flatten() {
-                let slot = self.slot_of(entry.0);
-                self.slots[slot] = Some(entry);
-            }
+            self.grow();
         }
         let slot = self.slot_of(key);
         self.slots[slot] = Some((key, result));
-        self.taken += 1;
+        self.used_slots += 1;
+    }
+
+    /// Moves all entries to a larger table.
+    fn grow(&mut self) {
+        let wider = vec![None; self.slots.len() * TABLE_GROWTH_FACTOR];
+        let old_slots = std::mem::replace(&mut self.slots, wider);
+        for (key, result) in old_slots.into_iter().flatten() {
+            let slot = self.slot_of(key);
+            self.slots[slot] = Some((key, result));
+        }
     }
 }
 

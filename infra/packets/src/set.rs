@@ -192,18 +192,23 @@ pub(super) fn union_of_blocks(diagram: &mut Diagram, blocks: &[PacketBlock]) -> 
 }
 
 fn build_block(diagram: &mut Diagram, block: &PacketBlock) -> DecisionNodeId {
-    // A diagram is built from the bottom up, so the last field comes first.
-    let [ipv4, ipv6] = AddressFamily::ALL.map(|family| {
-        let widen = |ports: &std::ops::RangeInclusive<u16>| u128::from(*ports.start())..=u128::from(*ports.end());
-        let set = restrict_to_range(diagram, SOURCE_PORT.first, SOURCE_PORT.bits, &widen(&block.source_ports), ALL);
-        let destination_ports = &widen(&block.destination_ports);
-        let set = restrict_to_range(diagram, DESTINATION_PORT.first, DESTINATION_PORT.bits, destination_ports, set);
-        let set = restrict_to_networks(diagram, DESTINATION.first, family, &block.destinations, set);
-        let set = restrict_to_networks(diagram, SOURCE.first, family, &block.sources, set);
-        let protocols = u128::from(*block.protocols.start())..=u128::from(*block.protocols.end());
-        restrict_to_range(diagram, PROTOCOL.first, PROTOCOL.bits, &protocols, set)
-    });
+    let [ipv4, ipv6] = AddressFamily::ALL.map(|family| build_block_of_family(diagram, block, family));
     diagram.node(FAMILY.first, ipv4, ipv6)
+}
+
+/// Returns the set of a block's packets in one address family, without a test of the family bit.
+fn build_block_of_family(diagram: &mut Diagram, block: &PacketBlock, family: AddressFamily) -> DecisionNodeId {
+    let widen = |ports: &std::ops::RangeInclusive<u16>| u128::from(*ports.start())..=u128::from(*ports.end());
+    let source_ports = widen(&block.source_ports);
+    let destination_ports = widen(&block.destination_ports);
+    let protocols = u128::from(*block.protocols.start())..=u128::from(*block.protocols.end());
+
+    // A diagram is built from the bottom up, so the last field comes first.
+    let set = restrict_to_range(diagram, SOURCE_PORT.first, SOURCE_PORT.bits, &source_ports, ALL);
+    let set = restrict_to_range(diagram, DESTINATION_PORT.first, DESTINATION_PORT.bits, &destination_ports, set);
+    let set = restrict_to_networks(diagram, DESTINATION.first, family, &block.destinations, set);
+    let set = restrict_to_networks(diagram, SOURCE.first, family, &block.sources, set);
+    restrict_to_range(diagram, PROTOCOL.first, PROTOCOL.bits, &protocols, set)
 }
 
 /// Returns the subset of `later_fields` in which the address field that starts at `first_variable` lies in one of

@@ -61,10 +61,30 @@ pub(super) fn choose(diagram: &mut Diagram, root: DecisionNodeId) -> Option<Pack
 
 /// Returns the preferred values for a sample packet, highest priority first.
 fn preferences() -> Vec<Vec<PacketBlock>> {
-    let any = || PacketBlock::between(all_addresses(), all_addresses());
-    let of_protocol = |protocol: u8| PacketBlock { protocols: protocol..=protocol, ..any() };
-    let from = |nets: Vec<IpNet>| vec![PacketBlock { sources: nets, ..any() }];
-    let to = |nets: Vec<IpNet>| vec![PacketBlock { destinations: nets, ..any() }];
+    let protocols = vec![vec![of_protocol(TCP)], vec![of_protocol(UDP)], vec![of_protocol(ICMP), of_protocol(ICMP_V6)]];
+    protocols.into_iter().chain(address_preferences()).chain(port_preferences()).collect()
+}
+
+/// Prefers IPv4, and at each end an address reserved for documentation, or else any unicast address.
+fn address_preferences() -> Vec<Vec<PacketBlock>> {
+    let from = |nets: Vec<IpNet>| vec![PacketBlock { sources: nets, ..any_packet() }];
+    let to = |nets: Vec<IpNet>| vec![PacketBlock { destinations: nets, ..any_packet() }];
+
+    let (first_unicast, last_unicast) = UNICAST_V4;
+    let min_prefix_len = 0;
+    let unicast: Vec<IpNet> =
+        Ipv4Subnets::new(first_unicast, last_unicast, min_prefix_len).map(IpNet::V4).chain(hosts_v6()).collect();
+
+    let mut ranked = vec![from(all_addresses_of(AddressFamily::V4))];
+    ranked.extend(PREFERRED_SOURCES.map(|address| from(vec![address.into()])));
+    ranked.push(from(unicast.clone()));
+    ranked.extend(PREFERRED_DESTINATIONS.map(|address| to(vec![address.into()])));
+    ranked.push(to(unicast));
+    ranked
+}
+
+/// Prefers a ping for ICMP, and for TCP and UDP the ports of a real connection.
+fn port_preferences() -> Vec<Vec<PacketBlock>> {
     // An ICMP packet has its type and code in the place of the destination port.
     let icmp_message = |protocol, type_and_code| PacketBlock {
         destination_ports: type_and_code..=type_and_code,
@@ -74,25 +94,19 @@ fn preferences() -> Vec<Vec<PacketBlock>> {
     let from_client_port =
         |protocol| PacketBlock { source_ports: PREFERRED_SOURCE_PORT..=PREFERRED_SOURCE_PORT, ..of_protocol(protocol) };
 
-    let (first_unicast, last_unicast) = UNICAST_V4;
-    let min_prefix_len = 0;
-    let unicast: Vec<IpNet> =
-        Ipv4Subnets::new(first_unicast, last_unicast, min_prefix_len).map(IpNet::V4).chain(hosts_v6()).collect();
+    vec![
+        vec![icmp_message(ICMP, ECHO_REQUEST), icmp_message(ICMP_V6, ECHO_REQUEST_V6)],
+        vec![to_nonzero_port(TCP), to_nonzero_port(UDP)],
+        vec![from_client_port(TCP), from_client_port(UDP)],
+    ]
+}
 
-    let mut ranked = vec![
-        vec![of_protocol(TCP)],
-        vec![of_protocol(UDP)],
-        vec![of_protocol(ICMP), of_protocol(ICMP_V6)],
-        from(all_addresses_of(AddressFamily::V4)),
-    ];
-    ranked.extend(PREFERRED_SOURCES.map(|address| from(vec![address.into()])));
-    ranked.push(from(unicast.clone()));
-    ranked.extend(PREFERRED_DESTINATIONS.map(|address| to(vec![address.into()])));
-    ranked.push(to(unicast));
-    ranked.push(vec![icmp_message(ICMP, ECHO_REQUEST), icmp_message(ICMP_V6, ECHO_REQUEST_V6)]);
-    ranked.push(vec![to_nonzero_port(TCP), to_nonzero_port(UDP)]);
-    ranked.push(vec![from_client_port(TCP), from_client_port(UDP)]);
-    ranked
+fn any_packet() -> PacketBlock {
+    PacketBlock::between(all_addresses(), all_addresses())
+}
+
+fn of_protocol(protocol: u8) -> PacketBlock {
+    PacketBlock { protocols: protocol..=protocol, ..any_packet() }
 }
 
 fn hosts_v6() -> Option<IpNet> {
@@ -111,17 +125,14 @@ fn lowest_packet(diagram: &Diagram, set: DecisionNodeId) -> Option<Packet> {
     let family_bit = *field_intervals(nodes, set, FAMILY, AddressFamily::V4).first()?;
     let family = if family_bit.low == 0 { AddressFamily::V4 } else { AddressFamily::V6 };
 
-    let protocol = *field_intervals(nodes, family_bit.later_fields, PROTOCOL, family).first()?;
-    let (source, rest) = first_host_address(&field_intervals(nodes, protocol.later_fields, SOURCE, family))?;
-    let (destination, rest) = first_host_address(&field_intervals(nodes, rest, DESTINATION, family))?;
-    let destination_ports = *field_intervals(nodes, rest, DESTINATION_PORT, family).first()?;
+    let intervals = |set, field| field_intervals(nodes, set, field, family);
+    let protocol = *intervals(family_bit.later_fields, PROTOCOL).first()?;
+    let (source, after_source) = first_host_address(&intervals(protocol.later_fields, SOURCE))?;
+    let (destination, after_destination) = first_host_address(&intervals(after_source, DESTINATION))?;
+    let destination_ports = *intervals(after_destination, DESTINATION_PORT).first()?;
+    let source_ports = intervals(destination_ports.later_fields, SOURCE_PORT);
+    let source_port = nearest_port(&source_ports, preferred_source_port(protocol.low).into())?;
 
-    let has_ports = protocol.low == u128::from(TCP) || protocol.low == u128::from(UDP);
-    let preferred_port = if has_ports { PREFERRED_SOURCE_PORT } else { 0 };
-    let source_port = nearest_port(
-        &field_intervals(nodes, destination_ports.later_fields, SOURCE_PORT, family),
-        preferred_port.into(),
-    )?;
     Some(Packet {
         protocol: narrow(protocol.low),
         source: family.address(source),
@@ -129,6 +140,11 @@ fn lowest_packet(diagram: &Diagram, set: DecisionNodeId) -> Option<Packet> {
         destination: family.address(destination),
         destination_port: narrow(destination_ports.low),
     })
+}
+
+fn preferred_source_port(protocol: u128) -> u16 {
+    let has_ports = protocol == u128::from(TCP) || protocol == u128::from(UDP);
+    if has_ports { PREFERRED_SOURCE_PORT } else { 0 }
 }
 
 /// Returns the lowest address, or the next one if the lowest looks like the network address of a block of four or more.

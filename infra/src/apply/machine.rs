@@ -178,13 +178,9 @@ impl<'p> ApplyMachine<'p> {
     ) -> Result<Self, InvalidPlan> {
         validate_plan(plan)?;
 
-        let mut dependents = vec![Vec::new(); plan.steps.len()];
-        for (id, step) in plan.steps.iter().enumerate() {
-            for &dependency in &step.after {
-                dependents[dependency].push(id);
-            }
-        }
+        let dependents = dependents_by_step(plan);
         let unfinished_dependencies: Vec<usize> = plan.steps.iter().map(|step| step.after.len()).collect();
+        let ready = (0..plan.steps.len()).filter(|&step| unfinished_dependencies[step] == 0).collect();
         let planned_deletions = plan.steps.iter().filter_map(|step| match &step.action {
             StepAction::Delete { found } => Some((found.kind(), found.id.clone())),
             StepAction::Create { .. } | StepAction::Update { .. } | StepAction::Await { .. } => None,
@@ -198,7 +194,7 @@ impl<'p> ApplyMachine<'p> {
             deadline,
             started_at: None,
             active: BTreeMap::new(),
-            ready: (0..unfinished_dependencies.len()).filter(|&id| unfinished_dependencies[id] == 0).collect(),
+            ready,
             unfinished_dependencies,
             dependents,
             timers: BTreeSet::new(),
@@ -383,19 +379,11 @@ impl<'p> ApplyMachine<'p> {
         }
     }
 
+    /// Reports a step as done, and readies the steps that waited only for it. `id` is its resource's id in the cloud.
     fn complete_step(&mut self, step: StepId, now: Duration, id: String) {
         let Some(progress) = self.active.remove(&step) else { return };
-        let key = &self.plan.steps[step].key;
         if matches!(self.plan.steps[step].action, StepAction::Delete { .. }) {
-            // The key may already name another resource, whose id must stay.
-            if self.ids.get(key).is_some_and(|known| *known == id) {
-                Arc::make_mut(&mut self.ids).remove(key);
-            }
-            // Lookups ignore the ids in `planned_deletions`. A resource that is identified by name or content, not by a
-            // tag, may be recreated with the same id, so that id must be found again.
-            if key.kind.identity() != IdentifiedBy::Tag {
-                self.planned_deletions.remove(&(key.kind, id.clone()));
-            }
+            self.forget_deleted_resource(step, &id);
         }
 
         let took_ms = millis(now.saturating_sub(progress.started));
@@ -407,6 +395,20 @@ impl<'p> ApplyMachine<'p> {
             if self.unfinished_dependencies[dependent] == 0 {
                 self.ready.insert(dependent);
             }
+        }
+    }
+
+    /// Removes the `id` that a step has deleted from the ids that later steps use.
+    fn forget_deleted_resource(&mut self, step: StepId, id: &str) {
+        let key = &self.plan.steps[step].key;
+        // The key may already name another resource, whose id must stay.
+        if self.ids.get(key).is_some_and(|known| *known == id) {
+            Arc::make_mut(&mut self.ids).remove(key);
+        }
+        // Lookups ignore the ids in `planned_deletions`. A resource that is identified by name or content, not by a
+        // tag, may be recreated with the same id, so that id must be found again.
+        if key.kind.identity() != IdentifiedBy::Tag {
+            self.planned_deletions.remove(&(key.kind, id.to_owned()));
         }
     }
 
@@ -468,6 +470,19 @@ impl<'p> ApplyMachine<'p> {
     }
 }
 
+/// Returns, for each step, the steps that wait for it.
+fn dependents_by_step(plan: &Plan) -> Vec<Vec<StepId>> {
+    let mut dependents = vec![Vec::new(); plan.steps.len()];
+    for (id, step) in plan.steps.iter().enumerate() {
+        for &dependency in &step.after {
+            dependents[dependency].push(id);
+        }
+    }
+    dependents
+}
+
+/// Checks that a plan has the current format and no blockers, and that each step's dependencies (`after`) precede it,
+/// which rules out cycles.
 fn validate_plan(plan: &Plan) -> Result<(), InvalidPlan> {
     if plan.format != FORMAT {
         return Err(InvalidPlan::Format { format: plan.format });

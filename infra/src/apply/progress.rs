@@ -257,22 +257,10 @@ impl StepProgress {
         failure: CloudFailure,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
-        let failures =
-            self.failures_by_class.entry(failure.class).or_insert(FailureCount { count: 0, since: context.now });
-        failures.count = failures.count.saturating_add(1);
-        let attempt = failures.count;
-        let waited = context.now.saturating_sub(failures.since);
-        let history = RetryHistory { attempt, waited, jitter: context.jitter };
+        let history = self.count_failure(context, failure.class);
+        let RetryHistory { attempt, waited, .. } = history;
 
-        let limits = context.limits.for_kind(context.step.kind());
-        let decision = match self.explain_denial(context, operation, &failure) {
-            Some(cause) => decision::decide_after_denial(cause, history, &limits),
-            None => decision::decide_after_failure(operation, failure.class, history, &limits),
-        };
-        // The flag is set after the decision, because `explain_denial` must see only earlier denials.
-        self.was_deletion_denied |= operation == OperationKind::Delete && failure.class == FailureClass::Denied;
-
-        match decision {
+        match self.decide_retry(context, operation, &failure, history) {
             RetryDecision::Again { after } => {
                 let after_ms = millis(after);
                 events.push(ApplyEventKind::Retrying { failure, after_ms, attempt });
@@ -299,6 +287,32 @@ impl StepProgress {
                 &self.holders,
             )),
         }
+    }
+
+    /// Decides how to continue after a failure, and remembers whether it was a denied deletion.
+    fn decide_retry(
+        &mut self,
+        context: &StepContext<'_>,
+        operation: OperationKind,
+        failure: &CloudFailure,
+        history: RetryHistory,
+    ) -> RetryDecision {
+        let limits = context.limits.for_kind(context.step.kind());
+        let decision = match self.explain_denial(context, operation, failure) {
+            Some(cause) => decision::decide_after_denial(cause, history, &limits),
+            None => decision::decide_after_failure(operation, failure.class, history, &limits),
+        };
+        // The flag is set after the decision, because `explain_denial` must see only earlier denials.
+        self.was_deletion_denied |= operation == OperationKind::Delete && failure.class == FailureClass::Denied;
+        decision
+    }
+
+    /// Counts a failure, and returns the history of its class in the current phase.
+    fn count_failure(&mut self, context: &StepContext<'_>, class: FailureClass) -> RetryHistory {
+        let failures = self.failures_by_class.entry(class).or_insert(FailureCount { count: 0, since: context.now });
+        failures.count = failures.count.saturating_add(1);
+        let waited = context.now.saturating_sub(failures.since);
+        RetryHistory { attempt: failures.count, waited, jitter: context.jitter }
     }
 
     /// Returns a cause for "access denied" other than a missing permission. The IAM policies allow calls only on
@@ -375,6 +389,16 @@ impl StepProgress {
         }
 
         self.failures_by_class.clear();
+        self.adopt_or_retry(context, ids, events)
+    }
+
+    /// Adopts one of `ids`. If there is none, the step repeats the lookup or the create call, or fails.
+    fn adopt_or_retry(
+        &mut self,
+        context: &StepContext<'_>,
+        mut ids: Vec<String>,
+        events: &mut Vec<ApplyEventKind>,
+    ) -> StepTransition {
         let waited = context.now.saturating_sub(self.phase_started);
         // Only the `Finding` phase requests a lookup, so a result in any other phase is ignored.
         let StepPhase::Finding { cause, failure, polled } = &mut self.phase else {
@@ -446,14 +470,7 @@ impl StepProgress {
             ReadyDecision::Again { after, what } => self.wait(context, after, what, events),
             ReadyDecision::Broken { reason } => self.replace(context, reason, events),
             ReadyDecision::Leaving { state } if self.may_replace(context) => {
-                events.push(ApplyEventKind::Replacing {
-                    why: format!("it is being deleted ({state})"),
-                    id: self.id().to_owned(),
-                });
-                self.mark_for_replacement();
-                // The deletion is already under way, so the step only waits for it.
-                self.deletion_times = Some(DeletionTimes { first: context.now, last: context.now });
-                self.enter(StepPhase::AwaitingDeletion, context.now)
+                self.replace_once_deleted(context, &state, events)
             }
             ReadyDecision::Leaving { state } => StepTransition::Failed(StepFailureReason::Vanished {
                 what: format!("{} is being deleted ({state})", self.id()),
@@ -463,6 +480,23 @@ impl StepProgress {
                 StepTransition::Failed(StepFailureReason::TimedOut { what, waited_seconds: waited.as_secs() })
             }
         }
+    }
+
+    /// Replaces a resource that the cloud is already deleting. `state` is its status as the cloud names it.
+    fn replace_once_deleted(
+        &mut self,
+        context: &StepContext<'_>,
+        state: &str,
+        events: &mut Vec<ApplyEventKind>,
+    ) -> StepTransition {
+        events.push(ApplyEventKind::Replacing {
+            why: format!("it is being deleted ({state})"),
+            id: self.id().to_owned(),
+        });
+        self.mark_for_replacement();
+        // The deletion is already under way, so the step only waits for it.
+        self.deletion_times = Some(DeletionTimes { first: context.now, last: context.now });
+        self.enter(StepPhase::AwaitingDeletion, context.now)
     }
 
     /// Handles a resource that is missing after its creation. The cloud may have recognised the client token and
@@ -544,6 +578,7 @@ impl StepProgress {
         holders: Result<Vec<ResourceHolder>, CloudFailure>,
         events: &mut Vec<ApplyEventKind>,
     ) -> StepTransition {
+        // Only `ListingHolders` asks for the holders, so a result in any other phase is ignored.
         let StepPhase::ListingHolders { retry_at } = self.phase else { return StepTransition::At(context.now) };
         // Calling `enter` would clear the record of refusals, and so restart their timeout.
         self.phase = StepPhase::Deleting;

@@ -93,9 +93,10 @@ impl SharedStore {
         OpenedEngine { store, acknowledged, disk }: OpenedEngine,
         guard: Arc<DiskGuard>,
     ) -> Self {
+        let disk_cache_bytes = disk.is_some().then_some(config.cache_bytes);
         Self {
             queue: CommitQueue::new(config.queue_writes, config.queue_bytes),
-            readers: ReaderPool::new(disk.as_ref().map(|_| config.cache_bytes)),
+            readers: ReaderPool::new(disk_cache_bytes),
             index: KeyIndex::new(config.cache_bytes),
             reclaim: Reclaim::default(),
             disk,
@@ -139,7 +140,8 @@ impl SharedStore {
     /// Reads a record from the engine. It may not be durable yet.
     pub(super) fn visible_record(&self, row: &[u8]) -> Result<Option<Record>, ReadError> {
         match self.read_once(row) {
-            // The head may have been replaced before its chunks were read, so retry with writes blocked.
+            // A long value spans several rows, and looks corrupt if a write replaces it between their reads. So the
+            // read is repeated with writes blocked.
             Err(ChunkReadError::Corrupt) => {
                 let _gate = self.apply_gate.read();
                 self.read_once(row).map_err(|error| self.read_error(error))

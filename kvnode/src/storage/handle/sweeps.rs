@@ -73,6 +73,12 @@ impl SweptPage {
     }
 }
 
+/// Returns what the removal of a record adds to a batch: the names of its row and of its value's chunk rows.
+fn removal_bytes(row: &[u8], head: &record::RecordHead) -> usize {
+    let chunk_rows = chunk::rows(row, head.version.stamp, head.chunked_bytes);
+    row.len() + chunk_rows.map(|chunk| chunk.len()).sum::<usize>()
+}
+
 /// The verdict on a row of the kind that a sweep looks for.
 struct Candidate {
     stamp: Stamp,
@@ -166,11 +172,7 @@ impl Storage {
     /// `head` is the version of the scanned row, which means nothing if that is a row of votes.
     fn examine(&self, sweep: Sweep, partition: PartitionId, key: &Key, head: Version) -> Option<Candidate> {
         let row = || keyspace::record_row(partition, key);
-        let may_drop_votes = |stamp, horizon| {
-            let VoteCutoff { epoch, micros } = self.vote_cutoff(horizon);
-            let votes = self.votes_of(partition, key);
-            votes.is_some_and(|votes| votes == Acceptor::NEW || votes.may_be_forgotten_with(stamp, epoch, micros))
-        };
+        let may_drop_votes = |stamp, horizon| self.may_drop_votes(partition, key, stamp, horizon);
 
         match sweep {
             Sweep::ExpiredValues { .. } if head.expires_at.is_none() => None,
@@ -197,6 +199,14 @@ impl Storage {
         }
     }
 
+    /// Whether a key has no Paxos votes, or only ones that may be removed with its record of this `stamp`. Unreadable
+    /// votes are kept.
+    fn may_drop_votes(&self, partition: PartitionId, key: &Key, stamp: Stamp, horizon: GcHorizon) -> bool {
+        let VoteCutoff { epoch, micros } = self.vote_cutoff(horizon);
+        let Some(votes) = self.votes_of(partition, key) else { return false };
+        votes == Acceptor::NEW || votes.may_be_forgotten_with(stamp, epoch, micros)
+    }
+
     /// Scans up to `limit` rows of a range, and selects those that `examine` finds due. The page ends early if the
     /// batch that removes them, which holds only the names of their rows and chunks, would grow too large.
     fn select_rows(
@@ -213,22 +223,17 @@ impl Storage {
         for (row, stored) in rows.map_err(|error| self.scan_error(error))? {
             page.scanned += 1;
             let Some(key) = keyspace::key_of_row(&row) else { continue };
-            let head = record::decode(&row, &stored);
-            if head.is_err() {
-                page.corrupt += 1;
-            }
-
-            if let Ok(head) = head
-                && let Some(Candidate { stamp, is_due }) = examine(&key, head.version)
-            {
-                if is_due {
-                    let chunk_rows = chunk::rows(&row, head.version.stamp, head.chunked_bytes);
-                    removal_batch_bytes += row.len() + chunk_rows.map(|chunk| chunk.len()).sum::<usize>();
-                    page.bytes += (row.len() + stored.len() + head.chunked_bytes) as u64;
-                    page.selected.push(SweptKey { key: key.detached(), stamp });
-                } else {
-                    page.postponed += 1;
-                }
+            match record::decode(&row, &stored) {
+                Ok(head) => match examine(&key, head.version) {
+                    Some(Candidate { stamp, is_due: true }) => {
+                        removal_batch_bytes += removal_bytes(&row, &head);
+                        page.bytes += (row.len() + stored.len() + head.chunked_bytes) as u64;
+                        page.selected.push(SweptKey { key: key.detached(), stamp });
+                    }
+                    Some(Candidate { is_due: false, .. }) => page.postponed += 1,
+                    None => {}
+                },
+                Err(_) => page.corrupt += 1,
             }
 
             if page.scanned == limit || removal_batch_bytes >= MAX_SELECTED_BYTES {

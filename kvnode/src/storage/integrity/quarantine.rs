@@ -80,21 +80,29 @@ pub(in crate::storage) fn move_to_quarantine(
         return Err(Error::TooMany(parent));
     }
 
-    let now_seconds = i64::try_from(now_micros / 1_000_000).unwrap_or(0);
-    let now = OffsetDateTime::from_unix_timestamp(now_seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let at = now.format(&Rfc3339).unwrap_or_default();
-
     // Zero-padded microseconds make the names unique and sort them by time.
     let dir = parent.join(format!("{now_micros:020}"));
-    // A character takes up to four bytes.
-    let reason = reason.chars().take(MAX_REASON_BYTES / 4).collect();
-    // `folder` stays empty, because a reader derives it from the note's own path.
-    let note =
-        serde_json::to_vec_pretty(&QuarantinedStore { at, reason, folder: PathBuf::new() }).map_err(io::Error::from)?;
+    let note = encode_note(reason, now_micros)?;
     write_durably(&dir.with_extension(PENDING), &note)?;
     // With the note on disk, the move is the same as one that resumes after a crash.
     finish_pending_moves(data, engine)?;
     Ok(())
+}
+
+/// Encodes the note that records when and why a store was quarantined. A long reason is truncated.
+fn encode_note(reason: &str, now_micros: u64) -> io::Result<Vec<u8>> {
+    // A character takes up to four bytes.
+    let reason = reason.chars().take(MAX_REASON_BYTES / 4).collect();
+    // `folder` stays empty, because a reader derives it from the note's own path.
+    let note = QuarantinedStore { at: format_time(now_micros), reason, folder: PathBuf::new() };
+    serde_json::to_vec_pretty(&note).map_err(io::Error::from)
+}
+
+/// Formats a wall time as RFC 3339. The text is only informational, so a time out of range is no error.
+fn format_time(now_micros: u64) -> String {
+    let now_seconds = i64::try_from(now_micros / 1_000_000).unwrap_or(0);
+    let now = OffsetDateTime::from_unix_timestamp(now_seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    now.format(&Rfc3339).unwrap_or_default()
 }
 
 /// Completes pending moves, including any that a crash interrupted.

@@ -3,6 +3,7 @@
 //! A store is quarantined only if two attempts both find corruption. A full disk, an I/O error or a directory that is
 //! in use fails the start and changes nothing. Nothing is ever deleted.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,14 +48,7 @@ impl Storage {
         let second_attempt = open_once_unused(&config);
         let Err(OpenError::Damaged { reason, .. }) = &second_attempt else { return second_attempt };
 
-        tracing::error!(folder = %dir.display(), %reason, "quarantining the store");
-        let dir_lock = directory::lock_data_dir(&dir)?;
-        let engine = dir.join(engine_in_use(&config)?.name());
-        quarantine::move_to_quarantine(&dir, &engine, reason, clock::wall_micros()).map_err(|error| {
-            let reason = format!("{reason}; quarantining the store also failed: {error}").into();
-            OpenError::Damaged { folder: dir.clone(), reason }
-        })?;
-        drop(dir_lock);
+        quarantine_store(&config, reason)?;
         Self::open(config)
     }
 
@@ -79,6 +73,18 @@ impl Storage {
         let open = move || done(Self::open_or_quarantine(config));
         std::thread::Builder::new().name("storage-open".to_owned()).spawn(open).map(drop)
     }
+}
+
+/// Moves the store into quarantine, with the data directory locked meanwhile.
+fn quarantine_store(config: &StorageConfig, reason: &str) -> Result<(), OpenError> {
+    let dir = &config.directory;
+    tracing::error!(folder = %dir.display(), %reason, "quarantining the store");
+    let _dir_lock = directory::lock_data_dir(dir)?;
+    let engine_dir = dir.join(engine_in_use(config)?.name());
+    quarantine::move_to_quarantine(dir, &engine_dir, reason, clock::wall_micros()).map_err(|error| {
+        let reason = format!("{reason}; quarantining the store also failed: {error}").into();
+        OpenError::Damaged { folder: dir.clone(), reason }
+    })
 }
 
 /// Retries opening the store, because threads from the failed attempt may still hold its files.
@@ -132,6 +138,8 @@ pub(in crate::storage) fn open_engine(
     }
 }
 
+/// Opens a disk engine and replays its write-ahead log. It first completes any interrupted quarantine, and reports a
+/// store that is marked as distrusted as corrupt, so that it gets quarantined too.
 fn open_on_disk<D: Database>(config: &StorageConfig, guard: &Arc<DiskGuard>) -> Result<OpenedEngine, OpenError> {
     let engine_dir = config.directory.join(config.engine.name());
     let io_error =
@@ -151,14 +159,18 @@ fn open_on_disk<D: Database>(config: &StorageConfig, guard: &Arc<DiskGuard>) -> 
 
     // The log lives in the directory that marks the store as open. It wraps the engine, and so serves as the store.
     let log_dir = engine_dir.join(OPEN_MARK);
-    let wal = match Wal::open(engine.clone(), &log_dir, limits, Arc::clone(guard)) {
-        Ok(wal) => Arc::new(wal),
-        Err(error) => {
-            engine.close();
-            return Err(engine_error(error));
-        }
-    };
+    let wal = open_wal_or_close(&engine, &log_dir, limits, guard).map_err(engine_error)?;
     Ok(OpenedEngine { store: Box::new(Arc::clone(&wal)), acknowledged, disk: Some(DiskParts { wal, engine }) })
+}
+
+/// Opens the write-ahead log in front of `engine`. If that fails, it closes the engine to release its files.
+fn open_wal_or_close<D: Database>(
+    engine: &Arc<DiskEngine<D>>,
+    log_dir: &Path,
+    limits: WalLimits,
+    guard: &Arc<DiskGuard>,
+) -> Result<Arc<Wal>, engine::Error> {
+    Wal::open(engine.clone(), log_dir, limits, Arc::clone(guard)).map(Arc::new).inspect_err(|_| engine.close())
 }
 
 /// Converts an engine error into an [`OpenError`].

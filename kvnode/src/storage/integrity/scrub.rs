@@ -42,6 +42,16 @@ struct ScrubCursor {
     totals: RecordTotals,
 }
 
+impl ScrubCursor {
+    /// Counts a batch's changes to the rows that the scrub has passed, and so will not read again.
+    fn count_changes_to_visited_rows(&mut self, effects: &BatchEffects) {
+        self.totals = self.totals.after(effects.restamped.iter().filter(|change| change.row <= self.last));
+        for change in effects.changes.iter().filter(|change| change.row <= self.last) {
+            self.sums.change(change.before, change.after);
+        }
+    }
+}
+
 impl AppliedState {
     /// Resets to the values loaded from the store, which cancels a running scrub.
     pub(in crate::storage) fn restart(&mut self, tally: Tally, totals: RecordTotals) {
@@ -59,12 +69,12 @@ impl AppliedState {
         }
     }
 
-    /// Notes a batch that was just applied.
+    /// Updates the totals, the tally and any running scrub for a batch that was just applied.
     pub(in crate::storage) fn advance(&mut self, mut tally: Tally, effects: &BatchEffects) {
-        let BatchEffects { changes, restamped, totals, .. } = effects;
+        let BatchEffects { changes, restamped: changed_records, totals, .. } = effects;
         // The batch stores `totals`, but a scrub may have corrected `self.totals` since the batch was built. So the
         // changed records are counted on top of the current totals.
-        self.totals = self.totals.after(restamped);
+        self.totals = self.totals.after(changed_records);
         self.saved_totals = *totals;
 
         // A store from an older release has no sums until its first scrub ends. If that happened after this batch's
@@ -77,12 +87,8 @@ impl AppliedState {
         }
         self.tally = tally;
 
-        // A running scrub will not see changes to the rows that it has already visited.
         if let Some(cursor) = &mut self.cursor {
-            cursor.totals = cursor.totals.after(restamped.iter().filter(|change| change.row <= cursor.last));
-            for change in changes.iter().filter(|change| change.row <= cursor.last) {
-                cursor.sums.change(change.before, change.after);
-            }
+            cursor.count_changes_to_visited_rows(effects);
         }
     }
 }
@@ -113,6 +119,8 @@ fn filter_to_refill(shared: &SharedStore) -> Option<&RowBloomFilter> {
 }
 
 impl Scrub {
+    /// Starts a scrub, and cancels any running one by replacing its cursor. The Bloom filter of existing rows is
+    /// restarted too, because the scrub refills it.
     pub(in crate::storage) fn new(shared: Arc<SharedStore>) -> Self {
         let mut applied = shared.applied.lock();
         applied.scrubs += 1;
@@ -127,6 +135,7 @@ impl Scrub {
             filter.restart();
         }
         drop(applied);
+
         let mut ranges = keyspace::head_ranges().to_vec().into_iter();
         let range = ranges.next();
         Self { shared, number, ranges, range, found: ScrubReport::default() }
@@ -181,7 +190,7 @@ impl Scrub {
         Ok(rows)
     }
 
-    /// Ends the scrub by comparing its sums with the tally.
+    /// Ends the scrub by comparing its sums with the tally. An intact store also gets its new filter and totals.
     fn compare(&self) -> Result<ScrubReport, ReadError> {
         // A lookup can meet corruption in parts of the engine that a scan never reads. That counts as damage too.
         let lookup_fails = self.shared.disk.as_ref().is_some_and(|disk| disk.wal.lookup_still_fails());
@@ -196,20 +205,25 @@ impl Scrub {
         let lost = sums.heads != expected.heads || (sums.xor != expected.xor && self.found.damaged == 0);
         let damaged = if lookup_fails { self.found.damaged.max(1) } else { self.found.damaged };
 
-        // Only the scrub of an intact store has seen every row, so only then are its Bloom filter and counts valid.
         if !lost && damaged == 0 {
-            if let Some(filter) = filter_to_refill(&self.shared) {
-                filter.complete();
-            }
-            // An older release may have left wrong counts. Only tests turn their correction off.
-            if applied.totals != totals && Safeguard::ScrubRecounts.is_on() {
-                tracing::info!(totals.records, totals.tombstones, "corrected the stored counts");
-                applied.totals = totals;
-                // The next batch stores the corrected counts.
-                self.shared.wake_committer();
-            }
+            self.adopt_filter_and_totals(&mut applied, totals);
         }
         Ok(ScrubReport { lost, damaged, ..self.found })
+    }
+
+    /// Puts the refilled Bloom filter and the recounted `totals` to use. They are valid only if the scrub could read
+    /// every row.
+    fn adopt_filter_and_totals(&self, applied: &mut AppliedState, totals: RecordTotals) {
+        if let Some(filter) = filter_to_refill(&self.shared) {
+            filter.complete();
+        }
+        // An older release may have left wrong counts. Only tests turn their correction off.
+        if applied.totals != totals && Safeguard::ScrubRecounts.is_on() {
+            tracing::info!(totals.records, totals.tombstones, "corrected the stored counts");
+            applied.totals = totals;
+            // The next batch stores the corrected counts.
+            self.shared.wake_committer();
+        }
     }
 
     fn own_cursor<'a>(&self, applied: &'a mut AppliedState) -> Result<&'a mut ScrubCursor, ReadError> {

@@ -66,16 +66,7 @@ impl Tally {
     /// Prepends the tally row to `batch`, and returns the tally that holds once it is applied.
     pub(in crate::storage) fn seal(&self, batch: &mut Batch, changes: &[HeadChange]) -> Self {
         let row = keyspace::tally_row();
-        let mut next = Self { batch: self.batch + 1, ..*self };
-        let writer = keyspace::document_row(WRITER_DOCUMENT);
-        for change in changes {
-            if let Some(sums) = &mut next.sums {
-                sums.change(change.before, change.after);
-            }
-            if change.row == writer {
-                next.writer = change.after;
-            }
-        }
+        let next = self.after_batch(changes);
 
         // `join` makes the batch atomic, so that it needs no list of changes. That is cheaper than writing a long list.
         let list_bytes: usize = changes.iter().map(|change| CHANGE_OVERHEAD_BYTES + change.row.len()).sum();
@@ -92,19 +83,24 @@ impl Tally {
         next
     }
 
+    /// Returns the tally after one more batch with these changes.
+    fn after_batch(&self, changes: &[HeadChange]) -> Self {
+        let mut next = Self { batch: self.batch + 1, ..*self };
+        let writer_row = keyspace::document_row(WRITER_DOCUMENT);
+        for change in changes {
+            if let Some(sums) = &mut next.sums {
+                sums.change(change.before, change.after);
+            }
+            if change.row == writer_row {
+                next.writer = change.after;
+            }
+        }
+        next
+    }
+
     /// Loads the tally and checks it against the last batch known to be acknowledged.
     pub(in crate::storage) fn load(store: &dyn Store, acknowledged: Option<u64>) -> Result<Self, Error> {
-        let row = keyspace::tally_row();
-        let (mut tally, changes) = match store.get(&row)? {
-            Some(stored) => {
-                decode(&row, &stored).ok_or_else(|| corruption_error("the tally of its records is unreadable"))?
-            }
-            None => {
-                // Without a tally, the sums are known only if the store has no rows at all.
-                let empty = store.scan(&[], &[u8::MAX]).next().transpose()?.is_none();
-                (Self { sums: empty.then(HeadSums::default), ..Self::default() }, Vec::new())
-            }
-        };
+        let (mut tally, changes) = Self::read_stored(store)?;
 
         if let Some(acknowledged) = acknowledged.filter(|acknowledged| *acknowledged > tally.batch) {
             let found = tally.batch;
@@ -125,6 +121,18 @@ impl Tally {
         let is_acknowledged = acknowledged == Some(tally.batch);
         tally.add_surviving_changes(store, changes, is_acknowledged)?;
         Ok(tally)
+    }
+
+    /// Reads the tally row and its list of changes. Without that row, the sums are known only if the store is empty.
+    fn read_stored(store: &dyn Store) -> Result<(Self, Vec<HeadChange>), Error> {
+        let row = keyspace::tally_row();
+        if let Some(stored) = store.get(&row)? {
+            return decode(&row, &stored).ok_or_else(|| corruption_error("the tally of its records is unreadable"));
+        }
+
+        let first_row = store.scan(&[], &[u8::MAX]).next().transpose()?;
+        let sums = first_row.is_none().then(HeadSums::default);
+        Ok((Self { sums, ..Self::default() }, Vec::new()))
     }
 
     /// Updates the sums, which were stored as of before the last batch, with those of its `changes` that reached the
@@ -199,6 +207,7 @@ fn encode(row: &[u8], tally: &Tally, changes: &[HeadChange]) -> Bytes {
     out.into()
 }
 
+/// Decodes what [`encode`] wrote. Returns `None` if the row is corrupt or has an unknown format.
 pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, Vec<HeadChange>)> {
     let intact = stored.get(record::CHECKSUM)? == record::checksum(row, stored).to_be_bytes();
     if !intact || stored[0] != FORMAT {
@@ -210,6 +219,12 @@ pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, V
     let batch = rest.try_get_u64().ok()?;
     let writer = rest.try_get_u64().ok()?;
     let sums = HeadSums { heads: rest.try_get_u64().ok()?, xor: rest.try_get_u64().ok()? };
+    let changes = decode_changes(rest)?;
+    Some((Tally { batch, writer, sums: is_counted.then_some(sums) }, changes))
+}
+
+/// Decodes the list of changes that ends the tally row. Returns `None` if it is truncated.
+fn decode_changes(mut rest: Bytes) -> Option<Vec<HeadChange>> {
     let mut changes = Vec::new();
     while rest.has_remaining() {
         let length = usize::from(rest.try_get_u16().ok()?);
@@ -219,5 +234,5 @@ pub(in crate::storage) fn decode(row: &[u8], stored: &Bytes) -> Option<(Tally, V
         let row = rest.split_to(length);
         changes.push(HeadChange { row, before: rest.try_get_u64().ok()?, after: rest.try_get_u64().ok()? });
     }
-    Some((Tally { batch, writer, sums: is_counted.then_some(sums) }, changes))
+    Some(changes)
 }

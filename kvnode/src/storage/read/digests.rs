@@ -58,6 +58,7 @@ pub(in crate::storage) fn advance_digest_scan(
     shared: &SharedStore,
     partition: PartitionId,
 ) -> Result<Option<PartitionDigest>, ReadError> {
+    // The gate blocks writes during the step, so no change is counted by both the scan and its batch.
     let _gate = shared.apply_gate.read();
     let mut digests = shared.digests.lock();
     let unscanned =
@@ -68,18 +69,23 @@ pub(in crate::storage) fn advance_digest_scan(
     let (start, end) = keyspace::record_range(partition, next, &[]);
     let rows: Result<Vec<_>, _> = shared.store.scan(&start, &end).take(RECORDS_PER_STEP).collect();
     let rows = rows.map_err(|error| shared.read_error(ChunkReadError::Engine(error)))?;
-    for (row, stored) in &rows {
-        // A corrupt record counts as missing.
-        if let Some((_, key)) = keyspace::parse_record(row)
-            && let Ok(head) = record::decode(row, stored)
-        {
-            progress.digest.change(key, None, Some(head.version.stamp));
-        }
-    }
+    add_records(&mut progress.digest, &rows);
 
     // A step with fewer rows has reached the end of the partition.
     let last_of_full_step = rows.get(RECORDS_PER_STEP - 1).and_then(|(row, _)| keyspace::parse_record(row));
     progress.first_unscanned_key = last_of_full_step.map(|(_, key)| keyspace::successor(key));
     let is_complete = progress.first_unscanned_key.is_none();
     Ok(is_complete.then(|| progress.digest.clone()))
+}
+
+/// Adds scanned rows, each with its stored bytes, to a digest.
+fn add_records(digest: &mut PartitionDigest, rows: &[(Bytes, Bytes)]) {
+    for (row, stored) in rows {
+        // A corrupt record counts as missing.
+        if let Some((_, key)) = keyspace::parse_record(row)
+            && let Ok(head) = record::decode(row, stored)
+        {
+            digest.change(key, None, Some(head.version.stamp));
+        }
+    }
 }

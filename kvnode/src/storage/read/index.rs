@@ -5,7 +5,7 @@
 //!
 //! It is a cache of at most an eighth of the engine's, and is dropped when the engine is reopened. It starts with the
 //! ranges that are listed, so their cost does not depend on the other keys. If listings keep asking for new ranges and
-//! all keys fit, a background build indexes the whole store. When that index outgrows the bound, ranges take over again.
+//! all keys fit, a background build indexes the whole store. When that index outgrows the bound, ranges take over.
 //!
 //! Reading order: `tree` (the compact sorted map), this file (the life cycle), `ranges` and `fill` (the listed ranges),
 //! `page` (how the index is read).
@@ -70,6 +70,24 @@ impl IndexState {
     fn take_ranges(&mut self) -> ListedRanges {
         self.fills.cancel();
         std::mem::take(&mut self.ranges)
+    }
+
+    /// Removes and returns the whole index if it has outgrown `max_bytes`, and notes how many records it had.
+    fn take_whole_if_over(&mut self, max_bytes: usize) -> Option<WholeIndex> {
+        let whole = self.whole.take_if(|whole| whole.tables.bytes() > max_bytes)?;
+        let records = whole.tables.entries();
+        self.overflowed_at = Some(records);
+        tracing::info!(records, "the key index has no room for all keys, and now keeps the ranges that are listed");
+        Some(whole)
+    }
+
+    /// Returns the number of records from which the whole index is not expected to fit into `max_bytes`.
+    const fn max_indexable_records(&self, max_bytes: usize) -> u64 {
+        match self.overflowed_at {
+            // The store must have shrunk by 10 %, so that one near the limit is not rescanned repeatedly.
+            Some(records_at_overflow) => records_at_overflow / 10 * 9,
+            None => max_bytes as u64 / MIN_ENTRY_BYTES,
+        }
     }
 
     /// Fits the ranges into the memory that the whole index leaves.
@@ -164,18 +182,18 @@ impl KeyIndex {
                 }
             }
         }
-        let overflowed = state.whole.take_if(|whole| whole.tables.bytes() > self.max_bytes);
-        if let Some(whole) = &overflowed {
-            let records = whole.tables.entries();
-            state.overflowed_at = Some(records);
-            tracing::info!(records, "the key index has no room for all keys, and now keeps the ranges that are listed");
-        }
+        let _index_to_free_after_unlock = state.take_whole_if_over(self.max_bytes);
         state.evict_ranges(self.max_bytes);
         let exists = state.whole.is_some();
         // The caller locks again at once for its next rows. A fair unlock lets a waiting listing go first.
         MutexGuard::unlock_fair(state);
         exists
     }
+}
+
+/// Returns the version of a stored record, or [`CORRUPT`] if it cannot be decoded.
+fn indexed_version(row: &[u8], stored: &[u8]) -> Version {
+    record::decode(row, stored).map_or(CORRUPT, |head| head.version)
 }
 
 /// Indexes the whole store, step by step.
@@ -197,11 +215,7 @@ impl Storage {
         let shared = self.shared();
         let records = shared.counters.totals.lock().records;
         let mut state = shared.index.state.lock();
-        let max_records = match state.overflowed_at {
-            // The store must have shrunk by 10 %, so that one near the limit is not rescanned repeatedly.
-            Some(records_at_overflow) => records_at_overflow / 10 * 9,
-            None => shared.index.max_bytes as u64 / MIN_ENTRY_BYTES,
-        };
+        let max_records = state.max_indexable_records(shared.index.max_bytes);
         if state.whole.is_some() || records >= max_records {
             return None;
         }
@@ -211,8 +225,9 @@ impl Storage {
         }
 
         state.whole = Some(WholeIndex::default());
-        let (start, _) = keyspace::record_range(PartitionId(0), &[], &[]);
-        let (_, end) = keyspace::record_range(PartitionId(u16::MAX), &[], &[]);
+        let unbounded: &[u8] = &[];
+        let (start, _) = keyspace::record_range(PartitionId(0), unbounded, unbounded);
+        let (_, end) = keyspace::record_range(PartitionId(u16::MAX), unbounded, unbounded);
         Some(IndexBuild { shared: Arc::clone(shared), rest: (start, end) })
     }
 
@@ -246,12 +261,12 @@ impl IndexBuild {
             let _gate = shared.apply_gate.read();
             let rows: Result<Vec<_>, _> = shared.store.scan(start, end).take(RECORDS_PER_LOCK).collect();
             let rows = rows.map_err(|error| {
+                // The build cannot finish without these rows, so its partial index is dropped.
                 shared.index.reset();
                 shared.read_error(ChunkReadError::Engine(error))
             })?;
 
-            let version = |row, stored| record::decode(row, stored).map_or(CORRUPT, |head| head.version);
-            let versions = rows.iter().map(|(row, stored)| (&row[..], Some(version(&row[..], &stored[..]))));
+            let versions = rows.iter().map(|(row, stored)| (&row[..], Some(indexed_version(row, stored))));
             let index_exists = shared.index.update_whole(shared.index.state.lock(), versions);
             if !index_exists || rows.len() < RECORDS_PER_LOCK {
                 return Ok(true);

@@ -154,7 +154,7 @@ impl SharedStore {
         !was_read_recently && self.disk.as_ref().is_some_and(|disk| !disk.wal.knows(row))
     }
 
-    /// Runs `read`, and `then` with its result: here, or on a reader thread if the row [may miss](Shared::may_miss).
+    /// Runs `read`, and `then` with its result: here, or on a reader thread if the row may need the disk.
     pub(in crate::storage) fn read_row<T: 'static>(
         self: &Arc<Self>,
         row: bytes::Bytes,
@@ -172,10 +172,7 @@ impl SharedStore {
             return then(self, &row, Err(ReadError::Closed));
         }
 
-        let needs_thread = queue.waiting.len() >= queue.idle && queue.threads < MAX_THREADS;
-        if needs_thread && worker::spawn("storage-read", ReadWorker(FailOnPanic(Arc::clone(self)))).is_ok() {
-            queue.threads += 1;
-        }
+        self.spawn_reader_if_needed(&mut queue);
         if queue.threads == 0 || queue.waiting.len() >= MAX_WAITING {
             drop(queue);
             let reason = "too many reads are waiting for the disk".into();
@@ -188,6 +185,14 @@ impl SharedStore {
         }));
         readers.ready.notify_one();
     }
+
+    /// Starts a reader thread if no idle one is left for another read. If that fails, the existing threads do the work.
+    fn spawn_reader_if_needed(self: &Arc<Self>, queue: &mut ReadQueue) {
+        let needs_thread = queue.waiting.len() >= queue.idle && queue.threads < MAX_THREADS;
+        if needs_thread && worker::spawn("storage-read", ReadWorker(FailOnPanic(Arc::clone(self)))).is_ok() {
+            queue.threads += 1;
+        }
+    }
 }
 
 struct ReadWorker(FailOnPanic);
@@ -199,6 +204,7 @@ impl Worker for ReadWorker {
         queue.is_closed || !queue.waiting.is_empty()
     }
 
+    /// Waits for a queued read and runs it. Returns false, which ends the thread, once the queue is closed and empty.
     fn step(&mut self) -> bool {
         let FailOnPanic(shared) = &self.0;
         let readers = &shared.readers;

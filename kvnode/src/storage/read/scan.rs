@@ -132,6 +132,7 @@ pub(in crate::storage) fn await_durable<'a>(
     Ok(())
 }
 
+/// Reads one page in key order. Its records may not be durable yet.
 fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<PageWithRows, ReadError> {
     let mut merged = MergedScan::new(shared, query)?;
     let mut page = ScanPage::default();
@@ -143,17 +144,9 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
             break;
         }
 
-        let read = match stored {
-            Some(stored) => read_record(shared, &row, &stored, query.page.with_values),
-            None => Ok(unreadable_block_marker()),
-        };
-        let record = match read {
-            Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Mark => corrupt_record_marker(),
-            Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Skip => {
-                page.damaged += 1;
-                continue;
-            }
-            record => record?,
+        let Some(record) = record_to_list(shared, query, &row, stored)? else {
+            page.damaged += 1;
+            continue;
         };
 
         bytes += key.as_bytes().len() + record.value_bytes();
@@ -169,6 +162,22 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
     Ok(PageWithRows { page, rows })
 }
 
+/// Returns the record or corruption marker to list for a row, or `None` if the query skips it as corrupt. `stored` is
+/// `None` for a block that the engine cannot read.
+fn record_to_list(
+    shared: &SharedStore,
+    query: &ScanQuery<'_>,
+    row: &Bytes,
+    stored: Option<Bytes>,
+) -> Result<Option<Record>, ReadError> {
+    let Some(stored) = stored else { return Ok(Some(unreadable_block_marker())) };
+    match read_record(shared, row, &stored, query.page.with_values) {
+        Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Mark => Ok(Some(corrupt_record_marker())),
+        Err(ReadError::Damaged) if query.on_corrupt == OnCorrupt::Skip => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 fn corrupt_record_marker() -> Record {
     Record { stamp: Stamp::ZERO, content: Content::Tombstone }
 }
@@ -178,6 +187,7 @@ fn unreadable_block_marker() -> Record {
     Record { stamp: Stamp::ZERO, content: Content::Value(empty) }
 }
 
+/// Decodes the record in a scanned row. Unless `with_value` is set, a value keeps its metadata but has no bytes.
 fn read_record(shared: &SharedStore, row: &Bytes, stored: &Bytes, with_value: bool) -> Result<Record, ReadError> {
     let damaged = |_damage| shared.read_error(ChunkReadError::Corrupt);
     let head = record::decode(row, stored).map_err(damaged)?;
@@ -187,13 +197,24 @@ fn read_record(shared: &SharedStore, row: &Bytes, stored: &Bytes, with_value: bo
         let deleted = Record { stamp: head.version.stamp, content: Content::Tombstone };
         return Ok(shared.visible_record(row)?.unwrap_or(deleted));
     }
-    let mut record = head.into_record(stored, Bytes::new()).map_err(damaged)?;
+
+    let no_chunks = Bytes::new();
+    let mut record = head.into_record(stored, no_chunks).map_err(damaged)?;
     if let Content::Value(value) = &mut record.content
         && !with_value
     {
         value.bytes = Bytes::new();
     }
     Ok(record)
+}
+
+/// Returns the range of rows that the query covers in one partition.
+fn row_range(query: &ScanQuery<'_>, partition: PartitionId) -> keyspace::RowRange {
+    let records = keyspace::record_range(partition, query.start, query.end);
+    match query.rows {
+        RowKind::Records => records,
+        RowKind::Votes => keyspace::proposal_range(records),
+    }
 }
 
 /// A key, its row and its stored head; no head for an unreadable block.
@@ -209,14 +230,11 @@ struct MergedScan<'a> {
 }
 
 impl<'a> MergedScan<'a> {
+    /// Opens a scan for each partition of the query, and puts the first row of each on the merge heap.
     fn new(shared: &'a SharedStore, query: &ScanQuery<'_>) -> Result<Self, ReadError> {
         let mut sources = Vec::with_capacity(query.partitions.len());
         for partition in query.partitions {
-            let records = keyspace::record_range(*partition, query.start, query.end);
-            let (start, end) = match query.rows {
-                RowKind::Records => records,
-                RowKind::Votes => keyspace::proposal_range(records),
-            };
+            let (start, end) = row_range(query, *partition);
             if start < end {
                 sources.push(PartitionScan::new(shared, (start, end)));
             }
@@ -225,7 +243,9 @@ impl<'a> MergedScan<'a> {
         let heads = BinaryHeap::with_capacity(sources.len());
         let marks_unreadable_blocks = query.on_corrupt == OnCorrupt::Mark;
         let mut merge = Self { shared, sources, skipping, marks_unreadable_blocks, heads };
-        (0..merge.sources.len()).try_for_each(|index| merge.advance(index))?;
+        for index in 0..merge.sources.len() {
+            merge.advance(index)?;
+        }
         Ok(merge)
     }
 

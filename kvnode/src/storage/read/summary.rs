@@ -23,12 +23,14 @@ pub(in crate::storage) fn lookup(store: &dyn Store, row: &[u8]) -> Result<Option
     let mut found = None;
     let mut on_found = |stored: &[u8], source| {
         let head = if source == ValueSource::Log { decode_without_checksum(stored) } else { decode(row, stored) };
-        let summarize = |RecordHead { version, chunked_bytes, .. }| {
-            let size = (row.len() + stored.len() + chunked_bytes) as u64;
-            HeadSummary { version, chunked_bytes, size, fingerprint: fingerprint(stored) }
-        };
-        found = Some(head.map(summarize));
+        found = Some(head.map(|head| summarize(&head, row, stored)));
     };
     store.peek(row, &mut on_found).map_err(ChunkReadError::Engine)?;
     found.transpose().map_err(|_damage| ChunkReadError::Corrupt)
+}
+
+fn summarize(head: &RecordHead, row: &[u8], stored: &[u8]) -> HeadSummary {
+    let RecordHead { version, chunked_bytes, .. } = *head;
+    let size = (row.len() + stored.len() + chunked_bytes) as u64;
+    HeadSummary { version, chunked_bytes, size, fingerprint: fingerprint(stored) }
 }

@@ -39,6 +39,25 @@ pub(super) fn length_u32(length: usize) -> u32 {
 
 /// Encodes a batch as the pages of one log entry.
 pub(super) fn encode(number: u64, changes: &[RowChange]) -> Vec<u8> {
+    let payload = encode_changes(changes);
+
+    let payload_checksum = crc32fast::hash(&payload);
+    let mut pages = Vec::with_capacity(payload.len().div_ceil(PART_BYTES) * PAGE_BYTES);
+    for (index, part) in (0..).zip(payload.chunks(PART_BYTES)) {
+        let header_start = pages.len();
+        pages.put_u64(number);
+        pages.put_u32(length_u32(payload.len()));
+        pages.put_u32(index);
+        pages.put_u32(payload_checksum);
+        pages.put_u32(crc32fast::hash(&pages[header_start..]));
+        pages.put_slice(part);
+        pages.put_bytes(0, PART_BYTES - part.len());
+    }
+    pages
+}
+
+/// Encodes row changes as the payload of an entry.
+fn encode_changes(changes: &[RowChange]) -> Vec<u8> {
     let size = |(row, value): &RowChange| LENGTH_FIELDS_BYTES + row.len() + value.as_ref().map_or(0, Bytes::len);
     let mut payload = Vec::with_capacity(changes.iter().map(size).sum());
     for (row, value) in changes {
@@ -47,25 +66,13 @@ pub(super) fn encode(number: u64, changes: &[RowChange]) -> Vec<u8> {
         payload.put_slice(row);
         payload.put_slice(value.as_deref().unwrap_or_default());
     }
-
-    let checksum = crc32fast::hash(&payload);
-    let mut pages = Vec::with_capacity(payload.len().div_ceil(PART_BYTES) * PAGE_BYTES);
-    for (index, part) in (0..).zip(payload.chunks(PART_BYTES)) {
-        let start = pages.len();
-        pages.put_u64(number);
-        pages.put_u32(length_u32(payload.len()));
-        pages.put_u32(index);
-        pages.put_u32(checksum);
-        pages.put_u32(crc32fast::hash(&pages[start..]));
-        pages.put_slice(part);
-        pages.put_bytes(0, PART_BYTES - part.len());
-    }
-    pages
+    payload
 }
 
+/// Returns a page's header if it is complete and intact. The `checksum` in the result is that of the payload.
 fn decode_header(page: &[u8]) -> Option<PageHeader> {
-    let (mut fields, checksum) = page.get(..HEADER_BYTES)?.split_last_chunk::<4>()?;
-    if crc32fast::hash(fields).to_be_bytes() != *checksum {
+    let (mut fields, header_checksum) = page.get(..HEADER_BYTES)?.split_last_chunk::<4>()?;
+    if crc32fast::hash(fields).to_be_bytes() != *header_checksum {
         return None;
     }
     Some(PageHeader {

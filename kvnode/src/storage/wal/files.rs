@@ -37,6 +37,15 @@ pub(super) struct WalFiles {
     pub(super) fail_syncs: bool,
 }
 
+/// What the two files hold when the store opens.
+struct LogContents {
+    /// At most one run for each file, the older first.
+    runs: Vec<UnflushedRun>,
+    lengths: [u64; 2],
+    /// The highest entry number on an intact page, even if the rest of that entry is missing.
+    highest_on_any_page: u64,
+}
+
 /// The consecutive entries of one half that the engine lacks.
 struct UnflushedRun {
     half: usize,
@@ -51,26 +60,7 @@ pub(super) fn replay(
     last_flushed: u64,
     store_files: Arc<StoreFiles>,
 ) -> Result<(WalFiles, [WalTable; 2]), Error> {
-    let mut runs = Vec::new();
-    let mut lengths = [0; 2];
-    let mut highest_on_any_page = 0;
-    for (half, name) in NAMES.iter().enumerate() {
-        let bytes = ignore_not_found(std::fs::read(directory.join(name))).map_err(|error| from_io(&error))?;
-        lengths[half] = bytes.len() as u64;
-        store_files.watch(StoreFile::Log(half), directory.join(name));
-        highest_on_any_page = highest_on_any_page.max(entry::highest_number(&bytes));
-        let entries: Vec<WalEntry> =
-            entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > last_flushed).collect();
-        if let Some(first) = entries.first() {
-            runs.push(UnflushedRun { half, first_number: first.number, entries });
-        }
-    }
-
-    runs.sort_by_key(|run| run.first_number);
-    // A write that failed may be complete in the older half, and its number reused in the newer one.
-    if let [older, newer] = &mut runs[..] {
-        older.entries.retain(|entry| entry.number < newer.first_number);
-    }
+    let LogContents { runs, lengths, highest_on_any_page } = read_log(directory, last_flushed, &store_files)?;
 
     // `half`, `position` and `number` track the last replayed entry, after which the log continues.
     let mut half = 0;
@@ -109,6 +99,31 @@ pub(super) fn replay(
         fail_syncs: false,
     };
     Ok((files, tables))
+}
+
+/// Reads the entries after `last_flushed` from both files, and has `store_files` watch the files for loss.
+fn read_log(directory: &Path, last_flushed: u64, store_files: &StoreFiles) -> Result<LogContents, Error> {
+    let mut runs = Vec::new();
+    let mut lengths = [0; 2];
+    let mut highest_on_any_page = 0;
+    for (half, name) in NAMES.iter().enumerate() {
+        let bytes = ignore_not_found(std::fs::read(directory.join(name))).map_err(|error| from_io(&error))?;
+        lengths[half] = bytes.len() as u64;
+        store_files.watch(StoreFile::Log(half), directory.join(name));
+        highest_on_any_page = highest_on_any_page.max(entry::highest_number(&bytes));
+        let entries: Vec<WalEntry> =
+            entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > last_flushed).collect();
+        if let Some(first) = entries.first() {
+            runs.push(UnflushedRun { half, first_number: first.number, entries });
+        }
+    }
+
+    runs.sort_by_key(|run| run.first_number);
+    // A write that failed may be complete in the older half, and its number reused in the newer one.
+    if let [older, newer] = &mut runs[..] {
+        older.entries.retain(|entry| entry.number < newer.first_number);
+    }
+    Ok(LogContents { runs, lengths, highest_on_any_page })
 }
 
 fn missing_batch_error(missing: u64, later: u64) -> Error {

@@ -228,6 +228,7 @@ impl Wal {
     /// table. All its other rows must be synced.
     fn end_flush(&self, progress: &mut FlushProgress, table: &WalTable) -> Result<(), Error> {
         let mark_row = keyspace::tally_row();
+        // Every log entry writes this row, so only a table without entries lacks it.
         if let LoggedChange::Replaced(mark) = table.get(&mark_row) {
             debug_assert_eq!(progress.passed_bytes, table.bytes() as u64, "a flush writes the tally last");
             let mut batch = Batch::default();
@@ -277,6 +278,20 @@ impl Wal {
 
     /// Reopens the engine. All transient failures are reported as [`Error::Full`].
     fn reopen_engine(&self, progress: &mut FlushProgress) -> Result<(), Error> {
+        self.check_may_reopen()?;
+
+        let _loan = self.guard.reserve.borrow(self.guard.reserve.target());
+        // Reopening may lose unsynced rows, so the flush starts over.
+        let mark = progress.mark;
+        *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
+        // The engine decides by the cached free space whether to open without its background work.
+        self.guard.measure();
+
+        self.reopen_and_check_mark(mark)
+    }
+
+    /// Fails with [`Error::Full`] if reopening the engine must wait, for lost files or for space.
+    fn check_may_reopen(&self) -> Result<(), Error> {
         // Opening would create an empty engine in the place of the lost one.
         if self.guard.files.detect_loss() {
             return Err(Error::Full);
@@ -285,23 +300,20 @@ impl Wal {
         if self.is_engine_down() && self.guard.reserve.spendable_bytes() < SYNC_BYTES as u64 {
             return Err(Error::Full);
         }
+        Ok(())
+    }
 
-        let _loan = self.guard.reserve.borrow(self.guard.reserve.target());
-        // Reopening may lose unsynced rows, so the flush starts over. The engine must still have the batch `mark`, with
-        // which the previous flush ended.
-        let mark = progress.mark;
-        *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
-        // The engine decides by the cached free space whether to open without its background work.
-        self.guard.measure();
-
+    /// Reopens the engine, and records whether it is up. It must still have the batch `mark`, with which the previous
+    /// flush ended.
+    fn reopen_and_check_mark(&self, mark: u64) -> Result<(), Error> {
         // Requests wait for the engine meanwhile, and are refused only if it stays down.
         let reopened = self.engine.reopen().and_then(|()| tally::last_batch(&*self.engine));
-        let is_up = reopened.as_ref().is_ok_and(|found| *found >= mark);
+        let is_up = reopened.as_ref().is_ok_and(|last_batch| *last_batch >= mark);
         self.signal.lock().is_down = !is_up;
 
         match reopened {
-            Ok(found) if found < mark => Err(Error::Damaged {
-                reason: format!("the engine had batch {mark} and ends with batch {found}").into(),
+            Ok(last_batch) if last_batch < mark => Err(Error::Damaged {
+                reason: format!("the engine had batch {mark} and ends with batch {last_batch}").into(),
             }),
             Ok(_) => Ok(()),
             Err(Error::Busy) => Err(Error::Full),
@@ -374,6 +386,8 @@ impl Worker for Flusher {
         self.wal.has_work(&self.wal.signal.lock())
     }
 
+    /// Waits for work, then pauses or flushes one step. Returns false, which ends the thread, once the store has
+    /// closed or failed.
     fn step(&mut self) -> bool {
         let wal = &self.wal;
         wal.changed.wait_while(&mut wal.signal.lock(), |signal| !wal.has_work(signal));

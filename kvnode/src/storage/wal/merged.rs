@@ -36,6 +36,16 @@ impl<'a> MergedRows<'a> {
         }
     }
 
+    /// Moves the engine's scan and every table past `row`, because its newest change hides all older versions.
+    fn move_past(&mut self, row: &Bytes) {
+        self.next_in_engine.take_if(|(stored_row, _)| *stored_row == *row);
+        for (table, next) in &mut self.tables {
+            if next.as_ref().is_some_and(|(next_row, _)| next_row == row) {
+                *next = table.first(Bound::Excluded(&row[..]));
+            }
+        }
+    }
+
     /// Returns the tables' change of the lowest row, unless the engine's next row or the scan's end comes first.
     fn next_logged_change(&self) -> Option<RowChange> {
         // Among equal rows, `min_by_key` returns the first, which is from the newest table.
@@ -63,17 +73,12 @@ impl Iterator for MergedRows<'_> {
                 }
             }
 
+            // The engine's row is next unless the log has a change at or before it.
             let Some((row, value)) = self.next_logged_change() else {
                 return self.next_in_engine.take().map(Ok);
             };
 
-            // The change hides all older versions of its row, so every source moves past that row.
-            self.next_in_engine.take_if(|(stored_row, _)| *stored_row == row);
-            for (table, next) in &mut self.tables {
-                if next.as_ref().is_some_and(|(next_row, _)| *next_row == row) {
-                    *next = table.first(Bound::Excluded(&row[..]));
-                }
-            }
+            self.move_past(&row);
 
             // A change without a value is a removal, and yields nothing.
             if let Some(value) = value {

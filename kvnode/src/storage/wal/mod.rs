@@ -177,14 +177,20 @@ impl Wal {
             let mut files = self.files.lock();
             // A writer may have frozen another table since the flush, and its file is then still needed.
             if self.tables.read().frozen.is_none() {
-                files.remove_other()?;
-                if files.position == 0 {
-                    // The active file has no entries either. Only the inactive one can be deleted, hence the switch.
-                    files.switch();
-                    files.remove_other()?;
-                }
+                Self::remove_flushed_files(&mut files)?;
             }
             self.file_bytes.store(files.bytes(), Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Deletes the inactive file, whose entries must be in the engine, and the active one if it is empty.
+    fn remove_flushed_files(files: &mut WalFiles) -> Result<(), Error> {
+        files.remove_other()?;
+        if files.position == 0 {
+            // Only the inactive file can be deleted, hence the switch.
+            files.switch();
+            files.remove_other()?;
         }
         Ok(())
     }

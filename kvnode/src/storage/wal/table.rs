@@ -104,16 +104,19 @@ impl Values {
                 self.long.push(long);
                 SlotValue::Long(length_u32(self.long.len() - 1))
             }
-            Some(value) if value.len() <= slot.value_space.len() => {
-                self.arena.get_mut(slot.value_space)[..value.len()].copy_from_slice(&value);
-                SlotValue::Short(length_u32(value.len()))
-            }
-            Some(value) => {
-                slot.abandoned_bytes = slot.abandoned_bytes.saturating_add(length_u32(slot.value_space.len()));
-                slot.value_space = self.arena.push(&value);
-                SlotValue::Short(length_u32(value.len()))
-            }
+            Some(short) => self.store_short(slot, &short),
         };
+    }
+
+    /// Copies a short value into the slot's space in the arena. If it does not fit, the slot gets new space.
+    fn store_short(&mut self, slot: &mut Slot, value: &[u8]) -> SlotValue {
+        if value.len() <= slot.value_space.len() {
+            self.arena.get_mut(slot.value_space)[..value.len()].copy_from_slice(value);
+        } else {
+            slot.abandoned_bytes = slot.abandoned_bytes.saturating_add(length_u32(slot.value_space.len()));
+            slot.value_space = self.arena.push(value);
+        }
+        SlotValue::Short(length_u32(value.len()))
     }
 
     fn weight(&self, slot: &Slot) -> usize {
@@ -196,7 +199,9 @@ impl WalTable {
 
         let mut changes = Vec::new();
         let mut taken_bytes = 0;
-        for (row, slot) in order.starting_at(&values.arena, from).filter_map(|row| Some((row, contents.find(row)?))) {
+        for row in order.starting_at(&values.arena, from) {
+            // Every row in the order has a slot, because a table only grows.
+            let Some(slot) = contents.find(row) else { continue };
             changes.push((Bytes::copy_from_slice(row), values.owned(slot)));
             taken_bytes += values.weight(slot);
             if taken_bytes >= target_bytes {

@@ -65,6 +65,13 @@ impl Fills {
         partitions.iter().all(|wanted| known.any(|it| it == wanted) || self.partitions.contains(wanted))
     }
 
+    /// Starts to collect the changes to `keys`, and returns the number that identifies the new fill.
+    fn register(&mut self, keys: Range<Bytes>) -> u64 {
+        self.started += 1;
+        self.running.insert(self.started, CollectedChanges { keys, changes: Vec::new(), bytes: 0 });
+        self.started
+    }
+
     /// Hands a durable change to the running fills that cover its key, and cancels any that has collected too much.
     pub(super) fn collect(&mut self, (key, partition): IndexKey<'_>, version: Option<Version>) {
         self.running.retain(|_, fill| {
@@ -90,6 +97,18 @@ pub(in crate::storage) struct Fill<'a> {
     options: PageOptions,
     /// Whether the listing has run past the end of a range.
     is_walking: bool,
+}
+
+/// Returns the options for a fill's scan of up to `limit` records.
+fn scan_options(page: PageOptions, limit: usize, max_index_bytes: usize) -> PageOptions {
+    let with_values = false;
+    PageOptions {
+        // Long keys must not make one range take the whole index.
+        max_bytes: max_index_bytes / MIN_FILLS_PER_INDEX,
+        // Values that have only just expired are kept, because the next listing's time may be slightly earlier.
+        live_at: page.live_at.map(|now| now.saturating_sub(CLOCK_MARGIN_MICROS)),
+        ..PageOptions::new(limit.min(MAX_RECORDS), with_values)
+    }
 }
 
 /// Replaces the empty end, which means that there is no bound.
@@ -120,7 +139,7 @@ impl<'a> Fill<'a> {
     /// Registers the fill for a page that the index does not cover.
     pub(in crate::storage) fn begin(
         storage: &'a Storage,
-        wanted: &[PartitionId],
+        page_partitions: &[PartitionId],
         start: &[u8],
         end: &[u8],
         page: PageOptions,
@@ -130,38 +149,30 @@ impl<'a> Fill<'a> {
         // The existing ranges lack the keys of a new partition, so they are all dropped.
         let index = &storage.shared().index;
         let mut state = index.state.lock();
-        let _ranges_to_free_after_unlock = if state.fills.covers(wanted) {
+        let _ranges_to_free_after_unlock = if state.fills.covers(page_partitions) {
             None
         } else {
-            state.fills.partitions.extend(wanted);
+            state.fills.partitions.extend(page_partitions);
             Some(state.take_ranges())
         };
 
         // The scan covers all known partitions, so only a share of its records belongs to the page.
         let partitions: Vec<PartitionId> = state.fills.partitions.iter().copied().collect();
-        let needed = page.limit.min(MAX_RECORDS) * partitions.len() / wanted.len().max(1) + SPARE_RECORDS;
+        let records_per_page =
+            page.limit.min(MAX_RECORDS) * partitions.len() / page_partitions.len().max(1) + SPARE_RECORDS;
         let is_walking = state.ranges.is_continued_at(Contents::of(page), start);
         let limit = if is_walking {
-            (needed * READ_AHEAD_PAGES).max(MIN_READ_AHEAD_RECORDS)
+            (records_per_page * READ_AHEAD_PAGES).max(MIN_READ_AHEAD_RECORDS)
         } else {
             // Enough listings outside all ranges trigger a build of the whole index.
             state.cold_listings += 1;
-            needed
+            records_per_page
         };
 
-        state.fills.started += 1;
-        let number = state.fills.started;
-        state.fills.running.insert(number, CollectedChanges { keys: keys.clone(), changes: Vec::new(), bytes: 0 });
+        let number = state.fills.register(keys.clone());
         drop(state);
 
-        let with_values = false;
-        let options = PageOptions {
-            // Long keys must not make one range take the whole index.
-            max_bytes: index.max_bytes / MIN_FILLS_PER_INDEX,
-            // Values that have only just expired are kept, because the next listing's time may be slightly earlier.
-            live_at: page.live_at.map(|now| now.saturating_sub(CLOCK_MARGIN_MICROS)),
-            ..PageOptions::new(limit.min(MAX_RECORDS), with_values)
-        };
+        let options = scan_options(page, limit, index.max_bytes);
         Self { storage, number, partitions, keys, options, is_walking }
     }
 

@@ -11,6 +11,7 @@ use parking_lot::MutexGuard;
 use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Value, Version};
+use protocol::stamp::Stamp;
 
 use super::fill::exclusive_end;
 use super::ranges::Contents;
@@ -156,12 +157,17 @@ impl<'a> PageCollector<'a> {
         if let Some(whole) = state.whole.as_mut().filter(|whole| whole.is_complete) {
             return self.collect(&mut whole.tables);
         }
+        self.collect_from_ranges(state)
+    }
+
+    /// Adds entries from consecutive cached ranges. Fails if they lack one of the page's partitions or leave a gap.
+    fn collect_from_ranges(&mut self, state: &mut IndexState) -> Result<VisitEnd, Miss> {
         if !state.fills.covers(self.partitions) {
             return Err(Miss::NotCovered);
         }
 
         while self.visits < VISITS_PER_LOCK {
-            let key = self.position.0.clone();
+            let (key, _) = self.position.clone();
             let contents = Contents::of(self.options);
             let visited =
                 state.ranges.read(contents, &key, |range| (self.collect(&mut range.tables), range.end.clone()));
@@ -170,7 +176,8 @@ impl<'a> PageCollector<'a> {
             if visit_end? == VisitEnd::Paused {
                 return Ok(VisitEnd::Paused);
             }
-            if self.more || &range_end[..] >= self.end {
+            let is_page_full = self.more;
+            if is_page_full || &range_end[..] >= self.end {
                 return Ok(VisitEnd::Finished);
             }
 
@@ -202,7 +209,7 @@ impl<'a> PageCollector<'a> {
         visit_end
     }
 
-    /// Adds entries to the page in key order. Values that expired a while ago go to `expired` instead.
+    /// Adds entries to the page in key order. Expired values to take out of `tables.values` go to `expired`.
     /// `self.visits` measures the work done under the lock of the index, and at its limit the visit pauses.
     fn visit(
         &mut self,
@@ -230,19 +237,13 @@ impl<'a> PageCollector<'a> {
             }
             self.visits += 1;
 
-            let is_wanted = self.is_wanted.get(usize::from(partition.0)) == Some(&true);
             // After too many expired values, the rest are listed, so that the page ends and the caller sees progress.
             if let Some(now) = live_at
                 && version.ended_by(now)
                 && self.skipped_expired < MAX_SKIPPED_EXPIRED
             {
-                self.skipped_expired += 1;
-                // The caller moves a value out of `values` only if a slightly earlier clock also finds it expired.
-                if version.ended_by(now.saturating_sub(CLOCK_MARGIN_MICROS)) {
-                    self.visits += VISITS_PER_MOVE;
-                    expired.push((key.to_vec(), partition, version));
-                }
-            } else if is_wanted {
+                self.skip_expired((key, partition), version, now, expired);
+            } else if self.wants_partition(partition) {
                 if !self.has_room_for(key) {
                     self.more = true;
                     return Ok(VisitEnd::Finished);
@@ -254,6 +255,26 @@ impl<'a> PageCollector<'a> {
         }
     }
 
+    fn wants_partition(&self, partition: PartitionId) -> bool {
+        self.is_wanted.get(usize::from(partition.0)) == Some(&true)
+    }
+
+    /// Counts a skipped value, and adds it to `expired` unless it has only just expired.
+    fn skip_expired(
+        &mut self,
+        (key, partition): (&[u8], PartitionId),
+        version: Version,
+        now: u64,
+        expired: &mut Vec<(Vec<u8>, PartitionId, Version)>,
+    ) {
+        self.skipped_expired += 1;
+        // A value leaves the live entries only if a listing with a slightly earlier clock also finds it expired.
+        if version.ended_by(now.saturating_sub(CLOCK_MARGIN_MICROS)) {
+            self.visits += VISITS_PER_MOVE;
+            expired.push((key.to_vec(), partition, version));
+        }
+    }
+
     /// The first key of a page may exceed the limit of bytes.
     fn has_room_for(&self, key: &[u8]) -> bool {
         let bytes_fit = self.found.is_empty() || self.keys.len() + key.len() <= self.options.max_bytes;
@@ -262,15 +283,14 @@ impl<'a> PageCollector<'a> {
 
     /// Adds an entry, unless its record is corrupt or it is too much for a nonblocking page.
     fn add(&mut self, (key, partition): (&[u8], PartitionId), version: Version) -> Result<(), Miss> {
-        let count = self.found.len();
-        let bytes = self.keys.len() + key.len();
-        let is_long =
-            bytes > MAX_NONBLOCKING_KEY_BYTES || (self.options.with_values && count >= MAX_NONBLOCKING_VALUES);
-        if version == CORRUPT || (self.is_nonblocking && is_long) {
+        let key_range = self.keys.len()..self.keys.len() + key.len();
+        let has_max_values = self.options.with_values && self.found.len() >= MAX_NONBLOCKING_VALUES;
+        let exceeds_nonblocking_limits = key_range.end > MAX_NONBLOCKING_KEY_BYTES || has_max_values;
+        if version == CORRUPT || (self.is_nonblocking && exceeds_nonblocking_limits) {
             return Err(Miss::Unusable);
         }
         // All keys share one buffer, and an entry holds only the range of its key.
-        self.found.push((self.keys.len()..bytes, partition, version));
+        self.found.push((key_range, partition, version));
         self.keys.extend_from_slice(key);
         Ok(())
     }
@@ -280,42 +300,48 @@ impl<'a> PageCollector<'a> {
     fn read(self, shared: &SharedStore) -> Option<ScanPage> {
         let mut page = ScanPage { items: Vec::with_capacity(self.found.len()), more: self.more, damaged: 0 };
         let keys = Bytes::from(self.keys);
-        let mut bytes = 0;
-        let mut in_flight = Vec::new();
-        for (range, partition, version) in self.found {
-            let key = Key::parse(keys.slice(range)).ok()?;
+        let mut page_bytes = 0;
+        let mut unsynced = Vec::new();
+        for (key_range, partition, version) in self.found {
+            let key = Key::parse(keys.slice(key_range)).ok()?;
             let record = if self.options.with_values && version.is_value {
                 let row = keyspace::record_row(partition, &key);
                 let record = read_tracking_cache(shared, &row, self.is_nonblocking)?;
                 // The index has only durable versions, but the engine may already show a newer one.
                 if record.stamp != version.stamp && shared.in_flight.contains(&row, record.stamp) {
-                    in_flight.push((row, record.stamp));
+                    unsynced.push((row, record.stamp));
                 }
                 record
             } else {
                 record_without_value(version)
             };
 
-            bytes += key.as_bytes().len() + record.value_bytes();
-            if !page.items.is_empty() && bytes > self.options.max_bytes {
+            page_bytes += key.as_bytes().len() + record.value_bytes();
+            // A page takes its first item whatever its size, so that the listing advances.
+            if !page.items.is_empty() && page_bytes > self.options.max_bytes {
                 page.more = true;
                 break;
             }
             page.items.push((key, record));
         }
 
-        if !in_flight.is_empty() {
-            if self.is_nonblocking {
-                return None;
-            }
-            scan::await_durable(shared, in_flight.iter().map(|(row, stamp)| (&row[..], *stamp))).ok()?;
-        }
-        Some(page)
+        ensure_durable(shared, &unsynced, self.is_nonblocking).then_some(page)
     }
 }
 
 fn is_before(first: &Cursor<'_>, second: &Cursor<'_>) -> bool {
     first.entry().is_some_and(|(first, _)| second.entry().is_none_or(|(second, _)| first < second))
+}
+
+/// Waits for the sync of these rows, unless the page is nonblocking. Returns whether all are known to be durable.
+fn ensure_durable(shared: &SharedStore, unsynced: &[(Bytes, Stamp)], is_nonblocking: bool) -> bool {
+    if unsynced.is_empty() {
+        return true;
+    }
+    if is_nonblocking {
+        return false;
+    }
+    scan::await_durable(shared, unsynced.iter().map(|(row, stamp)| (&row[..], *stamp))).is_ok()
 }
 
 /// Like [`read_record`], but also updates the prediction of which rows are cached. A nonblocking read returns `None` if
@@ -337,7 +363,8 @@ fn read_record(shared: &SharedStore, row: &[u8], is_nonblocking: bool) -> Option
     let head = record::decode(row, &stored).ok()?;
     let is_inline = head.chunked_bytes == 0;
     if is_inline {
-        return head.into_record(&stored, Bytes::new()).ok();
+        let no_chunks = Bytes::new();
+        return head.into_record(&stored, no_chunks).ok();
     }
     if is_nonblocking {
         return None;

@@ -142,7 +142,8 @@ impl ListedRanges {
         first.map_or(keys.start, |range| range.end)..last.map_or(keys.end, |range| range.start)
     }
 
-    /// Adds a range that is not empty and has no partial overlaps. It replaces the ranges inside it.
+    /// Adds a range that is not empty and has no partial overlaps. It replaces the ranges inside it. With
+    /// `starts_read_ahead`, the first page that ends in this range triggers the indexing of the keys after it.
     pub(super) fn insert(&mut self, Range { start, end }: Range<Bytes>, tables: IndexTables, starts_read_ahead: bool) {
         let contents = tables.contents;
         let inside = (Included(&start[..]), Excluded(&end[..]));

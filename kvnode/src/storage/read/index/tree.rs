@@ -108,7 +108,7 @@ impl PackedMap {
             self.bound_bytes -= bound.len();
             self.blocks.remove(&bound);
         } else if block.len() > BLOCK_BYTES
-            && let Some([left, right_bound, right]) = split_block(block)
+            && let Some(SplitBlock { left, right_bound, right }) = split_block(block)
         {
             self.block_bytes -= block.len() - left.len();
             *block = left;
@@ -193,12 +193,17 @@ impl<'a> BlockReader<'a> {
         *rest = &rest[suffix_len..];
 
         let partition = PartitionId(rest.get_u16());
-        let time = rest.get_u64();
-        let writer = rest.get_u64();
-        let stamp = Stamp { time, writer, rmw: if flags_and_length & HAS_RMW == 0 { 0 } else { rest.get_u32() } };
-        let expires_at = if flags_and_length & EXPIRES == 0 { None } else { Some(rest.get_u64()) };
-        self.current = Some((partition, Version { stamp, is_value: flags_and_length & IS_VALUE != 0, expires_at }));
+        self.current = Some((partition, take_version(rest, flags_and_length)));
     }
+}
+
+/// Decodes the version at the start of `rest`, and moves past it. `flags` marks which optional fields are stored.
+fn take_version(rest: &mut &[u8], flags: u16) -> Version {
+    let time = rest.get_u64();
+    let writer = rest.get_u64();
+    let rmw = if flags & HAS_RMW == 0 { 0 } else { rest.get_u32() };
+    let expires_at = if flags & EXPIRES == 0 { None } else { Some(rest.get_u64()) };
+    Version { stamp: Stamp { time, writer, rmw }, is_value: flags & IS_VALUE != 0, expires_at }
 }
 
 /// Appends an entry whose key starts with `shared` bytes of the one before it.
@@ -231,15 +236,7 @@ fn common_prefix_len(first: &[u8], second: &[u8]) -> usize {
 fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>) -> Option<(Box<[u8]>, bool)> {
     let (target_key, _) = index_key;
     let mut reader = BlockReader::new(block);
-    let mut unchanged_len = 0;
-    let mut shared = 0;
-    reader.advance();
-    while reader.entry().is_some_and(|(found, _)| found < index_key) {
-        unchanged_len = block.len() - reader.rest.len();
-        // The prefix shared with the target key only grows as the scan approaches it.
-        shared += common_prefix_len(&reader.key[shared..], &target_key[shared..]);
-        reader.advance();
-    }
+    let (unchanged_len, target_prefix_len) = skip_entries_before(&mut reader, index_key);
 
     let existed = reader.entry().is_some_and(|(found, _)| found == index_key);
     if existed {
@@ -248,7 +245,7 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
 
     let mut reencoded = Vec::with_capacity(TWO_ENTRIES_BYTES);
     match version {
-        Some(version) => put_entry(&mut reencoded, shared, index_key, version),
+        Some(version) => put_entry(&mut reencoded, target_prefix_len, index_key, version),
         None if existed => {}
         None => return None,
     }
@@ -257,35 +254,61 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
     if let Some((next, next_version)) = reader.entry() {
         let shared_with_target = common_prefix_len(target_key, next.0);
         // After a removal, the target's two neighbours share only the prefix that both shared with the target.
-        let shared_with_previous = if version.is_some() { shared_with_target } else { shared_with_target.min(shared) };
-        put_entry(&mut reencoded, shared_with_previous, next, next_version);
+        let next_prefix_len =
+            if version.is_some() { shared_with_target } else { shared_with_target.min(target_prefix_len) };
+        put_entry(&mut reencoded, next_prefix_len, next, next_version);
     }
 
-    Some(([&block[..unchanged_len], &reencoded[..], reader.rest].concat().into(), existed))
+    let rewritten = [&block[..unchanged_len], &reencoded[..], reader.rest].concat();
+    Some((rewritten.into(), existed))
 }
 
-/// The first half of a block, a bound between the halves, and the second half. Returns `None` if no new key
-/// starts past the middle.
-fn split_block(block: &[u8]) -> Option<[Box<[u8]>; 3]> {
+/// Moves a new reader to the first entry at or after `target`. Returns the bytes that the skipped entries take, and
+/// the length of the key prefix that the last of them shares with `target`.
+fn skip_entries_before(reader: &mut BlockReader<'_>, target: IndexKey<'_>) -> (usize, usize) {
+    let (target_key, _) = target;
+    let block_len = reader.rest.len();
+    let mut skipped_bytes = 0;
+    let mut shared_len = 0;
+    reader.advance();
+    while reader.entry().is_some_and(|(found, _)| found < target) {
+        skipped_bytes = block_len - reader.rest.len();
+        // The prefix shared with the target key only grows as the scan approaches it.
+        shared_len += common_prefix_len(&reader.key[shared_len..], &target_key[shared_len..]);
+        reader.advance();
+    }
+    (skipped_bytes, shared_len)
+}
+
+struct SplitBlock {
+    left: Box<[u8]>,
+    /// Sorts after every key in `left`, and not after any key in `right`.
+    right_bound: Box<[u8]>,
+    right: Box<[u8]>,
+}
+
+/// Splits a block at the first new key past its middle. Returns `None` if there is no such key.
+fn split_block(block: &[u8]) -> Option<SplitBlock> {
     let mut reader = BlockReader::new(block);
     let mut previous_key = Vec::new();
-    let mut count = 0;
+    let mut left_entries = 0;
     loop {
-        let offset = block.len() - reader.rest.len();
+        let left_len = block.len() - reader.rest.len();
         reader.advance();
         let (index_key @ (key, _), version) = reader.entry()?;
-        let is_past_middle = offset >= block.len() / 2 && count >= MIN_SPLIT_ENTRIES / 2;
+        let is_past_middle = left_len >= block.len() / 2 && left_entries >= MIN_SPLIT_ENTRIES / 2;
         // Entries with the same key stay in one block.
         if is_past_middle && key != previous_key {
             // A block's first key is stored in full.
-            let mut first = Vec::new();
-            put_entry(&mut first, 0, index_key, version);
+            let mut first_entry = Vec::new();
+            put_entry(&mut first_entry, 0, index_key, version);
             // The bound is the shortest prefix of this key that sorts after the previous one.
             let bound = &key[..=common_prefix_len(&previous_key, key)];
-            return Some([block[..offset].into(), bound.into(), [&first[..], reader.rest].concat().into()]);
+            let right = [&first_entry[..], reader.rest].concat();
+            return Some(SplitBlock { left: block[..left_len].into(), right_bound: bound.into(), right: right.into() });
         }
         previous_key.clone_from(&reader.key);
-        count += 1;
+        left_entries += 1;
     }
 }
 

@@ -29,12 +29,7 @@ pub(super) fn row_before(row: &[u8]) -> Vec<u8> {
 
 /// The last row of the partition from which a scan fails, given that it fails from `first`.
 pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Result<bool, E>) -> Result<Vec<u8>, E> {
-    // First find the longest prefix of `first` whose rows include the end of the block. Shortening it byte by byte
-    // keeps the search from landing in another unreadable block.
-    let mut row = first.to_vec();
-    while row.len() > KEY_OFFSET && fails_from(&keyspace::prefix_end(&row))? {
-        row.pop();
-    }
+    let mut row = prefix_of_block_end(first, &mut fails_from)?;
 
     // Each round appends the highest byte with which a scan still fails.
     while row.len() < MAX_ROW_BYTES {
@@ -52,6 +47,16 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
     }
 
     Ok(row)
+}
+
+/// Returns the longest prefix of `first` whose rows include the end of the block.
+fn prefix_of_block_end<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Result<bool, E>) -> Result<Vec<u8>, E> {
+    // Shortening the prefix byte by byte keeps the search from landing in another unreadable block.
+    let mut prefix = first.to_vec();
+    while prefix.len() > KEY_OFFSET && fails_from(&keyspace::prefix_end(&prefix))? {
+        prefix.pop();
+    }
+    Ok(prefix)
 }
 
 /// Finds by bisection the highest byte with which a scan fails, given that it fails with `failing`.
